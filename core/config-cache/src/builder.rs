@@ -1,4 +1,7 @@
-//! Runs `php artisan config:cache` within limits.
+//! Runs the *builder*: the `php artisan config:cache` that produces Laravel's configuration for one set of variables.
+//!
+//! The builder runs the application's code in the background, where nobody watches it. So its time, its output and its
+//! result are limited, and it dies with the supervisor, which is the process that calls [`build`].
 
 use std::fs::File;
 use std::io::{self, PipeReader, Read, Seek};
@@ -12,7 +15,7 @@ use rustix::fs::MemfdFlags;
 use rustix::process::{self, Pid, Signal};
 
 use crate::error::{Error, Result, cannot};
-use crate::job::{BuilderInput, Job, Role, as_input, memory_file};
+use crate::job::{BuildJob, BuildRole, BuilderInput, as_input, memory_file};
 use crate::record::MAX_CONFIGURATION_MIB;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -20,40 +23,44 @@ const POLL: Duration = Duration::from_millis(5);
 const MAX_OUTPUT_BYTES: u64 = 64 << 10;
 
 /// Returns the serialized configuration. `output` receives the start of what the builder prints.
-pub fn build(job: &Job, output: &mut Vec<u8>) -> Result<Vec<u8>> {
+pub fn build(job: &BuildJob, output: &mut Vec<u8>) -> Result<Vec<u8>> {
     let failed = cannot("run `php artisan config:cache`");
     let mut result = memory_file(&[], MemfdFlags::empty()).map_err(&failed)?;
-    let command = command(job, &result).map_err(&failed)?;
+    let command = builder_command(job, &result).map_err(&failed)?;
     match run(command, TIMEOUT, output).map_err(&failed)? {
         None => return Err(Error::TimedOut(TIMEOUT.as_secs())),
         Some(status) if !status.success() => return Err(Error::Failed(status.to_string())),
         Some(_) => {}
     }
+
     let max_bytes = MAX_CONFIGURATION_MIB << 20;
     let mut configuration = Vec::new();
     result.rewind().map_err(&failed)?;
-    match result
+    let length = result
         .take(max_bytes + 1)
         .read_to_end(&mut configuration)
-        .map_err(&failed)? as u64
-    {
-        0 => Err(Error::NoResult),
-        length if length > max_bytes => Err(Error::TooLarge(MAX_CONFIGURATION_MIB)),
-        _ => Ok(configuration),
+        .map_err(&failed)?;
+    if length == 0 {
+        return Err(Error::NoResult);
     }
+    if length as u64 > max_bytes {
+        return Err(Error::TooLarge(MAX_CONFIGURATION_MIB));
+    }
+    Ok(configuration)
 }
 
-fn command(job: &Job, result: &File) -> io::Result<Command> {
+/// Prepares the builder, which inherits `result` and writes the configuration into it.
+fn builder_command(job: &BuildJob, result: &File) -> io::Result<Command> {
     let input = BuilderInput {
         variables: job.variables.clone(),
         result: result.as_raw_fd(),
     };
     let mut command = Command::new(&job.php);
-    Role::Builder.give_to(&mut command, &job.settings);
+    BuildRole::Builder.give_to(&mut command, &job.settings);
     command
         .args([laravel::CONSOLE, "config:cache"])
         .current_dir(&job.application)
-        // A narrow console would wrap a secret, which must be found in its output.
+        // A narrow console would break a secret across lines, and the supervisor could not hide it in the output.
         .env("COLUMNS", "8000")
         // Even without the extension, Laravel can then write no real cache.
         .envs(job.variables.get_key_value(laravel::CONFIG_CACHE_VARIABLE))
@@ -61,7 +68,7 @@ fn command(job: &Job, result: &File) -> io::Result<Command> {
     Ok(command)
 }
 
-/// Returns `None` after the timeout. The command's children end with it.
+/// Runs a command, and collects its output. Returns `None` after the timeout. The command's children end with it.
 fn run(mut command: Command, timeout: Duration, output: &mut Vec<u8>) -> io::Result<Option<ExitStatus>> {
     let (reader, writer) = io::pipe()?;
     rustix::io::ioctl_fionbio(&reader, true)?;
@@ -73,6 +80,7 @@ fn run(mut command: Command, timeout: Duration, output: &mut Vec<u8>) -> io::Res
     // SAFETY: the function makes only system calls.
     unsafe { command.pre_exec(move || end_with(supervisor)) };
     let mut child = command.spawn()?;
+
     let deadline = Instant::now() + timeout;
     let mut status = None;
     while status.is_none() && Instant::now() < deadline {
@@ -80,6 +88,7 @@ fn run(mut command: Command, timeout: Duration, output: &mut Vec<u8>) -> io::Res
         status = child.try_wait()?;
         drain(&reader, output);
     }
+
     // The group no longer exists if all its processes have ended.
     let _ = process::kill_process_group(Pid::from_child(&child), Signal::KILL);
     child.kill()?;
@@ -87,15 +96,17 @@ fn run(mut command: Command, timeout: Duration, output: &mut Vec<u8>) -> io::Res
     Ok(status)
 }
 
-/// Nobody would limit or count a builder whose supervisor was killed.
+/// Lets the kernel kill this process when the supervisor ends. Nobody would limit or count the builder otherwise.
 fn end_with(supervisor: Pid) -> io::Result<()> {
     process::set_parent_process_death_signal(Some(Signal::KILL))?;
+    // The supervisor may have ended before that call.
     if process::getppid() != Some(supervisor) {
         return Err(rustix::io::Errno::SRCH.into());
     }
     Ok(())
 }
 
+/// Empties the pipe, so that the builder never blocks on it. Only the start of the output is kept.
 fn drain(pipe: &PipeReader, output: &mut Vec<u8>) {
     // An empty pipe gives an error, after the bytes that it had.
     let _ = pipe.take(MAX_OUTPUT_BYTES).read_to_end(output);

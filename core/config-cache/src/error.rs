@@ -1,10 +1,12 @@
-//! Why a configuration is not cached.
+//! The reasons why Laravel's configuration is not cached in memory, each with its cure.
+//!
+//! A failed build keeps its reason in shared memory, from where PHP's log and `cfgctl` show it.
 
 use std::io;
 
 use serde::{Deserialize, Serialize};
 
-/// The text of an error never has a value, so PHP may log it.
+/// Why a configuration is not cached. No text contains the value of a variable, so PHP may log it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, thiserror::Error)]
 #[expect(missing_docs, reason = "each variant has its text")]
 pub enum Error {

@@ -1,4 +1,7 @@
-//! The files of an application whose change outdates its cache. As with the real cache, those in `config/` do not.
+//! The files of a Laravel application whose change outdates its cached configuration.
+//!
+//! Each request compares their metadata, and so notices a deployment or an edit of `.env`. As with Laravel's real
+//! cache, a change in `config/` counts only after the next `config:cache`.
 
 use std::fs::{self, File};
 use std::io;
@@ -8,22 +11,25 @@ use std::path::{Path, PathBuf};
 use cfgstore_links::frameworks::laravel;
 use serde::{Deserialize, Serialize};
 
-/// The empty file that `config:cache` leaves, and `config:clear` deletes.
+/// The empty file that asks for a cache. `config:cache` leaves it, and `config:clear` deletes it.
 pub const STAMP: &str = "bootstrap/cache/config.cfgstore";
 
 /// The paths of those files.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Inputs {
     stamp: PathBuf,
-    /// It counts as a stamp, because an image or a pool's deployment runs `config:cache` without a link.
+    /// Laravel's own cache. It counts as a stamp, because an image or a pool's deployment runs `config:cache` without a
+    /// link.
     real_cache: PathBuf,
+    /// The list of packages, which each `composer install` writes again.
     packages: PathBuf,
-    /// Laravel prefers this one, such as `.env.production`, if it exists.
+    /// Laravel prefers this dotenv file, such as `.env.production`, if it exists.
     own_dotenv: Option<PathBuf>,
     dotenv: PathBuf,
 }
 
-/// Identifies the content of the stamp, the real cache, the list of packages and the dotenv file.
+/// Identifies the content of the stamp, the real cache, the list of packages and the dotenv file, in this order.
+/// A missing file has `None`.
 #[derive(Clone, Copy, PartialEq, Hash, Serialize, Deserialize)]
 pub struct Versions([Option<Version>; 4]);
 
@@ -31,6 +37,7 @@ pub struct Versions([Option<Version>; 4]);
 struct Version {
     inode: u64,
     size_bytes: u64,
+    /// The time of the last change, in seconds and nanoseconds.
     changed: (i64, i64),
 }
 
@@ -42,21 +49,25 @@ impl Versions {
 }
 
 impl Inputs {
-    /// `app_env` is the request's `APP_ENV`.
+    /// Returns the paths in an application. `app_env` is the request's `APP_ENV`.
     pub fn of(application: &Path, app_env: Option<&str>) -> Inputs {
         Inputs {
             stamp: application.join(STAMP),
             real_cache: application.join(laravel::CONFIG_CACHE),
             packages: application.join(laravel::PACKAGE_MANIFEST),
-            own_dotenv: laravel::own_dotenv(app_env, |_| true).map(|it| application.join(it)),
+            own_dotenv: laravel::own_dotenv(app_env, |_| true).map(|name| application.join(name)),
             dotenv: application.join(".env"),
         }
     }
 
-    /// Returns `None` if nobody has asked for a cache. Every request calls this.
+    /// Looks at the files. Returns `None` if nobody has asked for a cache. Every request calls this.
     pub fn versions(&self) -> Option<Versions> {
-        let (stamp, real_cache) = (version(&self.stamp), version(&self.real_cache));
-        stamp.or(real_cache)?;
+        let stamp = version(&self.stamp);
+        let real_cache = version(&self.real_cache);
+        if stamp.is_none() && real_cache.is_none() {
+            return None;
+        }
+
         let dotenv = self
             .own_dotenv
             .as_deref()
@@ -73,18 +84,18 @@ impl Inputs {
 }
 
 fn version(file: &Path) -> Option<Version> {
-    let found = file.metadata().ok()?;
+    let metadata = file.metadata().ok()?;
     Some(Version {
-        inode: found.ino(),
-        size_bytes: found.size(),
-        changed: (found.ctime(), found.ctime_nsec()),
+        inode: metadata.ino(),
+        size_bytes: metadata.size(),
+        changed: (metadata.ctime(), metadata.ctime_nsec()),
     })
 }
 
 /// Asks for a new cache of an application.
 pub fn write_stamp(application: &Path) -> io::Result<()> {
     let stamp = application.join(STAMP);
-    // The old one may belong to another user, or be a symbolic link that root must not follow.
+    // The old stamp is removed first. It may belong to another user, or be a symbolic link that root must not follow.
     match fs::remove_file(&stamp) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => File::create_new(stamp).map(drop),

@@ -1,4 +1,8 @@
-//! What a worker hands to the supervisor, and that to the builder.
+//! What the processes of a background build of Laravel's configuration hand to each other.
+//!
+//! A web server's worker starts a *supervisor* with a [`BuildJob`]. The supervisor starts the *builder*, which runs the
+//! application's `config:cache`, with a [`BuilderInput`]. Both are PHP's command line, and a [`BuildRole`] tells them
+//! apart.
 //!
 //! Other users can see a process's arguments, so those only name the variables that hold its settings. PHP obeys some
 //! variables before any limit applies, so the stored ones travel in files that have no name.
@@ -19,23 +23,25 @@ const SETTING_PREFIX: &str = "CFGSTORE_INI_";
 
 /// The part that a command-line PHP plays in a build.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Role {
+pub enum BuildRole {
     /// It must call [`crate::supervise`].
     Supervisor,
     /// It must apply its [`BuilderInput`].
     Builder,
 }
 
-impl Role {
-    /// An upgrade may have replaced the extension's file since the web server has loaded it.
+impl BuildRole {
+    /// Returns the value of [`ROLE_VARIABLE`]. It has the version, because an upgrade may have replaced the extension's
+    /// file since the web server has loaded it.
     fn word(self) -> &'static str {
         match self {
-            Role::Supervisor => concat!("supervisor ", env!("CARGO_PKG_VERSION")),
-            Role::Builder => concat!("builder ", env!("CARGO_PKG_VERSION")),
+            BuildRole::Supervisor => concat!("supervisor ", env!("CARGO_PKG_VERSION")),
+            BuildRole::Builder => concat!("builder ", env!("CARGO_PKG_VERSION")),
         }
     }
 
-    /// Gives this role and these settings to a PHP. A thread-safe one cannot open a php.ini that has no name.
+    /// Gives this role and these settings to a PHP. Each setting travels as `-d name="${VARIABLE}"`, because a
+    /// thread-safe PHP cannot open a php.ini that has no name.
     pub(crate) fn give_to(self, php: &mut Command, settings: &[(String, OsString)]) {
         php.env(ROLE_VARIABLE, self.word()).arg("-n");
         for (number, (name, value)) in settings.iter().enumerate() {
@@ -50,7 +56,7 @@ impl Role {
     ///
     /// # Safety
     /// Only one thread may run.
-    pub unsafe fn take() -> Option<Role> {
+    pub unsafe fn take() -> Option<BuildRole> {
         let word = std::env::var_os(ROLE_VARIABLE)?;
         for (name, _) in std::env::vars_os() {
             if name == ROLE_VARIABLE || name.as_encoded_bytes().starts_with(SETTING_PREFIX.as_bytes()) {
@@ -58,21 +64,26 @@ impl Role {
                 unsafe { std::env::remove_var(name) };
             }
         }
-        [Role::Supervisor, Role::Builder]
+        [BuildRole::Supervisor, BuildRole::Builder]
             .into_iter()
-            .find(|it| it.word() == word)
+            .find(|role| role.word() == word)
     }
 }
 
 /// The supervisor's standard input. Its standard output is the record, and its standard error the claimed folder.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Job {
+pub(crate) struct BuildJob {
+    /// The name of the file that receives the result.
     pub record: String,
+    /// The environment's keys, which encrypt the result.
     pub keys: String,
+    /// The command-line PHP.
     pub php: PathBuf,
+    /// The builder's ini settings.
     pub settings: Vec<(String, OsString)>,
     pub application: PathBuf,
     pub variables: BTreeMap<String, String>,
+    /// The names of the variables that are secrets.
     pub secrets: BTreeSet<String>,
 }
 
@@ -86,7 +97,7 @@ pub struct BuilderInput {
 }
 
 impl BuilderInput {
-    /// Reads it.
+    /// Reads the standard input of this process.
     pub fn read() -> io::Result<BuilderInput> {
         Ok(serde_json::from_reader(io::stdin().lock())?)
     }
@@ -100,7 +111,7 @@ pub(crate) fn memory_file(content: &[u8], flags: MemfdFlags) -> io::Result<File>
     Ok(file)
 }
 
-/// Returns such a file for a process's standard input.
+/// Returns a [`memory_file`] with a value as JSON, for a process's standard input.
 pub(crate) fn as_input(value: &impl Serialize) -> io::Result<File> {
     memory_file(&serde_json::to_vec(value)?, MemfdFlags::CLOEXEC)
 }

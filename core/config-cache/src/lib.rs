@@ -1,14 +1,18 @@
-//! The link option `cache-config`: the application's own `config:cache` runs once for each set of values.
+//! Caches a linked Laravel application's configuration in memory, for the link option `cache-config`.
+//!
+//! Laravel's own cache would freeze the variables, and write the secrets to disk. Here the application's `config:cache`
+//! runs once for each set of values instead. Each result is a *record*, an encrypted file in `/dev/shm`.
 //!
 //! 1. A deployment's `config:cache` leaves an empty [`STAMP`]. Without one, nothing is cached.
-//! 2. A web worker that lacks the configuration calls [`Wanted::fetch`]. If no record has it, the request runs uncached,
-//!    and the worker creates the record and starts a *supervisor*.
+//! 2. A web worker that lacks the configuration calls [`WantedConfiguration::fetch`]. If no record has it, the request
+//!    runs uncached, and the worker creates the record and starts a *supervisor*.
 //! 3. [`supervise`] runs the *builder*, which is `php artisan config:cache` with the request's variables and the pool's
 //!    settings. It encrypts the result, and appends it to the record.
 //! 4. Each worker reads the record once, and then serves the configuration from its own memory.
 //!
-//! Both processes are the command-line PHP, in which the extension finds its [`Role`]. So a PHP that cannot load the
-//! extension runs none of the application's code. The kernel holds all locks, so any process may be killed at any time.
+//! Both processes are the command-line PHP, in which the extension finds its [`BuildRole`]. So a PHP that cannot load
+//! the extension runs none of the application's code. The kernel holds all locks, so any process may be killed at any
+//! time.
 //!
 //! The extension owns whatever touches PHP's engine, and `cfgctl` reads the records through [`Reports`].
 //!
@@ -29,12 +33,13 @@ mod builder;
 mod report;
 mod supervisor;
 mod wanted;
+mod wording;
 
 pub use error::Error;
 pub use folder::{remove_canaries, remove_for_all_users, remove_of_application};
 pub use inputs::{Inputs, STAMP, Versions, write_stamp};
-pub use job::{BuilderInput, Role};
+pub use job::{BuildRole, BuilderInput};
 pub use pool::Pool;
 pub use report::{Report, Reports, State};
 pub use supervisor::supervise;
-pub use wanted::{Built, Values, Wanted};
+pub use wanted::{BuiltConfiguration, RequestValues, WantedConfiguration};

@@ -1,6 +1,8 @@
-//! What a builder takes over from the web server's PHP.
+//! What a *builder* takes over from the web server's PHP. That is the command-line PHP which caches Laravel's
+//! configuration in the background, for one of the web server's pools.
 //!
-//! It reads no php.ini of the machine. That of the command line lacks the pool's limits, store and extensions.
+//! A builder reads no php.ini of the machine, because that of the command line lacks the pool's limits, store and
+//! extensions.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -9,7 +11,7 @@ use std::path::PathBuf;
 
 use crate::error::{Error, Result};
 
-/// These replace the pool's settings.
+/// In a builder, these settings replace those of the pool.
 const OWN_SETTINGS: &[(&str, &str)] = &[
     // Every command has these.
     ("html_errors", "0"),
@@ -69,8 +71,8 @@ impl Pool {
         let mut paths = self
             .program_folders
             .iter()
-            .flat_map(|folder| names.iter().map(|it| folder.join(it)));
-        paths.find(|it| it.is_file()).ok_or_else(|| {
+            .flat_map(|folder| names.iter().map(|name| folder.join(name)));
+        paths.find(|path| path.is_file()).ok_or_else(|| {
             let folder = self.program_folders.last().cloned().unwrap_or_default();
             Error::NoPhp(folder.join(&names[0]).display().to_string())
         })
@@ -81,30 +83,27 @@ impl Pool {
         let matters = |name: &str| {
             name.starts_with("cfgstore.") || matches!(name, "open_basedir" | "disable_functions")
         };
-        let settings = Vec::from_iter(self.settings.iter().filter(|it| matters(it.0)));
+        let settings = Vec::from_iter(self.settings.iter().filter(|(name, _)| matters(name)));
         (self.version, &self.process, &self.extensions, settings)
     }
 
     /// Returns the builder's settings. Of two with one name, the later counts, except for extensions.
     pub(crate) fn builder_settings(&self) -> Vec<(String, OsString)> {
-        let mut all = Vec::from_iter(
-            self.extensions
-                .iter()
-                .map(|(directive, file)| (directive.to_string(), file.into())),
-        );
-        for (name, value) in &self.settings {
-            // This default refuses FFI to requests, but allows it on the command line.
-            let is_for_command_line = name == "ffi.enable" && value.eq_ignore_ascii_case(b"preload");
-            all.push((
-                name.clone(),
-                OsStr::from_bytes(if is_for_command_line { b"0" } else { value }).into(),
-            ));
+        let mut settings: Vec<(String, OsString)> = Vec::new();
+        for (directive, file) in &self.extensions {
+            settings.push((directive.to_string(), file.into()));
         }
-        all.extend(
-            OWN_SETTINGS
-                .iter()
-                .map(|(name, value)| (name.to_string(), value.into())),
-        );
-        all
+
+        for (name, value) in &self.settings {
+            // This default refuses FFI to requests, but would allow it on the command line.
+            let allows_ffi = name == "ffi.enable" && value.eq_ignore_ascii_case(b"preload");
+            let value: &[u8] = if allows_ffi { b"0" } else { value };
+            settings.push((name.clone(), OsStr::from_bytes(value).into()));
+        }
+
+        for (name, value) in OWN_SETTINGS {
+            settings.push((name.to_string(), value.into()));
+        }
+        settings
     }
 }

@@ -1,7 +1,10 @@
-//! The file of one build: a [`Header`], and then its [`Outcome`], each as a line of JSON.
+//! A *record*: the file in `/dev/shm` with one build of Laravel's configuration.
 //!
-//! A record is only appended to, and a line counts once it is complete. It is no stored data: its name depends on the
-//! extension's version, and a missing one is built again.
+//! The worker that starts the build writes a [`Header`], and the build's supervisor adds its [`BuildOutcome`]. Each is
+//! a line of JSON. A record is only appended to, and a line counts once it is complete.
+//!
+//! A record needs no compatibility between versions: its name depends on the extension's version, and a missing one is
+//! built again.
 
 use std::fs::File;
 use std::hash::{Hash, Hasher};
@@ -21,13 +24,14 @@ const MAX_RECORD_BYTES: u64 = (2 * MAX_CONFIGURATION_MIB) << 20;
 
 /// The name of a record, which lets a worker judge it without opening it. Most parts are hashes.
 #[derive(Clone, Copy, PartialEq)]
-pub struct Name {
+pub struct RecordName {
+    /// The application's directory.
     pub application: u64,
     /// The cluster and the environment.
     pub environment: u64,
     /// The environment's published values, by their revisions.
     pub published: u64,
-    /// The number of releases whose candidates it has.
+    /// The number of running releases whose new values the build has. It is 0 for the published values.
     pub canaries: u64,
     /// The application, the pool, the link, `APP_ENV` and the canaries. A slot has one builder at a time, and one
     /// record. After an edit of the dotenv file, it also keeps the last good one until a build succeeds.
@@ -36,10 +40,11 @@ pub struct Name {
     pub content: u64,
 }
 
-impl Name {
-    pub fn parse(text: &str) -> Option<Name> {
-        let mut parts = text.split('-').map(|it| u64::from_str_radix(it, 16).ok());
-        let name = Name {
+impl RecordName {
+    /// Parses a file's name. Only the exact result of [`RecordName::text`] counts.
+    pub fn parse(text: &str) -> Option<RecordName> {
+        let mut parts = text.split('-').map(|part| u64::from_str_radix(part, 16).ok());
+        let name = RecordName {
             application: parts.next()??,
             environment: parts.next()??,
             published: parts.next()??,
@@ -59,19 +64,21 @@ impl Name {
             self.slot,
             self.content,
         ];
-        parts.map(|it| format!("{it:x}")).join("-")
+        parts.map(|part| format!("{part:x}")).join("-")
     }
 
+    /// Returns the part of a name that stands for an environment.
     pub fn of_environment(cluster_id: u64, environment: &str) -> u64 {
         hash(&[], (cluster_id, environment.trim_matches('/')))
     }
 
+    /// Returns the part of a name that stands for an application.
     pub fn of_application(application: &Path) -> u64 {
         hash(&[], application.as_os_str())
     }
 }
 
-/// With a secret key, the result does not help to guess a password in `value`.
+/// Hashes a value with HMAC. With a secret key, the result does not help to guess a password in `value`.
 pub fn hash(key: &[u8], value: impl Hash) -> u64 {
     struct Keyed(hmac::Context);
     impl Hasher for Keyed {
@@ -84,6 +91,7 @@ pub fn hash(key: &[u8], value: impl Hash) -> u64 {
             u64::from_le_bytes(*tag.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
         }
     }
+
     let mut hasher = Keyed(hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, key)));
     value.hash(&mut hasher);
     hasher.finish()
@@ -110,16 +118,16 @@ impl Header {
         self.inputs.versions() == Some(self.versions)
     }
 
-    /// Returns whether it is current, or could stand in for a build from a broken dotenv file.
+    /// Returns whether the record is current, or could stand in for a build from a broken dotenv file.
     pub fn is_of_use(&self) -> bool {
         let present = self.inputs.versions();
         present.is_some_and(|present| present.is_of_same_deployment(self.versions))
     }
 }
 
-/// A worker that cannot use a built configuration appends a failure, so the last outcome counts.
+/// How a build has ended. A worker that cannot use a built configuration appends a failure, so the last outcome counts.
 #[derive(Serialize, Deserialize)]
-pub enum Outcome {
+pub enum BuildOutcome {
     /// The configuration, sealed with the environment's key for the record's name.
     Built(String),
     /// The reason, and the start of the builder's output without the values of variables.
@@ -137,28 +145,34 @@ pub struct Record {
 impl Record {
     /// Returns `None` unless the file has a complete header.
     pub fn read(file: File) -> Option<Record> {
-        let changed = file.metadata().ok().filter(|it| it.is_file())?.modified().ok()?;
+        let changed = file
+            .metadata()
+            .ok()
+            .filter(|metadata| metadata.is_file())?
+            .modified()
+            .ok()?;
         let mut rest = BufReader::new(file.take(MAX_RECORD_BYTES));
         let mut line = String::new();
         rest.read_line(&mut line).ok()?;
         Some(Record {
             header: serde_json::from_str(&line).ok()?,
             // A clock that was set back must not delay the next attempt.
-            age: changed.elapsed().unwrap_or_else(|it| it.duration()),
+            age: changed.elapsed().unwrap_or_else(|in_future| in_future.duration()),
             rest,
         })
     }
 
-    /// Returns `None` while the build runs. `is_building` must have been found out before, because it may end any time.
-    pub fn outcome(&mut self, is_building: bool) -> Option<Outcome> {
-        let lines = self.rest.by_ref().split(b'\n').map_while(|it| it.ok());
-        match lines.filter_map(|it| serde_json::from_slice(&it).ok()).last() {
-            None if !is_building => Some(Outcome::Failed(
-                Error::Interrupted(self.header.php.clone()),
-                String::new(),
-            )),
-            outcome => outcome,
+    /// Returns how the build has ended, or `None` while it runs.
+    ///
+    /// The caller must find out `is_building` before this call reads the file, because the build may end at any time.
+    pub fn outcome(&mut self, is_building: bool) -> Option<BuildOutcome> {
+        let lines = self.rest.by_ref().split(b'\n').map_while(|line| line.ok());
+        let last_outcome = lines.filter_map(|line| serde_json::from_slice(&line).ok()).last();
+        if last_outcome.is_none() && !is_building {
+            let error = Error::Interrupted(self.header.php.clone());
+            return Some(BuildOutcome::Failed(error, String::new()));
         }
+        last_outcome
     }
 }
 

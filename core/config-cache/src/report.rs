@@ -1,17 +1,20 @@
-//! Tells `doctor` and `env explain` whether an application is cached, and why not.
+//! Tells `doctor` and `env explain` whether a Laravel application's configuration is cached in memory, and why not.
+//!
+//! Each build leaves a *record* in its unix user's folder in `/dev/shm`. This file reads the records that the caller
+//! may see, and decides what they mean for one application. `wording` has the sentences.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use cfgstore_common::printable;
 use cfgstore_links::deployment::is_same;
-use cfgstore_os::{User, effective_user_id};
+use cfgstore_os::effective_user_id;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
-use crate::folder::{Folder, check_room_for_mirror, users};
+use crate::folder::{RecordFolder, check_room_for_mirror, users};
 use crate::inputs::{Inputs, STAMP};
-use crate::record::{Header, Name, Outcome};
+use crate::record::{BuildOutcome, Header, RecordName};
+use crate::wording;
 
 /// The state of a cache.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -40,70 +43,77 @@ pub struct Report {
     pub hint: Option<String>,
 }
 
-impl Report {
-    fn new(state: State, text: &str, hint: Option<&str>) -> Report {
-        Report {
-            state,
-            // The site's user can write anything into a record.
-            text: printable(text).into(),
-            hint: hint.map(String::from),
-        }
-    }
-
-    fn of_error(whose: &str, error: &Error, output: &str) -> Report {
-        let separator = if output.is_empty() { "" } else { ": " };
-        let text = format!("not cached{whose}, because {error}{separator}{output}");
-        Report::new(State::Failed, &text, Some(error.hint()))
-    }
+/// What the records show about a cache.
+pub(crate) enum CacheFinding<'a> {
+    /// A build has succeeded.
+    Cached,
+    /// A build is running.
+    Building,
+    /// A build has failed or cannot start. `output` is what the application has printed, if anything.
+    Failed { error: &'a Error, output: &'a str },
+    /// No `config:cache` has run in the application.
+    NotAskedFor { application: &'a Path },
+    /// The only good build is from before the last edit of the dotenv file.
+    OnlyBeforeEdit,
+    /// The caller sees no record, but cannot look into the folders of other users.
+    PerhapsOfOtherUser,
+    /// No record exists. `is_asked_for` is false if nobody can tell whether `config:cache` has run.
+    NoBuild { is_asked_for: bool },
 }
 
 /// The records that the caller can read.
 #[derive(Default)]
 pub struct Reports {
-    /// Each with the user of its folder.
-    records: Vec<(u32, Header, Report)>,
-    /// What may explain a missing record, with the user whom it concerns unless it concerns all.
-    obstacles: Vec<(Option<u32>, Report)>,
+    records: Vec<ExaminedRecord>,
+    obstacles: Vec<Obstacle>,
+}
+
+struct ExaminedRecord {
+    /// The user in whose folder the record lies.
+    user: u32,
+    header: Header,
+    report: Report,
+}
+
+/// A problem that may explain a missing record, such as a full `/dev/shm`.
+struct Obstacle {
+    /// The user whom it concerns, or `None` if it concerns all.
+    user: Option<u32>,
+    report: Report,
 }
 
 impl Reports {
-    /// Reads them.
+    /// Reads the folders of all users, as far as the caller may.
     pub fn read() -> Reports {
-        let mut all = Reports::default();
-        all.obstacles.extend(
-            check_room_for_mirror(0)
-                .err()
-                .map(|it| (None, Report::of_error("", &it, ""))),
-        );
-        for user in users() {
-            let whose = format!(
-                " for user {}",
-                User::with_id(user).map_or_else(|| user.to_string(), |it| it.name)
-            );
-            match Folder::of(user) {
-                Ok(folder) => {
-                    all.records.extend(
-                        folder
-                            .names()
-                            .iter()
-                            .filter_map(|it| examine(&folder, it, &whose))
-                            .map(|(header, report)| (user, header, report)),
-                    );
-                    all.obstacles.extend(
-                        folder
-                            .check_share(0)
-                            .err()
-                            .map(|it| (Some(user), Report::of_error(&whose, &it, ""))),
-                    );
-                }
-                Err(error @ Error::NotPrivate(_)) => all
-                    .obstacles
-                    .push((Some(user), Report::of_error(&whose, &error, ""))),
-                Err(_) => {}
-            }
+        let mut reports = Reports::default();
+        if let Err(error) = check_room_for_mirror(0) {
+            reports.add_obstacle(None, "", &error);
         }
+        for user in users() {
+            reports.read_folder(user);
+        }
+        reports
+    }
 
-        all
+    fn read_folder(&mut self, user: u32) {
+        let whose = wording::for_user(user);
+        let folder = match RecordFolder::of(user) {
+            Ok(folder) => folder,
+            Err(error @ Error::NotPrivate(_)) => return self.add_obstacle(Some(user), &whose, &error),
+            Err(_) => return,
+        };
+
+        for name in folder.names() {
+            self.records.extend(examine(&folder, &name, user, &whose));
+        }
+        if let Err(error) = folder.check_share(0) {
+            self.add_obstacle(Some(user), &whose, &error);
+        }
+    }
+
+    fn add_obstacle(&mut self, user: Option<u32>, whose: &str, error: &Error) {
+        let report = CacheFinding::Failed { error, output: "" }.report(whose);
+        self.obstacles.push(Obstacle { user, report });
     }
 
     /// Returns at least one report. `application` is unknown for the link of a pool or a container.
@@ -116,90 +126,69 @@ impl Reports {
         application: Option<&Path>,
         site_users: &BTreeSet<u32>,
     ) -> Vec<Report> {
-        let is_of_site = |user: &u32| site_users.is_empty() || site_users.contains(user);
         if let Some(application) = application
             && application.join(STAMP).try_exists().is_ok()
             && Inputs::of(application, None).versions().is_none()
         {
-            let hint = format!(
-                "run `php artisan config:cache` in {}, and in each deployment, as the site's user",
-                application.display()
-            );
-            return vec![Report::new(
-                State::Off,
-                "not cached, because no `config:cache` has asked for that",
-                Some(&hint),
-            )];
-        }
-        let is_of_application = |header: &Header| {
-            header.environment == environment.trim_matches('/')
-                && application.is_none_or(|it| is_same(it, &header.application))
-        };
-        let is_meant = |header: &Header| is_of_application(header) && header.is_current();
-        let mut found = Vec::from_iter(
-            self.records
-                .iter()
-                .filter(|(user, header, _)| is_of_site(user) && is_meant(header))
-                .map(|(_, _, report)| report.clone()),
-        );
-        found.sort_by(|one, other| one.text.cmp(&other.text));
-        found.dedup();
-        if !found.is_empty() {
-            return found;
-        }
-        let stands_in = |(user, header, report): &(u32, Header, Report)| {
-            is_of_site(user)
-                && is_of_application(header)
-                && header.is_of_use()
-                && report.state == State::Cached
-        };
-        if self.records.iter().any(stands_in) {
-            return vec![Report::new(
-                State::Pending,
-                "not known to be cached since the last edit of the dotenv file",
-                Some("request a page; if this answer stays, see PHP's log"),
-            )];
+            return vec![CacheFinding::NotAskedFor { application }.report("")];
         }
 
-        let own = self
+        let is_of_site = |user: u32| site_users.is_empty() || site_users.contains(&user);
+        let is_of_application = |record: &&ExaminedRecord| {
+            is_of_site(record.user)
+                && record.header.environment == environment.trim_matches('/')
+                && application.is_none_or(|directory| is_same(directory, &record.header.application))
+        };
+        let own_records = || self.records.iter().filter(is_of_application);
+
+        // The best answer comes from the builds of the application's present files.
+        let current = own_records().filter(|record| record.header.is_current());
+        let mut reports = Vec::from_iter(current.map(|record| record.report.clone()));
+        reports.sort_by(|one, other| one.text.cmp(&other.text));
+        reports.dedup();
+        if !reports.is_empty() {
+            return reports;
+        }
+
+        // Without one, requests may still be using an older build.
+        if own_records().any(|record| record.header.is_of_use() && record.report.state == State::Cached) {
+            return vec![CacheFinding::OnlyBeforeEdit.report("")];
+        }
+
+        // Otherwise look for a reason why there is no record.
+        let obstacles = self
             .obstacles
             .iter()
-            .filter(|(user, _)| user.as_ref().is_none_or(is_of_site));
-        let obstacles = Vec::from_iter(own.map(|(_, report)| report.clone()));
-        if !obstacles.is_empty() {
-            return obstacles;
+            .filter(|obstacle| obstacle.user.is_none_or(is_of_site));
+        let reports = Vec::from_iter(obstacles.map(|obstacle| obstacle.report.clone()));
+        if !reports.is_empty() {
+            return reports;
         }
-        vec![
-            if effective_user_id() != 0 && users().any(|it| it != effective_user_id()) {
-                Report::new(
-                    State::Unknown,
-                    "perhaps cached for another user",
-                    Some("ask again with sudo"),
-                )
-            } else {
-                let when = if application.is_some() {
-                    ""
-                } else {
-                    " after `php artisan config:cache`"
-                };
-                let hint = format!("request a page{when}; if this answer stays, see PHP's log");
-                Report::new(
-                    State::Pending,
-                    "not known to be cached, because no build is recorded",
-                    Some(&hint),
-                )
-            },
-        ]
+
+        let has_closed_folders = effective_user_id() != 0 && users().any(|user| user != effective_user_id());
+        let finding = if has_closed_folders {
+            CacheFinding::PerhapsOfOtherUser
+        } else {
+            CacheFinding::NoBuild {
+                is_asked_for: application.is_some(),
+            }
+        };
+        vec![finding.report("")]
     }
 }
 
-fn examine(folder: &Folder, name: &Name, whose: &str) -> Option<(Header, Report)> {
+/// Reads one record, and says how its build has ended.
+fn examine(folder: &RecordFolder, name: &RecordName, user: u32, whose: &str) -> Option<ExaminedRecord> {
     let mut record = folder.read(name)?;
-    let whose = format!("{whose}{}", if name.canaries > 0 { " in the canary" } else { "" });
-    let report = match record.outcome(folder.is_building(name)) {
-        Some(Outcome::Built(_)) => Report::new(State::Cached, &format!("cached in memory{whose}"), None),
-        Some(Outcome::Failed(error, output)) => Report::of_error(&whose, &error, &output),
-        None => Report::new(State::Pending, &format!("being cached{whose}"), None),
+    let outcome = record.outcome(folder.is_building(name));
+    let finding = match &outcome {
+        Some(BuildOutcome::Built(_)) => CacheFinding::Cached,
+        Some(BuildOutcome::Failed(error, output)) => CacheFinding::Failed { error, output },
+        None => CacheFinding::Building,
     };
-    Some((record.header, report))
+    Some(ExaminedRecord {
+        user,
+        header: record.header,
+        report: finding.report(&wording::for_record(whose, name.canaries > 0)),
+    })
 }

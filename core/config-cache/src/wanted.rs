@@ -1,4 +1,10 @@
-//! A worker's side: finds the record for a request, or starts its build.
+//! Finds the cached configuration that a Laravel request needs, or starts its build in the background.
+//!
+//! This runs in a web server's worker, and never waits. Each build has a *record*, a file in `/dev/shm` whose name
+//! depends on the variables and on the application's files. So a changed value simply finds no record, and starts a new
+//! build.
+//!
+//! If an edit has broken the application's dotenv file, the last good build *stands in*, so that the site stays up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -12,22 +18,22 @@ use cfgstore_links::Link;
 use cfgstore_links::app_env::APP_ENV;
 
 use crate::error::{Error, Result, cannot};
-use crate::folder::Folder;
+use crate::folder::RecordFolder;
 use crate::inputs::{Inputs, Versions};
-use crate::job::{Job, Role, as_input};
+use crate::job::{BuildJob, BuildRole, as_input};
 use crate::pool::Pool;
-use crate::record::{Header, Name, Outcome, append, hash};
+use crate::record::{BuildOutcome, Header, RecordName, append, hash};
 
-/// A failing build may report its exception to the team each time.
+/// The delay between retries grows up to this, because a failing build may report its exception to the team each time.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(3_600);
 
 /// The variables of a request.
-pub struct Values<'a> {
-    /// All that the link adds.
+pub struct RequestValues<'a> {
+    /// All variables that the link adds.
     pub variables: BTreeMap<String, String>,
     /// The names of the secrets.
     pub secrets: &'a BTreeSet<String>,
-    /// The releases whose candidates are among them.
+    /// The running releases whose new values this request has.
     pub canaries: &'a [i64],
     /// The id of their store.
     pub cluster_id: u64,
@@ -40,118 +46,135 @@ pub struct Values<'a> {
 }
 
 /// The configuration that a request needs.
-pub struct Wanted<'a> {
+pub struct WantedConfiguration<'a> {
     /// The application's directory.
     pub application: &'a Path,
-    /// Its link.
+    /// The application's link.
     pub link: &'a Link,
-    /// Its files.
+    /// The files on which the configuration depends.
     pub inputs: &'a Inputs,
-    /// Their present content.
+    /// The present state of those files.
     pub versions: Versions,
-    /// Its variables.
-    pub values: Values<'a>,
-    /// Its PHP.
+    /// The request's variables.
+    pub values: RequestValues<'a>,
+    /// The web server's PHP.
     pub pool: Pool,
-    /// Whether `open_basedir` covers its `artisan`.
+    /// Whether `open_basedir` covers the application's `artisan`.
     pub may_run: bool,
 }
 
 /// What a builder has written.
-pub struct Built {
+pub struct BuiltConfiguration {
     /// The configuration.
     pub serialized: Vec<u8>,
     /// Set if it is from before an edit of the dotenv file, with the reason why there is no newer one.
     pub in_spite_of: Option<Error>,
 }
 
-impl Wanted<'_> {
-    /// Returns `None` until a build has ended. It never waits. After an edit of the dotenv file, it asks the caller whether
-    /// Laravel `can_load` that, because an uncached request would otherwise fail.
-    pub fn fetch(&self, can_load: impl FnOnce(&Path) -> bool) -> Result<Option<Built>> {
-        let folder = Folder::own()?;
+/// A successful build, which is still encrypted.
+struct SealedBuild {
+    name: RecordName,
+    sealed: String,
+}
+
+impl WantedConfiguration<'_> {
+    /// Returns the configuration, or `None` until its build has ended. It never waits.
+    ///
+    /// After an edit of the dotenv file, it asks the caller whether Laravel `can_load` that file, because an uncached
+    /// request would otherwise fail.
+    pub fn fetch(&self, can_load: impl FnOnce(&Path) -> bool) -> Result<Option<BuiltConfiguration>> {
+        let folder = RecordFolder::own()?;
         let name = self.name();
+
+        // Without a record, this is the first request with these values and files.
         let Some(mut record) = folder.read(&name) else {
             self.remove_old_values(&folder, &name);
-            if let Some(last) = self.last_good(&folder)
+            if let Some(last_good) = self.last_good(&folder)
                 && !can_load(self.inputs.dotenv())
             {
-                return self.stand_in(last, Error::BrokenDotenv).map(Some);
+                return self.stand_in(last_good, Error::BrokenDotenv).map(Some);
             }
-            return self.start(folder, &name, 0).map(|()| None);
+            self.start(folder, &name, 0)?;
+            return Ok(None);
         };
 
         let failures = record.header.failures;
         let is_building = folder.is_building(&name);
         let error = match record.outcome(is_building) {
-            Some(Outcome::Built(sealed)) => {
-                let serialized = self.open(&name, &sealed)?;
-                return Ok(Some(Built {
+            Some(BuildOutcome::Built(sealed)) => {
+                let serialized = self.decrypt(&name, &sealed)?;
+                return Ok(Some(BuiltConfiguration {
                     serialized,
                     in_spite_of: None,
                 }));
             }
-            Some(Outcome::Failed(error, _)) => error,
+            Some(BuildOutcome::Failed(error, _)) => error,
             None if failures == 0 => return Ok(None),
             None => Error::Failed("it is being tried again".into()),
         };
 
-        // If the application does not start with its new dotenv file, an uncached request would fail too.
-        let last = match error {
+        // A build has failed. If the application does not start with its new dotenv file, an uncached request would
+        // fail too, so the last good build stands in.
+        let last_good = match error {
             Error::Failed(_) => self.last_good(&folder),
             _ => None,
         };
-        if is_building && last.is_none() {
+        if is_building && last_good.is_none() {
             return Ok(None);
         }
+
         if record.age >= retry_delay(failures) {
             self.start(folder, &name, failures.saturating_add(1))?;
         }
-        match last {
-            Some(last) => self.stand_in(last, error).map(Some),
+        match last_good {
+            Some(last_good) => self.stand_in(last_good, error).map(Some),
             None => Err(error),
         }
     }
 
-    /// Returns the name and the sealed content of a build that differs from the wanted one only by the dotenv file.
-    fn last_good(&self, folder: &Folder) -> Option<(Name, String)> {
+    /// Returns a successful build that differs from the wanted one only by the dotenv file.
+    fn last_good(&self, folder: &RecordFolder) -> Option<SealedBuild> {
         let slot = self.name().slot;
         let mut names = folder.names().into_iter().filter(|name| name.slot == slot);
         names.find_map(|name| {
             let mut record = folder.read(&name)?;
             let versions = record.header.versions;
+            // The record has the request's variables if they give the same name together with the record's files.
             if !versions.is_of_same_deployment(self.versions) || self.name_for(versions) != name {
                 return None;
             }
             match record.outcome(true)? {
-                Outcome::Built(sealed) => Some((name, sealed)),
-                Outcome::Failed(..) => None,
+                BuildOutcome::Built(sealed) => Some(SealedBuild { name, sealed }),
+                BuildOutcome::Failed(..) => None,
             }
         })
     }
 
-    fn stand_in(&self, (name, sealed): (Name, String), cause: Error) -> Result<Built> {
-        Ok(Built {
-            serialized: self.open(&name, &sealed)?,
+    /// Returns an older build in place of the wanted one, which is missing because of `cause`.
+    fn stand_in(&self, build: SealedBuild, cause: Error) -> Result<BuiltConfiguration> {
+        Ok(BuiltConfiguration {
+            serialized: self.decrypt(&build.name, &build.sealed)?,
             in_spite_of: Some(cause),
         })
     }
 
     /// Records that a built configuration is of no use, and returns the error.
     pub fn reject(&self, error: Error) -> Error {
-        if let Ok(record) = Folder::own().and_then(|it| it.reopen(&self.name())) {
+        if let Ok(record) = RecordFolder::own().and_then(|folder| folder.reopen(&self.name())) {
             // If this fails, the next request comes to the same result.
-            let _ = append(&record, &Outcome::Failed(error.clone(), String::new()));
+            let _ = append(&record, &BuildOutcome::Failed(error.clone(), String::new()));
         }
         error
     }
 
-    fn name(&self) -> Name {
+    /// Returns the name of the wanted record.
+    fn name(&self) -> RecordName {
         self.name_for(self.versions)
     }
 
-    fn name_for(&self, versions: Versions) -> Name {
-        let Values {
+    /// Returns the name of the record for the request's variables and some state of the application's files.
+    fn name_for(&self, versions: Versions) -> RecordName {
+        let RequestValues {
             cluster_id,
             canaries,
             variables,
@@ -159,9 +182,9 @@ impl Wanted<'_> {
             ..
         } = &self.values;
         let keys = keys.as_ref().map(Keyring::to_line).unwrap_or_default();
-        Name {
-            application: Name::of_application(self.application),
-            environment: Name::of_environment(*cluster_id, self.link.environment()),
+        RecordName {
+            application: RecordName::of_application(self.application),
+            environment: RecordName::of_environment(*cluster_id, self.link.environment()),
             published: self.values.published,
             canaries: canaries.len() as u64,
             slot: hash(
@@ -178,42 +201,57 @@ impl Wanted<'_> {
         }
     }
 
-    fn open(&self, name: &Name, sealed: &str) -> Result<Vec<u8>> {
+    fn decrypt(&self, name: &RecordName, sealed: &str) -> Result<Vec<u8>> {
         let keys = self.values.keys.as_ref().ok_or(Error::NoKey)?;
         keys.open(name.text().as_bytes(), sealed.as_bytes())
             .map_err(|_| self.reject(Error::Damaged))
     }
 
-    /// Earlier releases and other pools may get no further request, and their records hold the old passwords too.
-    fn remove_old_values(&self, folder: &Folder, own: &Name) {
+    /// Deletes the records with older values of the environment. They hold the old passwords, and the application's
+    /// earlier releases and other pools may get no further request that would replace them.
+    fn remove_old_values(&self, folder: &RecordFolder, own: &RecordName) {
         folder.remove(|name| {
             name.environment == own.environment
                 && name.published != own.published
                 && folder
                     .read(name)
-                    .is_none_or(|it| it.header.revision < self.values.revision)
+                    .is_none_or(|record| record.header.revision < self.values.revision)
         });
     }
 
-    fn start(&self, folder: Folder, name: &Name, failures: u32) -> Result {
-        // Another worker may have made this attempt since the record was read.
-        if !folder.claim(name)? || folder.read(name).is_some_and(|it| it.header.failures >= failures) {
-            return Ok(());
-        }
-        // A slow request may still have the values from before a change.
-        let is_newer = |other: &Name| {
-            (other.slot, other.environment) == (name.slot, name.environment)
-                && other.published != name.published
+    /// Returns whether a record with newer values has taken the slot. A slow request may still have those from before a
+    /// change, and must not replace it.
+    fn is_superseded(&self, folder: &RecordFolder, own: &RecordName) -> bool {
+        folder.names().iter().any(|other| {
+            other.slot == own.slot
+                && other.environment == own.environment
+                && other.published != own.published
                 && folder
                     .read(other)
-                    .is_some_and(|it| it.header.revision > self.values.revision)
-        };
-        if folder.names().iter().any(is_newer) {
+                    .is_some_and(|record| record.header.revision > self.values.revision)
+        })
+    }
+
+    /// Creates the record and starts its build, unless another worker is quicker. `failures` counts the earlier
+    /// attempts.
+    fn start(&self, folder: RecordFolder, name: &RecordName, failures: u32) -> Result {
+        if !folder.claim(name)? {
             return Ok(());
         }
-        let last_good = self.last_good(&folder).map(|(name, _)| name);
-        folder.remove(|it| it.slot == name.slot && Some(*it) != last_good);
+        // Another worker may have made this attempt since the record was read.
+        let is_attempted = folder
+            .read(name)
+            .is_some_and(|record| record.header.failures >= failures);
+        if is_attempted || self.is_superseded(&folder, name) {
+            return Ok(());
+        }
+
+        // Empty the slot, except for the build that may have to stand in.
+        let last_good = self.last_good(&folder).map(|build| build.name);
+        folder.remove(|other| other.slot == name.slot && Some(*other) != last_good);
         folder.make_room(0)?;
+
+        // The record is created even if no build can start, so that it keeps the reason.
         let php = if self.may_run {
             self.pool.php()
         } else {
@@ -223,7 +261,6 @@ impl Wanted<'_> {
             application: self.application.into(),
             environment: self.link.environment().trim_matches('/').into(),
             revision: self.values.revision,
-
             inputs: self.inputs.clone(),
             versions: self.versions,
             php: php.clone().unwrap_or_default().display().to_string(),
@@ -231,30 +268,28 @@ impl Wanted<'_> {
         };
         let record = folder.create(name)?;
         append(&record, &header)?;
+
         php.and_then(|php| self.start_supervisor(&php, name, record, &folder))
-            .map_err(|it| self.reject(it))
+            .map_err(|error| self.reject(error))
     }
 
-    fn start_supervisor(&self, php: &Path, name: &Name, record: File, folder: &Folder) -> Result {
+    /// Starts the process that runs the build and completes the record. It inherits the folder, and with it the claim.
+    fn start_supervisor(&self, php: &Path, name: &RecordName, record: File, folder: &RecordFolder) -> Result {
         let action = format!("start {}", php.display());
-        let job = Job {
+        let keys = self.values.keys.as_ref().ok_or(Error::NoKey)?;
+        let job = BuildJob {
             record: name.text(),
-            keys: self
-                .values
-                .keys
-                .as_ref()
-                .ok_or(Error::NoKey)?
-                .to_line()
-                .to_string(),
+            keys: keys.to_line().to_string(),
             php: php.into(),
             settings: self.pool.builder_settings(),
             application: self.application.into(),
             variables: self.values.variables.clone(),
             secrets: self.values.secrets.clone(),
         };
+
         let mut command = Command::new(php);
         command.env_clear().envs(self.pool.process.iter().cloned());
-        Role::Supervisor.give_to(
+        BuildRole::Supervisor.give_to(
             &mut command,
             &[("extension".into(), self.pool.own_extension.clone().into())],
         );
