@@ -1,4 +1,7 @@
-//! Reads the documents for each request, and decrypts, converts and checks them once per change.
+//! Gives a request the variables of the setting `cfgstore.env`, which lists keys of the store that hold documents.
+//!
+//! Each request checks whether those documents have changed. Only then are they decrypted, converted into a PHP array
+//! and checked again. The variables of a link take another way, through `declared`.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -18,27 +21,32 @@ use crate::failure::{Failure, Result};
 use crate::module::globals;
 use crate::read::{Reader, Store, Value};
 
-/// A worker alternates between virtual hosts, and between canary and baseline. The newest entry is kept at any size.
+/// A worker alternates between virtual hosts, and between a canary's values and the published ones, so it keeps several
+/// results. The newest one is kept at any size.
 const MAX_ENTRIES: usize = 256;
 const MAX_BYTES: usize = 4 << 20;
 
+/// The converted documents that one thread of PHP keeps between requests.
 #[derive(Default)]
-pub struct Cache {
+pub struct DocumentCache {
     newest_first: RefCell<VecDeque<Rc<Converted>>>,
     hasher: RandomState,
 }
 
+/// The variables of some documents, together with everything on which they depend.
 struct Converted {
     /// A virtual host with another keyring or login has another store, and must not get these values.
     store: Weak<Store>,
+    /// The value of `cfgstore.env`.
     keys: String,
+    /// The value of `cfgstore.env_allow`.
     allowed: String,
     /// The revision and hash of each document. Revisions alone repeat after a restore.
     versions: Vec<(i64, u64)>,
     variables: Value,
 }
 
-impl Cache {
+impl DocumentCache {
     /// Returns a new array of the variables.
     pub fn read(&self, keys: &str, allowed: &str) -> Result<*mut ZendHashTable> {
         let registry = &globals().registry;
@@ -47,39 +55,44 @@ impl Cache {
         if !scope.prefix().is_empty() {
             scope = registry.scope(&scope.store, Layers::single(Vec::new()));
         }
-        let (reader, mut versions) = (Reader::of(scope)?, Vec::new());
+        let reader = Reader::of(scope)?;
+
+        let mut versions = Vec::new();
         for key in php::items(keys) {
             let version = |entry: &Entry| Ok((entry.mod_revision, self.hasher.hash_one(entry.value)));
             versions.push(with_document(&reader, key, version)?);
         }
+
         let is_current = |known: &&Rc<Converted>| {
             known.versions == versions
-                && (&*known.keys, &*known.allowed) == (keys, allowed)
+                && known.keys == keys
+                && known.allowed == allowed
                 && known.store.as_ptr() == Rc::as_ptr(&reader.scope.store)
         };
         let known = self.newest_first.borrow().iter().find(is_current).cloned();
-        match known {
-            Some(known) => array_of(&known.variables),
-            None => array_of(
-                &self
-                    .keep(Converted::new(&reader, keys, allowed, versions)?)
-                    .variables,
-            ),
-        }
+        let converted = match known {
+            Some(known) => known,
+            None => self.keep(Converted::new(&reader, keys, allowed, versions)?),
+        };
+        array_of(&converted.variables)
     }
 
+    /// Adds a result, and drops the oldest ones that no longer fit into the limits.
     fn keep(&self, converted: Converted) -> Rc<Converted> {
-        let (mut entries, mut size_bytes) = (self.newest_first.borrow_mut(), converted.variables.size_bytes);
+        let mut entries = self.newest_first.borrow_mut();
+        let mut size_bytes = converted.variables.size_bytes;
         entries.truncate(MAX_ENTRIES - 1);
         entries.retain(|entry| {
             size_bytes += entry.variables.size_bytes;
             size_bytes <= MAX_BYTES
         });
+
         entries.push_front(Rc::new(converted));
         entries[0].clone()
     }
 }
 
+/// Calls `body` with the store's entry for a document, which must exist.
 fn with_document<T>(reader: &Reader, key: &str, body: impl FnOnce(&Entry) -> Result<T>) -> Result<T> {
     reader.with_entry(key.as_bytes(), |entry| {
         body(entry.ok_or_else(|| php::missing(key))?)
@@ -96,7 +109,9 @@ impl Converted {
         }
         let (variables, left_out) = variables.checked_for_php(allowed)?;
         super::left_out::log_of_documents(&Problem::lines(&left_out))?;
-        let texts: BTreeMap<_, _> = (variables.iter())
+
+        let texts: BTreeMap<_, _> = variables
+            .iter()
             .map(|(name, variable)| (name, String::from_utf8_lossy(&variable.value)))
             .collect();
         Ok(Converted {
@@ -109,15 +124,16 @@ impl Converted {
     }
 }
 
-/// Converts a map of texts.
+/// Converts a map of texts into an immutable PHP array, which outlasts the request.
 pub fn value_of(texts: &impl serde::Serialize) -> Result<Value> {
-    let plan = (serde_json::to_vec(texts).ok())
+    let plan = serde_json::to_vec(texts)
+        .ok()
         .and_then(|json| Plan::of_json(&json))
         .ok_or_else(|| Failure::internal("the variables are not JSON"))?;
     Ok(Value::of_plan(&plan))
 }
 
-/// Returns a new array with a result of [`value_of`].
+/// Copies a result of [`value_of`] into a new array, which the request may change.
 pub fn array_of(variables: &Value) -> Result<*mut ZendHashTable> {
     // SAFETY: the value is an array.
     protect(|| unsafe { ffi::zend_array_dup(variables.zval.value.arr) })

@@ -1,4 +1,7 @@
-//! Links and `cfgstore.env_children`: replaces `environ` while PHP starts a program. It is never used with threads.
+//! Passes a request's variables on to the programs that it starts with `exec()` and its relatives.
+//!
+//! The variables are not in the process's environment, which later requests share. So `environ` is replaced only while
+//! PHP starts a program. This serves links and `cfgstore.env_children`, and is never used with threads.
 
 use std::cell::Cell;
 use std::ffi::{CStr, c_char};
@@ -14,7 +17,10 @@ use crate::engine::zval;
 #[derive(Default)]
 pub struct Children(Cell<Option<Replacement>>);
 
+/// Owns the list to which `environ` points, and the lines in it. They hold secrets, and are wiped when they are
+/// dropped.
 struct Replacement {
+    /// The former value of `environ`.
     original: *mut *const c_char,
     _pointers: Vec<*const c_char>,
     _lines: Vec<Zeroizing<Vec<u8>>>,
@@ -24,6 +30,7 @@ impl Children {
     /// Adds the variables to the process's environment until [`Children::restore`].
     pub fn expose(&self, variables: &ZendHashTable) {
         self.restore();
+
         let lines: Vec<_> = zval::entries(variables)
             .filter_map(|(name, value)| {
                 Some([name?, b"=", zval::bytes(zval::as_string(value)?), b"\0"].concat())
@@ -31,6 +38,8 @@ impl Children {
             .map(Zeroizing::new)
             .collect();
         let mut pointers: Vec<*const c_char> = lines.iter().map(|line| line.as_ptr().cast()).collect();
+
+        // Add the process's own variables, unless the request has one of the same name, and then swap the lists.
         // SAFETY: no other thread runs, and `environ` is null or a list of C strings that ends with null.
         let original = unsafe {
             let mut next = sys::environ;
@@ -44,6 +53,7 @@ impl Children {
             pointers.push(ptr::null());
             ptr::replace(&raw mut sys::environ, pointers.as_mut_ptr())
         };
+
         self.0.set(Some(Replacement {
             original,
             _pointers: pointers,
@@ -51,7 +61,7 @@ impl Children {
         }));
     }
 
-    /// Returns whether the variables were exposed.
+    /// Puts the process's own environment back. Returns whether the variables were exposed.
     pub fn restore(&self) -> bool {
         let Some(replacement) = self.0.take() else {
             return false;

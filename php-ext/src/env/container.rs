@@ -1,4 +1,8 @@
-//! Tells a container's entrypoint and agent what has got the variables of the container's start.
+//! Tells a container's entrypoint and agent that a PHP has started in it, and which variables its configuration uses.
+//!
+//! The entrypoint passes the stored variables to its command once, at the container's start. A web server's requests
+//! follow later changes. But a PHP command, and a `${NAME}` in an ini file, keep the old values, so the host's status
+//! must know about them.
 
 use std::fs;
 
@@ -10,13 +14,14 @@ use super::expanded;
 use super::facts::{AT_START, has_shell};
 use super::supervision::own_command;
 
-/// Each takes a note, of which the page has 1,024.
+/// Each variable takes one note, and the container has room for 1,024 notes.
 const MAX_NAMES: usize = 256;
-/// The starts of their processes' names.
+/// The names of web servers' processes begin with one of these.
 const WEB_SERVERS: [&str; 6] = ["apache2", "frankenphp", "httpd", "lsphp", "php-cgi", "php-fpm"];
 
+/// Runs at module startup. It does nothing unless this PHP descends from the entrypoint, and has its variables.
 pub fn startup() {
-    // Cron passes no variables on.
+    // A job of cron has none of the entrypoint's variables, because cron passes none on.
     if AT_START.inherited.is_empty() {
         return;
     }
@@ -32,11 +37,11 @@ pub fn startup() {
     let ancestors = Vec::from_iter(
         ancestors
             .take_while(|process| *process != entrypoint)
-            .map(name_of),
+            .map(program_name),
     );
     let is_below = |program: &str| ancestors.iter().any(|name| name.starts_with(program));
 
-    // A request passes the stored values on.
+    // A command below a web server was started by a request, which has passed the stored values on.
     let is_server = !has_shell();
     if !is_server && WEB_SERVERS.into_iter().any(is_below) {
         return;
@@ -48,7 +53,7 @@ pub fn startup() {
         news.push(Fact::PhpStarted { is_server });
     }
 
-    // `cfgctl env run --watch` starts its program again with new values.
+    // Below `cfgctl env run --watch` nothing stays old, because that starts its program again with new values.
     if !is_below("cfgctl") {
         super::user_ini::startup();
         let names = expanded::names().into_iter().take(MAX_NAMES);
@@ -62,6 +67,6 @@ pub fn startup() {
     }
 }
 
-fn name_of(process: u32) -> String {
+fn program_name(process: u32) -> String {
     fs::read_to_string(format!("/proc/{process}/comm")).unwrap_or_default()
 }

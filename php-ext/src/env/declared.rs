@@ -1,4 +1,11 @@
-//! Reads a declared environment for each request, and decrypts and resolves it once per change.
+//! Gives a request the variables of its link's environment, which an administrator has declared in the store.
+//!
+//! They come from the *mirror*, the host's live copy of the store in shared memory, or during an outage from the copy
+//! that the host has saved on disk. Each request checks whether they have changed. Only then are the secrets decrypted
+//! and the references resolved again.
+//!
+//! While a release runs, some requests are its *canaries* and get new values. So one environment may have several
+//! [`Variant`]s at a time.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -19,7 +26,7 @@ use foldhash::fast::RandomState;
 
 use super::config_cache::Origin;
 use super::host_files::HostFiles;
-use super::{cache, config_cache, facts, inherited, left_out};
+use super::{cache, config_cache, facts, inherited, left_out, wording};
 use crate::engine::zval;
 use crate::failure::{Result, invalid};
 use crate::module::globals;
@@ -29,42 +36,56 @@ use crate::read::{Reader, Scope, Store, Value};
 const MAX_ENVIRONMENTS: usize = 256;
 const MAX_VARIANTS: usize = 8;
 
+/// The environments that one thread of PHP keeps between requests.
 #[derive(Default)]
-pub struct Cache {
-    by_target: RefCell<HashMap<String, Vec<Rc<Known>>, RandomState>>,
-    oldest_first: RefCell<VecDeque<Rc<Known>>>,
+pub struct EnvironmentCache {
+    /// The key is a link's environment with its options.
+    by_target: RefCell<HashMap<String, Vec<Rc<CachedEnvironment>>, RandomState>>,
+    /// The same entries, in the order in which they give way to new ones.
+    oldest_first: RefCell<VecDeque<Rc<CachedEnvironment>>>,
 }
 
-struct Known {
+/// One environment, as the requests with the same store, link options and `cfgstore.env_allow` see it.
+struct CachedEnvironment {
     /// A virtual host with another login has another store, and must not get these values.
     store: Weak<Store>,
+    /// Whether the link covers all scripts, as in a container.
     is_of_everything: bool,
+    /// The value of `cfgstore.env_allow`.
     allowed: String,
     name: Name,
+    /// The prefix of the variables' keys.
     folder: String,
     files: HostFiles,
+    /// The newest comes first.
     variants: RefCell<VecDeque<Rc<Variant>>>,
 }
 
-/// The variables for the requests that read the same candidates.
+/// The finished variables for the requests that are canaries of the same releases, or of none.
 pub struct Variant {
+    /// Those releases.
     pub canaries: Vec<i64>,
-    /// The last view in which it was current.
+    /// The last view of the mirror in which the variables were current.
     view: Cell<u64>,
-    version: [u64; 3],
-    /// It changes with the stored values and with the overrides.
+    version: StoredVersion,
+    /// A number that changes with the stored values and with the host's overrides.
     pub digest: u64,
-    /// What a process with these variables records.
+    /// What a process with these variables records for `cfgctl env status`.
     pub recorded: Values,
+    /// Whether the variables come from the host's saved copy.
     pub is_saved: bool,
+    /// The variables as an immutable PHP array.
     pub variables: Value,
+    /// The stored `APP_ENV`.
     pub app_env: Option<String>,
+    /// The names of the secrets.
     pub secrets: BTreeSet<String>,
     /// `None` unless its requests may use `cache-config`.
     pub origin: Option<Origin>,
 }
 
 impl Variant {
+    /// Returns a copy of the variables as text.
     pub fn values(&self) -> dotenv::Values {
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
         let entries = zval::as_array(&self.variables.zval)
@@ -78,70 +99,98 @@ impl Variant {
 
 /// What a command changes about its variables. It reads them only once, so the cache need not tell purposes apart.
 pub struct Purpose<'a> {
-    /// For Symfony's dump. If the secrets were missing instead, it would copy them from the previous one.
+    /// Whether each secret is an empty string, as for the command with which Symfony dumps its variables to disk. If
+    /// the secrets were missing instead, it would copy them from its previous dump.
     pub empties_secrets: bool,
     /// The site that a tool passes to its children.
     pub tool_site: Option<&'a Path>,
 }
 
-/// Identifies the variables where the mirror does not list its changes, as after the release of a lock. The withdrawal
-/// of a permission or an encryption key changes the result too.
-fn version(store: &Store, folder: &str, is_canary: bool) -> Result<[u64; 3]> {
-    let snapshot = store.snapshot()?;
-    let withdrawal = snapshot.withdrawn_before().load(Ordering::Acquire);
-    Ok([
-        snapshot.mirror_id(),
-        withdrawal,
-        digest(&snapshot, folder, is_canary)?,
-    ])
+/// Identifies the stored variables where the mirror does not list its changes, as after the release of a lock.
+#[derive(Clone, Copy, PartialEq)]
+struct StoredVersion {
+    mirror_id: u64,
+    /// This changes with the withdrawal of a permission or an encryption key.
+    withdrawal: u64,
+    digest: u64,
 }
 
-impl Cache {
+impl StoredVersion {
+    fn of_mirror(store: &Store, folder: &str, is_canary: bool) -> Result<StoredVersion> {
+        let snapshot = store.snapshot()?;
+        let withdrawal = snapshot.withdrawn_before().load(Ordering::Acquire);
+        Ok(StoredVersion {
+            mirror_id: snapshot.mirror_id(),
+            withdrawal,
+            digest: digest(&snapshot, folder, is_canary)?,
+        })
+    }
+
+    fn of_saved(saved: &SavedCopy) -> StoredVersion {
+        StoredVersion {
+            mirror_id: 0,
+            withdrawal: 0,
+            digest: saved.digest,
+        }
+    }
+}
+
+impl EnvironmentCache {
+    /// Returns the current variables of a link. `allowed` is the value of `cfgstore.env_allow`.
     pub fn read(&self, link: &Link, allowed: &str, purpose: &Purpose<'_>) -> Result<Rc<Variant>> {
         let scope = globals().registry.default_scope()?;
         let store = &scope.store;
-        let known = self.known(store, link, allowed)?;
-        if known.files.is_due(store) && known.files.check(store, &known.name)? {
-            known.variants.take();
+        let environment = self.find_or_add(store, link, allowed)?;
+
+        // Other overrides, or a switch to or from the saved copy, outdate all variants.
+        if environment.files.is_due(store) && environment.files.check(store, &environment.name)? {
+            environment.variants.take();
         }
+
+        // The loop repeats only if a read of the mirror fails, and the saved copy takes its place.
         loop {
-            let saved = known.files.saved.borrow().clone();
+            let saved = environment.files.saved.borrow().clone();
             if let Some(saved) = saved {
-                return known.of_saved(&saved, link, purpose);
+                return environment.of_saved(&saved, link, purpose);
             }
-            let has_copy = match known.of_mirror(scope.clone(), link, purpose) {
-                Err(failure) => known.files.recover(failure, store, &known.name)?,
+
+            let has_copy = match environment.of_mirror(scope.clone(), link, purpose) {
+                Err(failure) => environment.files.recover(failure, store, &environment.name)?,
                 variant => return variant,
             };
             if !has_copy {
                 store.refresh_mirror()?;
-                return known.of_mirror(scope.clone(), link, purpose);
+                return environment.of_mirror(scope.clone(), link, purpose);
             }
-            known.variants.take();
+            environment.variants.take();
         }
     }
 
-    fn known(&self, store: &Rc<Store>, link: &Link, allowed: &str) -> Result<Rc<Known>> {
-        let mut all = self.by_target.borrow_mut();
-        let is_wanted = |it: &&Rc<Known>| {
-            it.store.as_ptr() == Rc::as_ptr(store)
-                && it.is_of_everything == link.is_of_everything()
-                && it.allowed == allowed
+    fn find_or_add(&self, store: &Rc<Store>, link: &Link, allowed: &str) -> Result<Rc<CachedEnvironment>> {
+        let mut by_target = self.by_target.borrow_mut();
+        let is_wanted = |cached: &&Rc<CachedEnvironment>| {
+            cached.store.as_ptr() == Rc::as_ptr(store)
+                && cached.is_of_everything == link.is_of_everything()
+                && cached.allowed == allowed
         };
-        if let Some(known) = all.get(&link.target).and_then(|it| it.iter().find(is_wanted)) {
-            return Ok(known.clone());
-        }
-        let name: Name = link.environment().parse().map_err(Error::from)?;
-        let mut order = self.oldest_first.borrow_mut();
-        if order.len() >= MAX_ENVIRONMENTS
-            && let Some(oldest) = order.pop_front()
+        if let Some(same_target) = by_target.get(&link.target)
+            && let Some(cached) = same_target.iter().find(is_wanted)
         {
-            all.retain(|_, same_target| {
-                same_target.retain(|it| !Rc::ptr_eq(it, &oldest));
+            return Ok(cached.clone());
+        }
+
+        let name: Name = link.environment().parse().map_err(Error::from)?;
+        let mut oldest_first = self.oldest_first.borrow_mut();
+        if oldest_first.len() >= MAX_ENVIRONMENTS
+            && let Some(oldest) = oldest_first.pop_front()
+        {
+            by_target.retain(|_, same_target| {
+                same_target.retain(|cached| !Rc::ptr_eq(cached, &oldest));
                 !same_target.is_empty()
             });
         }
-        let known = Rc::new(Known {
+
+        let added = Rc::new(CachedEnvironment {
             store: Rc::downgrade(store),
             is_of_everything: link.is_of_everything(),
             allowed: allowed.into(),
@@ -150,47 +199,58 @@ impl Cache {
             files: HostFiles::default(),
             variants: RefCell::default(),
         });
-        all.entry(link.target.clone()).or_default().push(known.clone());
-        order.push_back(known.clone());
-        Ok(known)
+        by_target
+            .entry(link.target.clone())
+            .or_default()
+            .push(added.clone());
+        oldest_first.push_back(added.clone());
+        Ok(added)
     }
 }
 
-impl Known {
+impl CachedEnvironment {
+    /// Returns the request's variables from the mirror.
     #[inline]
     fn of_mirror(&self, scope: Rc<Scope>, link: &Link, purpose: &Purpose<'_>) -> Result<Rc<Variant>> {
         let reader = Reader::of(scope)?;
         let store = &reader.scope.store;
+
+        // Find the releases whose canary this request is. Once none is running, their variants can go.
         let canaries = reader.canaries(&self.folder)?;
         let has_release = canaries.is_some();
         let canaries = canaries.unwrap_or_else(|| {
-            self.variants.borrow_mut().retain(|it| it.canaries.is_empty());
+            self.variants
+                .borrow_mut()
+                .retain(|variant| variant.canaries.is_empty());
             Vec::new()
         });
+
+        // Use the last variant again if it is still current. The mirror's list of changes is the cheaper proof of that.
         let last = self
             .variants
             .borrow()
             .iter()
-            .find(|it| it.canaries == canaries)
+            .find(|variant| variant.canaries == canaries)
             .cloned();
-        let version = || version(store, &self.folder, !canaries.is_empty());
-        let variant = match last {
-            Some(last)
-                if reader.is_folder_unchanged(last.view.get(), &self.folder)
-                    || last.version == version()? =>
-            {
-                last
-            }
-            _ => {
-                let version = version()?;
-                let variables =
-                    reader.with_folder(&self.folder, |it| Ok(store.source().variables(&self.name, it)?))?;
-                let origin = Origin::is_needed(link)
-                    .then(|| Origin::of_mirror(store, &self.name))
-                    .transpose()?;
-                self.add(variables, canaries, version, origin, link, purpose)?
-            }
+        let present_version = || StoredVersion::of_mirror(store, &self.folder, !canaries.is_empty());
+        let variant = if let Some(last) = last
+            && (reader.is_folder_unchanged(last.view.get(), &self.folder)
+                || last.version == present_version()?)
+        {
+            last
+        } else {
+            let version = present_version()?;
+            let variables = reader.with_folder(&self.folder, |entries| {
+                Ok(store.source().variables(&self.name, entries)?)
+            })?;
+            let origin = if Origin::is_needed(link) {
+                Some(Origin::of_mirror(store, &self.name)?)
+            } else {
+                None
+            };
+            self.add(variables, canaries, version, origin, link, purpose)?
         };
+
         variant.view.set(store.view());
         if let Some(origin) = &variant.origin {
             origin.follow_releases(has_release);
@@ -199,6 +259,7 @@ impl Known {
         Ok(variant)
     }
 
+    /// Returns the variables from the host's saved copy. That has no canaries, and so only one variant.
     #[cold]
     fn of_saved(&self, saved: &Rc<SavedCopy>, link: &Link, purpose: &Purpose<'_>) -> Result<Rc<Variant>> {
         if let Some(only) = self.variants.borrow().front() {
@@ -208,86 +269,100 @@ impl Known {
         self.add(
             Variables::of_saved(&self.name, saved)?,
             Vec::new(),
-            [0, 0, saved.digest],
+            StoredVersion::of_saved(saved),
             origin,
             link,
             purpose,
         )
     }
 
+    /// Applies the host's overrides to the stored variables, resolves them, and keeps the result as a new variant.
     #[cold]
     fn add(
         &self,
         variables: Variables,
         canaries: Vec<i64>,
-        version: [u64; 3],
+        version: StoredVersion,
         origin: Option<Origin>,
         link: &Link,
         purpose: &Purpose<'_>,
     ) -> Result<Rc<Variant>> {
-        let own = |name: &str, is_secret| {
+        // The values that this process uses in place of the stored ones.
+        let own_value = |name: &str, is_secret| {
             inherited::of_shell(name).or_else(|| (is_secret && purpose.empties_secrets).then(String::new))
         };
         let overrides = self.files.overrides.borrow().clone();
         let variables = variables.overridden_by(&overrides)?;
-        let fingerprint = variables.fingerprint();
-        let mut resolved = variables.resolve(own)?;
+        let stored_fingerprint = variables.fingerprint();
+        let mut resolved = variables.resolve(own_value)?;
         left_out::log_of_link(link, &resolved.keep_allowed(&self.allowed))?;
-        let [.., stored_digest] = version;
+
+        // The status must not take emptied secrets for variables of the shell that outrank them.
+        let fingerprint = if purpose.empties_secrets {
+            stored_fingerprint
+        } else {
+            resolved.fingerprint
+        };
         let variant = Rc::new(Variant {
             canaries,
             view: Cell::default(),
             version,
-            digest: stored_digest ^ overrides.digest(),
+            digest: version.digest ^ overrides.digest(),
             recorded: Values {
                 tag: Tag::of(&self.name),
-                fingerprint: if purpose.empties_secrets {
-                    fingerprint
-                } else {
-                    resolved.fingerprint
-                },
+                fingerprint,
             },
             is_saved: self.files.saved.borrow().is_some(),
             app_env: resolved.values.get(APP_ENV).cloned(),
             secrets: std::mem::take(&mut resolved.secrets),
-            variables: convert(resolved, link, purpose)?,
+            variables: to_php_array(resolved, link, purpose)?,
             origin,
         });
+
         let mut variants = self.variants.borrow_mut();
-        variants.retain(|it| it.canaries != variant.canaries);
+        variants.retain(|older| older.canaries != variant.canaries);
         variants.truncate(MAX_VARIANTS - 1);
         variants.push_front(variant.clone());
         Ok(variant)
     }
 }
 
+/// Builds the array that requests get: the stored variables, and those with which the link steers Laravel and children.
 #[cold]
-fn convert(resolved: Resolved, link: &Link, purpose: &Purpose<'_>) -> Result<Value> {
+fn to_php_array(resolved: Resolved, link: &Link, purpose: &Purpose<'_>) -> Result<Value> {
     if resolved.values.is_empty() {
         return Err(invalid("cfgstore.env_allow allows none of its variables"));
     }
     let Resolved {
-        mut values, left_out, ..
+        mut values,
+        left_out: reserved_names,
+        ..
     } = resolved;
-    let line = |name| format!("{name} is reserved; run `cfgctl env allow` or `cfgctl env unset`");
-    left_out::log_of_link(link, &Vec::from_iter(left_out.iter().map(line)))?;
+    let problems = reserved_names.iter().map(|name| wording::reserved_name(name));
+    left_out::log_of_link(link, &Vec::from_iter(problems))?;
+
+    // The shell's variables outrank the stored ones, and are in the process already.
     values.retain(|name, _| inherited::of_shell(name).is_none());
-    // For a directory, `cfgctl env link` has named these. No command sees what a container's start script exports.
+
+    // The stored ones outrank those of a web server. For a directory, `cfgctl env link` has warned of that. But no
+    // command sees what a container's start script exports.
     if link.is_of_everything() {
-        let replaced = values
+        let problems = values
             .iter()
-            .filter(|(name, value)| inherited::server_has_other(name, value));
-        let line = |(name, _)| {
-            format!("the web server's own {name} differs from the stored one; remove one of them")
-        };
-        left_out::log_of_link(link, &Vec::from_iter(replaced.map(line)))?;
+            .filter(|(name, value)| inherited::server_has_other(name, value))
+            .map(|(name, _)| wording::differs_from_server(name));
+        left_out::log_of_link(link, &Vec::from_iter(problems))?;
     }
+
+    // Keep Laravel away from a cache on disk, which would freeze the values.
     if !link.has(KEEP_CONFIG_CACHE) {
         values.insert(CONFIG_CACHE_VARIABLE.into(), config_cache::PATH.into());
     }
     if Origin::is_needed(link) {
         values.insert(config_cache::VARIABLE.into(), "1".into());
     }
+
+    // Tell PHP children what they need to find their own link, and to recognise these variables as inherited.
     if globals().env.links.has_setting() {
         values.insert(PARENT_LINK.into(), link.target.clone());
     }
@@ -298,5 +373,6 @@ fn convert(resolved: Resolved, link: &Link, purpose: &Purpose<'_>) -> Result<Val
         mark::protect_from_files(&mut values);
     }
     mark::add(&mut values);
+
     cache::value_of(&values)
 }

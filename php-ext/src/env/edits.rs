@@ -8,17 +8,16 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_link_usage::notes::{Event, version_of};
-use cfgstore_link_usage::wording::edit_advice;
+use cfgstore_links::Place;
 use cfgstore_links::deployment::is_same;
 use cfgstore_links::dotenv::{self, AsSite};
-use cfgstore_links::{Place, log_line};
 use ext_php_rs::types::Zval;
 use ext_php_rs::zend::ExecuteData;
 
 use super::declared::Variant;
 use super::hooks::Original;
 use super::sys::{self, Handler};
-use super::{left_out, notes};
+use super::{left_out, notes, wording};
 use crate::engine::{arguments, zval};
 use crate::failure::{Result, boundary, ignore_panic};
 use crate::module::globals;
@@ -27,13 +26,15 @@ use crate::module::globals;
 const MAX_DEPTH: usize = 5;
 const MAX_OPEN_FILES: usize = 8;
 
-/// Each function with the position of the argument that names the written file.
+/// The functions that write a whole file. Each wrapper has its own index, and the position of the argument with the
+/// path.
 const WRITERS: [(&CStr, Handler); 3] = [
     (c"file_put_contents", write::<0, 0>),
     (c"rename", write::<1, 1>),
     (c"copy", write::<2, 1>),
 ];
-/// The other functions may put a cache with older values in place.
+/// The index of `file_put_contents()`. Only it shows that Laravel's cache was built anew, because the other functions
+/// may put a cache with older values in place.
 const PUT_CONTENTS: usize = 0;
 static ORIGINALS: [Original<Handler>; WRITERS.len()] = [const { Original::new() }; WRITERS.len()];
 static FOPEN: Original<Handler> = Original::new();
@@ -44,6 +45,8 @@ pub struct Edits(RefCell<Vec<(PathBuf, Lines)>>);
 
 type Lines = std::collections::BTreeMap<String, dotenv::Line>;
 
+/// Installs the wrappers.
+///
 /// # Safety
 /// It may be called only once for an engine.
 pub unsafe fn wrap_functions() {
@@ -81,6 +84,8 @@ fn may_be_dotenv(path: &[u8]) -> bool {
     last_bytes.any(|byte| *byte == b'.') && dotenv::is_dotenv(as_path(path))
 }
 
+/// Wraps one of [`WRITERS`]. It compares a dotenv file before and after the call. It also notices when Laravel writes
+/// the configuration cache that its link lets it keep.
 unsafe extern "C" fn write<const INDEX: usize, const POSITION: usize>(
     frame: *mut ExecuteData,
     result: *mut Zval,
@@ -103,7 +108,7 @@ unsafe extern "C" fn write<const INDEX: usize, const POSITION: usize>(
     }
 }
 
-/// The script writes later, so the end of the request compares the file.
+/// Wraps `fopen()`. The script writes only later, so the end of the request compares the file.
 unsafe extern "C" fn fopen(frame: *mut ExecuteData, result: *mut Zval) {
     // SAFETY: the arguments are the engine's.
     unsafe {
@@ -143,7 +148,7 @@ impl Edits {
         }
     }
 
-    /// Reports the edits so far.
+    /// Compares the remembered files with what they have now, and reports the edits that have no effect.
     #[inline]
     pub fn finish(&self) -> Result {
         if self.0.borrow().is_empty() {
@@ -159,6 +164,7 @@ impl Edits {
     }
 }
 
+/// Names the variables whose lines were edited in a file, if the link outranks them.
 #[cold]
 fn report(place: &Place, variant: &Variant, written: &Path, before: &Lines) -> Result {
     let Some((files, file)) = site_files_with(place, variant, written) else {
@@ -168,6 +174,7 @@ fn report(place: &Place, variant: &Variant, written: &Path, before: &Lines) -> R
     let names = dotenv::ignored(&AsSite, &files, &stored, &variant.secrets).remove(&file);
     let names = names.unwrap_or_default();
 
+    // The status names all ignored lines of the file, but the log only those that this edit has changed.
     let after = dotenv::lines(&AsSite, std::slice::from_ref(&file), &stored);
     let value_in = |lines: &Lines, name: &str| lines.get(name).map(|line| line.value.clone());
     let is_edited = |name: &&str| value_in(before, name) != value_in(&after, name);
@@ -176,13 +183,7 @@ fn report(place: &Place, variant: &Variant, written: &Path, before: &Lines) -> R
         return Ok(());
     }
 
-    let environment = place.link.environment();
-    let cause = format!(
-        "this edit of {} has no effect, because {environment} outranks it: {}",
-        file.display(),
-        edited.join(", ")
-    );
-    let advice = edit_advice(environment, &file.to_string_lossy());
+    let line = wording::edit_outranked(&place.link, &file, &edited);
     let event = Event::Edited {
         version: version_of(&file).unwrap_or_default(),
         revision: globals().registry.default_scope()?.store.revision(),
@@ -190,7 +191,7 @@ fn report(place: &Place, variant: &Variant, written: &Path, before: &Lines) -> R
         names,
     };
     notes::save(&place.link, event);
-    left_out::write(log_line(&cause, &advice))
+    left_out::write(line)
 }
 
 /// Returns the dotenv files of the script's application, and the one among them that was written.

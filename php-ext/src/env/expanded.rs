@@ -1,4 +1,8 @@
-//! Finds the variables that the configuration of this PHP names, and that it therefore expands once, at its start.
+//! Finds the variables that PHP's own configuration uses, as in `session.save_path = ${REDIS_URL}`.
+//!
+//! PHP expands those once, at its start, so a later change in the store does not reach them. A container reports their
+//! names, and the status then asks for a restart. PHP keeps only the expanded text, so this file reads the ini files,
+//! php-fpm's pools and Apache's configuration again.
 
 use std::collections::BTreeSet;
 use std::ffi::{CStr, CString, OsStr, c_char};
@@ -9,11 +13,12 @@ use std::{env, fs};
 use super::sys;
 use crate::engine::sapi_name;
 
-/// php-fpm has the same limit.
+/// The limit for nested `include` lines. php-fpm has the same one.
 const MAX_INCLUDE_DEPTH: u32 = 5;
 const APACHE_FILES: [&str; 2] = ["apache2.conf", "*-enabled/*.conf"];
 
-/// Must run during PHP's startup, before php-fpm has replaced its command line.
+/// Returns the names of those variables. It must run during PHP's startup, before php-fpm has replaced its command
+/// line.
 pub fn names() -> BTreeSet<String> {
     // SAFETY: each result is null or a C string.
     let [main_file, further_files, arguments] = [
@@ -31,6 +36,7 @@ pub fn names() -> BTreeSet<String> {
     }
 
     let mut found = BTreeSet::from_iter(texts.iter().flat_map(|text| text.lines()).flat_map(in_ini_line));
+
     if sapi_name() == "apache2handler" {
         let folder = PathBuf::from(env::var_os("APACHE_CONFDIR").unwrap_or("/etc/apache2".into()));
         for file in APACHE_FILES
@@ -43,19 +49,21 @@ pub fn names() -> BTreeSet<String> {
     found
 }
 
+/// Returns the variables that a line of an ini file or of a pool expands.
 fn in_ini_line(line: &str) -> Vec<String> {
     let line = without_literals(line);
     let (key, value) = line.split_once('=').unwrap_or_default();
-    match key
+    let assigned_variable = key
         .trim()
         .strip_prefix("env[")
-        .and_then(|rest| rest.strip_suffix(']'))
-    {
+        .and_then(|rest| rest.strip_suffix(']'));
+    match assigned_variable {
         Some(name) => in_variable(name, value.trim()),
         None => references(&line),
     }
 }
 
+/// Returns the variables that a line of Apache's configuration expands for PHP.
 fn in_apache_line(line: &str) -> Vec<String> {
     let words = Vec::from_iter(line.split_whitespace().map(|word| word.trim_matches('"')));
     match words[..] {
@@ -67,6 +75,8 @@ fn in_apache_line(line: &str) -> Vec<String> {
     }
 }
 
+/// Returns the variables that a line such as `env[NAME] = $OTHER` expands.
+///
 /// A request gets the stored value in place of a variable with the same name, so only one under another name stays old.
 fn in_variable(name: &str, value: &str) -> Vec<String> {
     let mut found = match value.strip_prefix('$') {
@@ -77,7 +87,8 @@ fn in_variable(name: &str, value: &str) -> Vec<String> {
     found
 }
 
-/// Drops a comment, the text in single quotes, and the double quotes.
+/// Reduces an ini line to the parts in which PHP expands variables. It drops a comment, the text in single quotes,
+/// escaped characters, and the double quotes.
 fn without_literals(line: &str) -> String {
     let mut kept = String::new();
     let mut quote = None;
@@ -105,7 +116,7 @@ fn references(text: &str) -> Vec<String> {
     names.map(|name| name.trim().into()).collect()
 }
 
-/// Returns php-fpm's own file, and all that it includes.
+/// Returns the text of php-fpm's main file, and of all files that it includes.
 fn pool_texts() -> Vec<String> {
     let line = read(Path::new("/proc/self/cmdline"));
     let words = Vec::from_iter(line.split('\0'));
@@ -114,7 +125,7 @@ fn pool_texts() -> Vec<String> {
     let mut files = match (option(&words, 'y', "--fpm-config"), &own_prefix) {
         (Some(file), _) => vec![file],
         (None, Some(prefix)) => vec![prefix.join("etc/php-fpm.conf")],
-        // Debian has it beside php.ini.
+        // The default is in the system's folder for configuration, but Debian has the file beside php.ini.
         (None, None) => Vec::from(
             [c"PHP_SYSCONFDIR", c"PHP_CONFIG_FILE_PATH"].map(|name| folder_in(name).join("php-fpm.conf")),
         ),
@@ -131,14 +142,19 @@ fn pool_texts() -> Vec<String> {
     texts
 }
 
+/// Returns the pattern of an `include` line.
 fn included(line: &str) -> Option<&str> {
     let (key, value) = line.split(';').next()?.split_once('=')?;
-    (key.trim() == "include").then(|| value.trim().trim_matches(['"', '\'']))
+    if key.trim() != "include" {
+        return None;
+    }
+    Some(value.trim().trim_matches(['"', '\'']))
 }
 
 /// Returns the value of an option, as in `--prefix DIR`, `--prefix=DIR`, `-pDIR` and `-Fp DIR`.
 fn option(words: &[&str], short: char, long: &str) -> Option<PathBuf> {
     words.iter().enumerate().find_map(|(position, word)| {
+        // These options of php-fpm take no value, and so may share the dash.
         let after_flags = word
             .strip_prefix('-')?
             .trim_start_matches(['D', 'F', 'O', 'R', 'e', 'n']);
@@ -150,6 +166,7 @@ fn option(words: &[&str], short: char, long: &str) -> Option<PathBuf> {
     })
 }
 
+/// Returns the folder that one of PHP's constants names.
 fn folder_in(constant: &CStr) -> PathBuf {
     // SAFETY: the name is a C string, and the result is null or another.
     unsafe { text_at(sys::cfg_string_constant(constant.as_ptr())) }.into()
@@ -165,7 +182,7 @@ unsafe fn text_at(pointer: *const c_char) -> String {
     unsafe { CStr::from_ptr(pointer) }.to_string_lossy().into()
 }
 
-/// A pipe is left to its real reader.
+/// Returns the text of a regular file, or nothing. A pipe is left to its real reader.
 fn read(file: &Path) -> String {
     if !file.is_file() {
         return String::new();
@@ -173,6 +190,7 @@ fn read(file: &Path) -> String {
     String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into()
 }
 
+/// Returns the paths that match a pattern of the shell.
 fn glob(pattern: &Path) -> Vec<PathBuf> {
     let Ok(pattern) = CString::new(pattern.as_os_str().as_bytes()) else {
         return Vec::new();

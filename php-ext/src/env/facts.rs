@@ -1,4 +1,6 @@
-//! Asks the engine for the facts from which `cfgstore_links` decides.
+//! Asks PHP's engine what is running: which kind of server, which script, and with which arguments and variables.
+//!
+//! From these facts, `cfgstore_links` decides whether the script gets the variables of a link.
 
 use std::ffi::{CStr, OsStr};
 use std::os::unix::ffi::OsStrExt;
@@ -18,6 +20,7 @@ const WITHOUT_SCRIPT: &str = "Standard input code";
 /// What PHP was started with. php-fpm clears the variables of its workers, so its master reads them.
 pub static AT_START: LazyLock<Process> = LazyLock::new(Process::current);
 
+/// The kind of program in which this PHP runs.
 pub static SAPI: LazyLock<Sapi> = LazyLock::new(|| match sapi_name() {
     "cli" | "phpdbg" => Sapi::CommandLine,
     "cli-server" => Sapi::BuiltInServer,
@@ -25,6 +28,7 @@ pub static SAPI: LazyLock<Sapi> = LazyLock::new(|| match sapi_name() {
     _ => Sapi::OtherServer,
 });
 
+/// PHP's server APIs, as far as they differ for links.
 #[derive(PartialEq)]
 pub enum Sapi {
     CommandLine,
@@ -33,18 +37,20 @@ pub enum Sapi {
     OtherServer,
 }
 
-/// Returns whether the process's own variables outrank the stored ones. Such a PHP has one thread.
+/// Returns whether a shell has started this PHP, whose variables then outrank the stored ones. Such a PHP has one
+/// thread.
 pub fn has_shell() -> bool {
     matches!(*SAPI, Sapi::CommandLine | Sapi::BuiltInServer)
 }
 
 /// Returns whether a test may be reading this process's output.
 pub fn is_in_test_run() -> bool {
-    std::env::var_os(SWITCH).is_some_and(|it| it == "off")
+    std::env::var_os(SWITCH).is_some_and(|switch| switch == "off")
         || own_ancestors().iter().any(test_runners::is_runner)
 }
 
-/// A request with `cfgstore.env` never asks for a decision, because nothing else matters then.
+/// Returns the facts about a program. `has_documents` is always false, because a request with `cfgstore.env` never asks
+/// for a decision.
 pub fn of<'a>(program: Program<'a>, links: &'a Links) -> Facts<'a> {
     Facts {
         program,
@@ -73,6 +79,7 @@ pub fn script<'a>() -> Option<&'a Path> {
     )))
 }
 
+/// Decides what the running web request gets.
 pub fn decide_for_request(script: Option<&Path>, links: &Links) -> Decision {
     let app_env = server_variable(c"APP_ENV").map(CStr::to_string_lossy);
     let request = Request {
@@ -88,24 +95,30 @@ pub fn server_variable<'a>(name: &CStr) -> Option<&'a CStr> {
     // SAFETY: the name is a C string of that length, and the result is null or a C string.
     unsafe {
         let value = sys::cfg_server_variable(name.as_ptr(), name.count_bytes());
-        value.as_ref().map(|it| CStr::from_ptr(it))
+        value.as_ref().map(|text| CStr::from_ptr(text))
     }
 }
 
+/// Returns the command line of this PHP.
 pub fn command() -> Command {
     // SAFETY: each argument is a C string, and null follows the last.
     let words = (0..).map_while(|at| unsafe { Some(CStr::from_ptr(sys::cfg_argument(at).as_ref()?)) });
-    let mut words = words.map(|it| it.to_string_lossy().into_owned());
+    let mut words = words.map(|word| word.to_string_lossy().into_owned());
+
     // PHP has resolved the script's symbolic links, such as that of a shared `vendor`. The first word still has them.
-    let typed = match words.next() {
-        // Another user can put a file of this name into the working directory, but not into the root.
+    let typed_script = match words.next() {
+        // Code without a file must match no link. Another user can put a file of this name into the working directory,
+        // but not into the root.
         Some(word) if word == WITHOUT_SCRIPT => Some(Path::new("/").join(word)),
         word => word
-            .and_then(|it| std::path::absolute(it).ok())
-            .filter(|it| it.is_file()),
+            .and_then(|word| std::path::absolute(word).ok())
+            .filter(|path| path.is_file()),
     };
+
     Command {
-        script: typed.or_else(|| script().map(Into::into)).unwrap_or_default(),
+        script: typed_script
+            .or_else(|| script().map(Into::into))
+            .unwrap_or_default(),
         arguments: words.collect(),
         directory: std::env::current_dir().unwrap_or_default(),
     }

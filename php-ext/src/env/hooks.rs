@@ -1,6 +1,11 @@
 //! Wraps the engine's functions through which a script starts, or meets its environment.
 //!
-//! The wrapped functions can bail out, so a wrapper owns nothing while it calls one.
+//! A request's variables are in an array of their own, and not in the process's environment. These wrappers read them
+//! before the first script is compiled, and lay them over `getenv()`, `$_ENV`, `$_SERVER` and the programs that the
+//! script starts.
+//!
+//! The wrapped functions can *bail out*: PHP leaves them with `longjmp` after a fatal error, and no destructor runs. So
+//! a wrapper owns nothing while it calls one.
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::ptr;
@@ -30,6 +35,8 @@ impl<F: Copy> Original<F> {
         Original(AtomicPtr::new(ptr::null_mut()))
     }
 
+    /// Puts `wrapper` into `place`, and remembers the function that was there.
+    ///
     /// # Safety
     /// `place` must be null, or hold a function other than the wrapper.
     pub unsafe fn wrap(&self, place: *mut F, wrapper: F) {
@@ -51,6 +58,7 @@ impl<F: Copy> Original<F> {
     }
 }
 
+/// The functions of PHP that start another program.
 const SPAWNERS: [(&CStr, Handler); 8] = [
     (c"exec", spawn::<0>),
     (c"passthru", spawn::<1>),
@@ -70,6 +78,7 @@ static CREATE: [Original<CreateGlobal>; 2] = [const { Original::new() }; 2];
 static COMPILE_FILE: Original<CompileFile> = Original::new();
 static COMPILE_STRING: Original<CompileString> = Original::new();
 
+/// It is false if the extension was loaded too late to wrap PHP's functions. No request gets variables then.
 pub static ARE_FUNCTIONS_WRAPPED: AtomicBool = AtomicBool::new(false);
 static IS_COMPILER_WRAPPED: Mutex<bool> = Mutex::new(false);
 
@@ -83,6 +92,7 @@ pub fn startup() {
     inherited::startup();
     super::container::startup();
     globals().env.links.read();
+
     *IS_COMPILER_WRAPPED.lock().ignore_poison() = false;
     let is_early = !sys::php_get_module_initialized();
     ARE_FUNCTIONS_WRAPPED.store(is_early, Ordering::Relaxed);
@@ -91,7 +101,8 @@ pub fn startup() {
     }
 }
 
-/// Wraps the compiler for the first request that has variables. Opcache skips earlier wrappers for cached scripts.
+/// Wraps the compiler for the first request that has variables. This cannot happen at startup, because opcache
+/// skips earlier wrappers for cached scripts.
 pub fn install() {
     let mut is_wrapped = IS_COMPILER_WRAPPED.lock().ignore_poison();
     if std::mem::replace(&mut *is_wrapped, true) {
@@ -120,6 +131,7 @@ fn wrap_functions() {
     }
 }
 
+/// Reads the request's variables if that is still pending, and then compiles. Returns null if the read has failed.
 #[inline(always)]
 fn with_variables(compile: impl FnOnce() -> *mut c_void) -> *mut c_void {
     // Another thread may just have installed the wrapper, and the engine has read its address without any ordering.
@@ -131,20 +143,25 @@ fn with_variables(compile: impl FnOnce() -> *mut c_void) -> *mut c_void {
     compile()
 }
 
+/// Wraps the compiler of files. A result of null means that the request has been stopped.
 unsafe extern "C" fn compile_file(file: *mut c_void, kind: c_int) -> *mut c_void {
     // SAFETY: the arguments are the engine's.
     with_variables(|| unsafe {
         match sys::cfg_file_name(file).as_ref() {
+            // Laravel requires its configuration cache, which exists only in memory.
             Some(name) if config_cache::is_cache(name) => compile_config_cache(name),
+            // A script that has the variables must not go on to run tests.
             Some(name)
                 if starts_phpunit(zval::bytes(name))
                     && boundary(|| globals().env.refuse_tests()).is_none() =>
             {
                 ptr::null_mut()
             }
+            // Laravel may be loading a cache from disk, which no change of the variables reaches.
             Some(name) if is_named_like_cache(zval::bytes(name)) && !check_for_own_cache(name) => {
                 ptr::null_mut()
             }
+            // A command may be including the settings of another site.
             Some(name) if globals().env.opened.is_watching.get() && !opened::may_read(name.val.as_ptr()) => {
                 ptr::null_mut()
             }
@@ -153,7 +170,7 @@ unsafe extern "C" fn compile_file(file: *mut c_void, kind: c_int) -> *mut c_void
     })
 }
 
-/// The wrapper above runs for every script, and must stay small.
+/// This is a function of its own, because [`compile_file`] runs for every script and must stay small.
 #[inline(never)]
 fn compile_config_cache(name: &ZendStr) -> *mut c_void {
     boundary(|| globals().env.config_cache.compile(name)).unwrap_or(ptr::null_mut())
@@ -170,6 +187,7 @@ unsafe extern "C" fn compile_string(code: *mut ZendStr, name: *const c_char, pos
     with_variables(|| unsafe { COMPILE_STRING.get()(code, name, position) })
 }
 
+/// Wraps the callback with which the engine creates `$_SERVER` or `$_ENV`, and adds the variables to the new array.
 unsafe extern "C" fn create<const IS_SERVER: bool>(name: *mut ZendStr) -> bool {
     let env = &globals().env;
     // SAFETY: the argument is the engine's, and the superglobal is writable.
@@ -188,22 +206,26 @@ unsafe extern "C" fn create<const IS_SERVER: bool>(name: *mut ZendStr) -> bool {
 unsafe extern "C" fn getenv(frame: *mut ExecuteData, result: *mut Zval) {
     // SAFETY: the arguments are the engine's.
     unsafe {
-        match globals().env.table.get().is_null() {
-            true => GETENV.get()(frame, result),
-            false => getenv_with_variables(frame, result),
+        if globals().env.table.get().is_null() {
+            GETENV.get()(frame, result);
+        } else {
+            getenv_with_variables(frame, result);
         }
     }
 }
 
+/// Answers `getenv()` from the request's variables, and from the process for any other name.
 #[inline(never)]
 unsafe extern "C" fn getenv_with_variables(frame: *mut ExecuteData, result: *mut Zval) {
     let env = &globals().env;
     // SAFETY: the arguments are the engine's, and the table lasts for the request.
     unsafe {
-        let answer = move || {
+        // This sets the result if the first argument names one of the request's variables.
+        let answer_from_table = move || {
             let name = zval::as_string(arguments::of_frame(&mut *frame).first()?)?;
             let value = ffi::zend_hash_find(env.table.get(), ptr::from_ref(name).cast_mut()).as_ref()?;
             if ext_php_rs::PHP_ZTS && zval::type_of(value) == ffi::IS_FALSE {
+                // The table hides a variable that the process cannot remove.
                 (*result).set_bool(false);
             } else if zval::is_refcounted(value) || zval::is_refcounted(&*result) {
                 // The JIT assumes that getenv() returns no string with several references.
@@ -214,21 +236,27 @@ unsafe extern "C" fn getenv_with_variables(frame: *mut ExecuteData, result: *mut
             }
             Some(())
         };
-        if arguments::of_frame(&mut *frame).len() == 1 && answer().is_some() {
+
+        if arguments::of_frame(&mut *frame).len() == 1 && answer_from_table().is_some() {
             return;
         }
-        // This checks the arguments, and converts the name to a string in place.
+
+        // PHP's own function checks the arguments, and converts the name to a string in place. Without a name, it
+        // returns an array, to which the request's variables are added.
         GETENV.get()(frame, result);
-        if !cfg_has_exception() && answer().is_none() {
+        if !cfg_has_exception() && answer_from_table().is_none() {
             env.add_to(result);
         }
     }
 }
 
+/// Wraps `putenv()`, so that a script can also change or remove one of the request's variables.
 unsafe extern "C" fn putenv(frame: *mut ExecuteData, result: *mut Zval) {
     let env = &globals().env;
-    // An output handler can get here during system().
-    let (table, was_exposed) = (env.table.get(), env.children.restore());
+    let table = env.table.get();
+    // An output handler can get here during system(), while `environ` is replaced for the child.
+    let was_exposed = env.children.restore();
+
     // SAFETY: the arguments are the engine's. The table lasts for the request, and exists if it was exposed.
     unsafe {
         PUTENV.get()(frame, result);
@@ -242,14 +270,17 @@ unsafe extern "C" fn putenv(frame: *mut ExecuteData, result: *mut Zval) {
             let name = parts.next().unwrap_or_default();
             let stored = ffi::zend_hash_str_find(table, name.as_ptr().cast(), name.len());
             match parts.next() {
+                // The name is none of the request's variables, but its value may come from `.env`.
                 Some(value) if stored.is_null() && env.is_linked_command() => {
                     boundary(|| inherited::mark_if_from_file(frame, table, name, value));
                 }
                 _ if stored.is_null() => {}
+                // `NAME=VALUE` replaces one of the request's variables, and `NAME` removes it.
                 Some(value) => sys::cfg_replace_with_string(stored, value.as_ptr(), value.len()),
                 None => _ = ffi::zend_hash_str_del(table, name.as_ptr().cast(), name.len()),
             }
         }
+
         if was_exposed {
             ignore_panic(|| env.children.expose(&*table));
         }
@@ -260,13 +291,15 @@ unsafe extern "C" fn putenv(frame: *mut ExecuteData, result: *mut Zval) {
 unsafe extern "C" fn phpinfo(frame: *mut ExecuteData, result: *mut Zval) {
     // SAFETY: the arguments are the engine's.
     unsafe {
-        match globals().env.granted().is_some() {
-            true => sys::cfg_phpinfo_without_variables(frame, result),
-            false => PHPINFO.get()(frame, result),
+        if globals().env.granted().is_some() {
+            sys::cfg_phpinfo_without_variables(frame, result);
+        } else {
+            PHPINFO.get()(frame, result);
         }
     }
 }
 
+/// Wraps one of [`SPAWNERS`], so that the new program inherits the request's variables.
 unsafe extern "C" fn spawn<const INDEX: usize>(frame: *mut ExecuteData, result: *mut Zval) {
     let env = &globals().env;
     // SAFETY: the arguments are the engine's.
@@ -274,7 +307,9 @@ unsafe extern "C" fn spawn<const INDEX: usize>(frame: *mut ExecuteData, result: 
     if ext_php_rs::PHP_ZTS || env.table.get().is_null() || !env.reaches_children() {
         return call();
     }
+
     boundary(|| {
+        // An output handler may start a program while another one runs. The outer call then restores `environ`.
         let is_nested = env.children.restore();
         // SAFETY: the table lasts for the request.
         env.children.expose(unsafe { &*env.table.get() });

@@ -1,4 +1,8 @@
-//! Keeps what the host's disk has for one environment: its overrides, and its saved copy while that is needed.
+//! Keeps what the host's disk has for one environment, beside the *mirror*, its live copy of the store in shared
+//! memory.
+//!
+//! *Overrides* are values that outrank the store on this host. The *saved copy* has the last known variables, and
+//! serves requests while the mirror is missing or lacks the environment, as after a reboot during an outage.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -17,35 +21,43 @@ use crate::read::{Store, now_ms};
 #[derive(Default)]
 pub struct HostFiles {
     next_check_ms: Cell<u64>,
+    /// It is `None` while the mirror serves the environment.
     pub saved: RefCell<Option<Rc<SavedCopy>>>,
     pub overrides: RefCell<SealedOverrides>,
 }
 
 impl HostFiles {
+    /// Returns whether it is time for [`HostFiles::check`]. That is once a second, and at once when the server has
+    /// returned.
     #[inline]
     pub fn is_due(&self, store: &Store) -> bool {
         let uses_copy = self.saved.borrow().is_some();
         if (uses_copy || store.source().is_publisher_late()) && store.follow_returned_server() {
             return true;
         }
-        // Each request has its own settings.
-        now_ms() >= self.next_check_ms.get() || uses_copy && refuses_stale()
+        // Each request has its own settings, so this one may refuse a copy that the last one has used.
+        now_ms() >= self.next_check_ms.get() || (uses_copy && refuses_stale())
     }
 
-    /// Returns whether anything has changed.
+    /// Reads the files again. Returns whether anything has changed.
     #[cold]
     pub fn check(&self, store: &Store, name: &Name) -> Result<bool> {
         let saved = self.needed_copy(store, name)?;
         let overrides = store.source().overrides(name)?;
-        let has_other_copy = self.take(saved, store, name)?;
+        let has_other_copy = self.switch_to(saved, store, name)?;
         self.next_check_ms.set(now_ms() + CHECK_EVERY_MS);
-        Ok(self.overrides.replace(overrides.clone()) != overrides || has_other_copy)
+
+        let has_other_overrides = self.overrides.replace(overrides.clone()) != overrides;
+        Ok(has_other_overrides || has_other_copy)
     }
 
+    /// Returns the saved copy if requests must use it instead of the mirror.
     fn needed_copy(&self, store: &Store, name: &Name) -> Result<Option<SavedCopy>> {
         if refuses_stale() {
             return Ok(None);
         }
+
+        // The copy serves if the host has no mirror, or if that cannot be read.
         let without_mirror = store.source_for_wait().saved_without_mirror(name)?;
         if without_mirror.is_some() {
             return Ok(without_mirror);
@@ -54,6 +66,8 @@ impl HostFiles {
             Err(Failure::Store(error)) => return Ok(Some(store.source().saved_after(*error, name)?)),
             other => other?,
         }
+
+        // A readable mirror may still be older than the copy, or lack the environment.
         if self.saved.borrow().is_none() && store.source().is_confirmed() {
             return Ok(None);
         }
@@ -69,21 +83,24 @@ impl HostFiles {
             Failure::Store(error) if !refuses_stale() => error,
             other => return Err(other),
         };
+
         let source = store.source();
         let saved = match source
             .snapshot()
-            .and_then(|it| source.saved_in_place_of(it, name))
+            .and_then(|snapshot| source.saved_in_place_of(snapshot, name))
         {
             Some(saved) => saved,
             None if is_outage(&error) => source.saved_after(*error, name)?,
             None => return Ok(false),
         };
         drop(source);
-        self.take(Some(saved), store, name)?;
+
+        self.switch_to(Some(saved), store, name)?;
         Ok(true)
     }
 
-    fn take(&self, saved: Option<SavedCopy>, store: &Store, name: &Name) -> Result<bool> {
+    /// Serves a saved copy from now on, or the mirror for `None`. Returns whether that is a change.
+    fn switch_to(&self, saved: Option<SavedCopy>, store: &Store, name: &Name) -> Result<bool> {
         if let Some(copy) = &saved {
             let mut cause = format!(
                 "using this host's saved copy of {name}, of revision {}",
@@ -103,7 +120,8 @@ impl HostFiles {
     }
 }
 
-/// Nobody knows whether a saved copy is still current.
+/// Returns whether the request has asked to fail rather than get stale values. It cannot use a saved copy then, because
+/// nobody knows whether that is still current.
 fn refuses_stale() -> bool {
     let settings = &globals().settings;
     settings.throw_on_stale.get() && !settings.stale_after.get().is_zero()

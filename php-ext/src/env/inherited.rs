@@ -1,4 +1,9 @@
-//! Tells the shell's variables from those that a linked parent has passed on, as Symfony's Process does with `$_ENV`.
+//! Tells a process's own variables from those that a linked parent has passed on, as Symfony's Process does with
+//! `$_ENV`.
+//!
+//! A shell's variables outrank the stored ones. Those of a linked parent must not: they may be old, belong to another
+//! site, or give a test the real database. The parent *marks* them with a list of hashes in one more variable, and this
+//! process drops them.
 
 use std::env;
 use std::ffi::CString;
@@ -19,7 +24,7 @@ use crate::failure::Result;
 
 const MAX_MARK_BYTES: usize = 64 << 10;
 
-/// Takes the marked variables from a command, which may be a test.
+/// Runs at module startup. It removes the marked variables from a command at once, because that may be a test.
 pub fn startup() {
     LazyLock::force(&AT_START);
     if !has_shell() {
@@ -27,6 +32,7 @@ pub fn startup() {
     }
     super::supervision::startup();
     drop_marked(false);
+
     // SAFETY: only one thread runs. This command sets the name again if it is a tool itself.
     unsafe { env::remove_var(TOOL_SITE) };
     if let Some(link) = &AT_START.parent_link {
@@ -35,7 +41,7 @@ pub fn startup() {
     }
 }
 
-/// Returns the value that outranks a stored one.
+/// Returns the shell's value of a variable, which outranks the stored one. A web server has none.
 pub fn of_shell(name: &str) -> Option<String> {
     if has_shell() {
         AT_START.of_shell(name)
@@ -44,12 +50,14 @@ pub fn of_shell(name: &str) -> Option<String> {
     }
 }
 
-/// Returns whether the web server's process has its own value. A threaded one cannot drop the inherited values to tell.
+/// Returns whether the web server's process has another value for a variable than the stored one. With threads it
+/// cannot drop the inherited values, and so cannot tell.
 pub fn server_has_other(name: &str, stored: &str) -> bool {
-    !ext_php_rs::PHP_ZTS && !has_shell() && env::var_os(name).is_some_and(|it| it != stored)
+    !ext_php_rs::PHP_ZTS && !has_shell() && env::var_os(name).is_some_and(|own| own != stored)
 }
 
-/// Marks a value from `.env`. A child would take it for the shell's, and miss a variable that is stored later.
+/// Adds a variable to the mark if phpdotenv has just set it from `.env`. Otherwise a child would take the value for the
+/// shell's, and would miss a variable of that name that is stored later.
 ///
 /// # Safety
 /// `frame` must be that of a running `putenv()`, and `table` the request's variables.
@@ -62,18 +70,26 @@ pub unsafe fn mark_if_from_file(
     // SAFETY: the caller guarantees its pointers, and each superglobal is null or writable.
     unsafe {
         let caller = sys::cfg_calling_class(frame, 1).as_ref().map(zval::bytes);
-        let is_from_file = caller.is_some_and(|it| it.starts_with(DOTENV_NAMESPACE));
+        if !caller.is_some_and(|class| class.starts_with(DOTENV_NAMESPACE)) {
+            return Ok(());
+        }
+
         let mark = zval::find(&*table, MARK.as_bytes())
             .and_then(zval::as_string)
             .map(zval::bytes);
-        let Some(mark) = mark.filter(|it| is_from_file && it.len() < MAX_MARK_BYTES) else {
+        let Some(mark) = mark.filter(|mark| mark.len() < MAX_MARK_BYTES) else {
             return Ok(());
         };
         let mark = [mark, b",", hash(name, value).as_bytes()].concat();
+
+        // A child may get its variables from `$_SERVER`, `$_ENV` or the table, so each needs the new mark.
         protect(|| {
-            let superglobals = [true, false].into_iter().map(|it| sys::cfg_superglobal(it));
-            let arrays = superglobals.filter(|it| it.as_ref().and_then(zval::as_array).is_some());
-            for array in arrays.map(|it| sys::cfg_reserve(it, 0)).chain([table]) {
+            let superglobals = [true, false]
+                .into_iter()
+                .map(|is_server| sys::cfg_superglobal(is_server))
+                .filter(|global| global.as_ref().and_then(zval::as_array).is_some())
+                .map(|global| sys::cfg_reserve(global, 0));
+            for array in superglobals.chain([table]) {
                 if let Some(old) = ffi::zend_hash_str_find(array, MARK.as_ptr().cast(), MARK.len()).as_mut() {
                     sys::cfg_replace_with_string(old, mark.as_ptr(), mark.len());
                 }
@@ -83,6 +99,8 @@ pub unsafe fn mark_if_from_file(
 }
 
 /// Removes the marked variables from the process, which must have one thread.
+///
+/// `has_own_source` says whether the pool has `cfgstore.env` or `cfgstore.environment`.
 pub fn drop_marked(has_own_source: bool) {
     // A pool's `env[NAME] = $NAME` passes a variable on without the mark. A pool with its own source of variables
     // more likely sets the same value by itself, and would not get it back.
@@ -90,7 +108,7 @@ pub fn drop_marked(has_own_source: bool) {
         return;
     }
     for (name, value) in &AT_START.inherited {
-        if env::var_os(name).is_some_and(|it| it == *value) {
+        if env::var_os(name).is_some_and(|present| present == *value) {
             // SAFETY: only one thread runs.
             unsafe { env::remove_var(name) };
         }
@@ -103,7 +121,9 @@ pub fn must_hide() -> bool {
     ext_php_rs::PHP_ZTS && !AT_START.inherited.is_empty() && !has_shell()
 }
 
-/// Adds `false`, which is `getenv()`'s answer for a missing name, for each such variable that the request's link lacks.
+/// Hides the marked variables that the request's link lacks, where the process cannot remove them. It adds `false` for
+/// each, which is `getenv()`'s answer for a missing name.
+///
 /// Otherwise `cfgctl env unset` would bring back the value with which a container has started.
 ///
 /// # Safety
@@ -115,8 +135,10 @@ pub unsafe fn hide_marked(table: *mut ZendHashTable) -> Result {
         if zval::find(unsafe { &*table }, name).is_some() {
             continue;
         }
-        let of_server = CString::new(name).ok().and_then(|it| server_variable(&it));
-        if of_server.is_none_or(|it| it.to_bytes() == value.as_bytes()) {
+
+        // If the web server sets another value for this request, that one stays visible.
+        let server_value = CString::new(name).ok().and_then(|name| server_variable(&name));
+        if server_value.is_none_or(|text| text.to_bytes() == value.as_bytes()) {
             // SAFETY: as above, and the name comes with its length.
             protect(|| unsafe {
                 sys::cfg_set_variable(table, name.as_ptr(), name.len(), std::ptr::null(), 0)

@@ -1,4 +1,7 @@
-//! Reports the variables that a script does not get. A PHP warning could reach the page, or become an exception.
+//! Tells the user about variables that a script does not get, and about other problems with its environment.
+//!
+//! The reports go to PHP's error log, because a PHP warning could reach the page, or become an exception. Every request
+//! would find the same problem again, so most reports appear only once an hour.
 
 use std::ffi::CString;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -17,9 +20,11 @@ use crate::read::now_ms;
 
 const INTERVAL_MS: u32 = 3_600_000;
 
-/// Each word has half of a report's hash, and its time. Workers share them, because each new one finds the same problems.
+/// The recent reports. Each word has half of a report's hash, and then its time. A web server's workers share this
+/// memory, because each new worker finds the same problems.
 static LOGGED: LazyLock<Option<&[AtomicU64]>> = LazyLock::new(|| cfgstore_local::shared_words(512));
 
+/// Creates the shared memory before the web server forks its workers.
 pub fn startup() {
     LazyLock::force(&LOGGED);
 }
@@ -30,7 +35,7 @@ pub fn log_of_documents(problems: &[String]) -> Result {
     log_hourly(&Vec::from_iter(problems.iter().map(line)))
 }
 
-/// The same for a link.
+/// Reports the variables of a link that a request does not get.
 pub fn log_of_link(link: &Link, problems: &[String]) -> Result {
     let line = |problem| {
         log_line(
@@ -85,13 +90,20 @@ pub fn write(message: String) -> Result {
     engine::error_log(message)
 }
 
+/// Returns whether nobody has logged these lines within the last hour, and if so, notes that they are logged now.
 fn is_due(lines: &[String]) -> bool {
     let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(lines);
-    let (tag, now) = (hash >> 32, now_ms() as u32);
+    let tag = hash >> 32;
+    let now = now_ms() as u32;
+    let Some(words) = *LOGGED else {
+        return true;
+    };
+
+    // The update is atomic, so only one of several workers logs.
+    let word = &words[hash as usize % words.len()];
     let claim = |last: u64| {
         let is_recent = last >> 32 == tag && now.abs_diff(last as u32) < INTERVAL_MS;
         (!is_recent).then_some(tag << 32 | u64::from(now))
     };
-    let word = LOGGED.map(|words| &words[hash as usize % words.len()]);
-    word.is_none_or(|word| word.fetch_update(Relaxed, Relaxed, claim).is_ok())
+    word.fetch_update(Relaxed, Relaxed, claim).is_ok()
 }

@@ -1,4 +1,7 @@
 //! Obeys the decision of `cfgstore_links`: gives a request or a command its variables, withholds them, or stops it.
+//!
+//! That takes two steps. The decision is made when the request starts. The variables are read when it compiles its
+//! first script, because only then can a failure end the request without ending the worker.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,10 +18,11 @@ use ext_php_rs::types::ZendHashTable;
 
 use super::declared::{Purpose, Variant};
 use super::facts::{self, SAPI, Sapi};
-use super::{Environment, cache, config_cache, hooks, left_out, usage};
+use super::{Environment, cache, config_cache, hooks, left_out, usage, wording};
 use crate::failure::Result;
 
 impl Environment {
+    /// Decides what the starting request or command gets.
     #[inline(never)]
     pub(super) fn begin_with_links(&self) {
         if *SAPI == Sapi::CommandLine {
@@ -46,10 +50,11 @@ impl Environment {
             self.is_pending.set(true);
             hooks::install();
         }
-        self.keep(decision);
+        self.keep_decision(decision);
     }
 
-    fn keep(&self, decision: Decision) -> Rc<Decision> {
+    /// Stores a decision. For a test, it also turns the link off for the command's children.
+    fn keep_decision(&self, decision: Decision) -> Rc<Decision> {
         if *SAPI == Sapi::CommandLine && decision.reason.excludes_children() {
             // SAFETY: a command has one thread.
             unsafe { env::set_var(SWITCH, "off") };
@@ -62,11 +67,13 @@ impl Environment {
         self.decision.borrow().as_ref()?.granted().cloned()
     }
 
+    /// Returns the linked variables as the request got them.
     pub(super) fn variant(&self) -> Option<Rc<Variant>> {
         self.variant.borrow().clone()
     }
 
-    /// An application may build its kept cache in any command, or in a request.
+    /// Notes the values in Laravel's own cache, if that is the `written` file. An application may build the cache in
+    /// any command, or in a request.
     #[cold]
     pub(super) fn note_if_kept_cache(&self, written: &Path) {
         if let Some((place, variant)) = self.granted().zip(self.variant()) {
@@ -74,9 +81,11 @@ impl Environment {
         }
     }
 
-    /// Laravel passes its `.env` on with `putenv()`, so a link does the same.
+    /// Returns whether the programs that the request starts get its variables. Laravel passes its `.env` on with
+    /// `putenv()`, so a link does the same unless it has `no-children`.
     pub(super) fn reaches_children(&self) -> bool {
-        self.is_inherited.get() == Some(true) || self.granted().is_some_and(|it| !it.link.has(NO_CHILDREN))
+        self.passes_to_children.get() == Some(true)
+            || self.granted().is_some_and(|place| !place.link.has(NO_CHILDREN))
     }
 
     pub(super) fn is_linked_command(&self) -> bool {
@@ -89,11 +98,7 @@ impl Environment {
         let Some(place) = self.granted() else {
             return Ok(());
         };
-        let cause = format!(
-            "tests must not get the linked variables of {}",
-            place.link.environment()
-        );
-        left_out::stop(log_line(&cause, &format!("run this script with {SWITCH}=off")))
+        left_out::stop(wording::tests_refused(&place.link))
     }
 
     /// Returns a new array of the variables for a decision, or null.
@@ -102,25 +107,28 @@ impl Environment {
             return self.without_variables(decision);
         };
         let command = self.command.borrow().clone();
+
+        // A command from `docker exec` may come before the container's entrypoint is ready.
         if command.is_some() && !container::await_start() {
-            let line = log_line(
-                "this container has not got its variables yet",
-                "its log says what it waits for",
-            );
-            return left_out::stop(line).map(|()| ptr::null_mut());
+            return left_out::stop(wording::container_not_ready()).map(|()| ptr::null_mut());
         }
+
         let is_tool = matches!(decision.reason, Reason::Tool(_) | Reason::ChildOfTool);
         let purpose = Purpose {
             empties_secrets: command.as_deref().is_some_and(symfony::dumps_variables),
             tool_site: is_tool.then_some(&place.path),
         };
         let variant = self.declared.read(&place.link, allowed, &purpose)?;
+
+        // Only now is the stored APP_ENV known. A program that asks for another one gets nothing after all.
         if let Some(other) = decision.overruled_by(variant.app_env.as_deref()) {
             if command.is_some() {
                 self.usage.decline(variant.recorded)?;
             }
-            return self.without_variables(&self.keep(other));
+            return self.without_variables(&self.keep_decision(other));
         }
+
+        // Record which values this process has, and let a command watch for a change.
         if let Some(command) = command {
             if let Some(site) = purpose.tool_site {
                 // Even a child that gets no variables from its parent must not take those of another site.
@@ -135,6 +143,7 @@ impl Environment {
                 .begin_request(place, &variant, self.links.has_setting())?;
             self.notes.begin_request(&place.link);
         }
+
         self.variant.replace(Some(variant.clone()));
         if variant.origin.is_some() {
             self.config_cache.offer(&variant);
@@ -142,6 +151,7 @@ impl Environment {
         cache::array_of(&variant.variables)
     }
 
+    /// Obeys a decision that grants no variables. Returns the array that the script gets instead, or null.
     #[cold]
     fn without_variables(&self, decision: &Decision) -> Result<*mut ZendHashTable> {
         if decision.reason.is_logged() {
@@ -150,11 +160,12 @@ impl Environment {
         match decision.outcome() {
             Outcome::Stopped => left_out::stop(decision.log_line()).map(|()| ptr::null_mut()),
             Outcome::Withheld => {
+                // Laravel's cache on disk may hold the real values, so the script is sent to another path.
                 let mut variables =
                     BTreeMap::from([(laravel::CONFIG_CACHE_VARIABLE.into(), config_cache::PATH.into())]);
                 mark::add(&mut variables);
                 // $_SERVER may be older than the switch, and Symfony's Process passes on only what that has.
-                variables.extend(env::var(SWITCH).map(|it| (SWITCH.into(), it)));
+                variables.extend(env::var(SWITCH).map(|value| (SWITCH.into(), value)));
                 cache::array_of(&cache::value_of(&variables)?)
             }
             Outcome::Untouched | Outcome::Variables => Ok(ptr::null_mut()),
@@ -162,16 +173,15 @@ impl Environment {
     }
 }
 
-/// Without a link, these commands change or apply the dotenv files. Their user must learn that the link outranks those.
+/// Without a link, commands such as `key:generate` and `config:cache` change or apply the dotenv files. This tells
+/// their user that the link outranks those files.
 #[cold]
 fn report_unused_edits(command: &Command, place: &Place, variant: &Variant) -> Result {
     let environment = place.link.environment();
     if laravel::writes_app_key(command) && variant.values().contains_key(laravel::APP_KEY) {
-        let remedy = format!(
-            "to change it, keep the present key in APP_PREVIOUS_KEYS, run `php artisan key:generate --show`, and paste the key into `cfgctl env set {environment} APP_KEY`"
-        );
-        left_out::write(log_line("the stored APP_KEY outranks .env", &remedy))?;
+        left_out::write(wording::app_key_outranked(environment))?;
     }
+
     if frameworks::applies_dotenv(command)
         && let Some(application) = frameworks::application_of_console(&command.script)
     {

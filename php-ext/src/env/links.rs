@@ -1,4 +1,6 @@
-//! Keeps the host's links. The file system is asked at most once a second, so a new link needs no reload.
+//! Keeps the host's links, which say which directory's scripts get the variables of which environment.
+//!
+//! Their file is read again at most once a second. So a request rarely pays for it, and a new link needs no reload.
 
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
@@ -9,7 +11,8 @@ use cfgstore_links::file::{self, CHECK_EVERY_MS};
 
 use crate::read::now_ms;
 
-/// php-fpm clears the environment of its workers, so its master reads the links first.
+/// The path of the file, which a variable may choose. php-fpm clears the variables of its workers, so its master must
+/// read the links first.
 static FILE: LazyLock<PathBuf> = LazyLock::new(file::path);
 
 #[derive(Default)]
@@ -19,7 +22,7 @@ pub struct HostLinks {
 }
 
 impl HostLinks {
-    /// Reads the file if that is due.
+    /// Reads the file if that is due. It is not needed while `cfgstore.environment` outranks it.
     #[inline]
     pub fn refresh(&self) {
         if !self.has_setting() && now_ms() >= self.next_check_ms.get() {
@@ -33,6 +36,7 @@ impl HostLinks {
         self.known.borrow_mut().read(&FILE);
     }
 
+    /// Returns whether `cfgstore.environment` is set, which links every script.
     #[inline]
     pub fn has_setting(&self) -> bool {
         self.known.borrow().has_setting()

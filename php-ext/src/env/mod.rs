@@ -28,6 +28,7 @@ mod supervision;
 mod sys;
 mod usage;
 mod user_ini;
+mod wording;
 mod worker;
 
 use std::cell::{Cell, RefCell};
@@ -54,11 +55,15 @@ pub use hooks::startup;
 /// The settings and variables of one thread.
 #[derive(Default)]
 pub struct Environment {
+    /// The setting `cfgstore.env`: the keys of the documents that hold the variables.
     keys: RefCell<String>,
+    /// The setting `cfgstore.env_allow`: the names that a request may get.
     allowed: RefCell<String>,
-    /// `None` if `cfgstore.env_children` is invalid.
-    is_inherited: Cell<Option<bool>>,
+    /// The setting `cfgstore.env_children`, or `None` if its value is invalid.
+    passes_to_children: Cell<Option<bool>>,
+    /// Whether this worker has removed the variables that a linked parent has passed on.
     has_dropped_marked: Cell<bool>,
+    /// Whether the request's FastCGI parameters have tried to change one of these settings.
     has_fastcgi_setting: Cell<bool>,
     /// Whether the request's own files or parameters have tried to choose the store.
     has_own_store: Cell<bool>,
@@ -75,34 +80,55 @@ pub struct Environment {
     /// The linked variables as the request got them, whatever it has set since.
     variant: RefCell<Option<Rc<declared::Variant>>>,
     links: links::HostLinks,
-    opened: opened::Opened,
-    declared: declared::Cache,
+    opened: opened::FileWatch,
+    declared: declared::EnvironmentCache,
     config_cache: config_cache::ConfigCache,
     usage: usage::Usage,
     notes: notes::Notes,
     edits: edits::Edits,
     worker: worker::Worker,
-    cache: cache::Cache,
+    documents: cache::DocumentCache,
     children: children::Children,
 }
 
+/// A mistake in PHP's configuration, because of which a request must not get its variables. `wording` has the messages.
+#[derive(Clone, Copy)]
+enum Misconfiguration {
+    /// FastCGI parameters have tried to choose the variables.
+    SetByFastcgi,
+    /// A site's own files or parameters have tried to choose the store.
+    StoreChosenByRequest,
+    /// Only one pool loads the extension, so PHP's functions are not wrapped.
+    LoadedTooLate,
+    /// `cfgstore.env_children` is neither on nor off.
+    InvalidChildrenSetting,
+    /// `cfgstore.env_children` is on in a PHP with threads.
+    ChildrenWithThreads,
+}
+
 impl Environment {
+    /// Finds out whether the request gets variables. They are read later, when it compiles its first script.
     #[inline]
     pub fn begin_request(&self) {
+        // A background build of Laravel's configuration is given its variables.
         if self.config_cache.builder().is_some() {
             self.is_pending.set(true);
             return hooks::install();
         }
+
         let has_documents = !self.keys.borrow().is_empty() || self.has_fastcgi_setting.get();
         // All pools would inherit what a preload script reads.
         if !(has_documents || self.may_be_linked()) || cfg_is_preload_request() {
             return;
         }
-        // A container's entrypoint has passed them on. The server's master keeps them for its own configuration.
+
+        // A container's entrypoint has passed the stored variables on to the web server. A worker drops them at its
+        // first request, while the master keeps them for its own configuration.
         if !ext_php_rs::PHP_ZTS && !self.has_dropped_marked.replace(true) && !facts::has_shell() {
             user_ini::remember_given();
             inherited::drop_marked(has_documents || self.links.has_setting());
         }
+
         if has_documents {
             self.is_pending.set(true);
             hooks::install();
@@ -114,7 +140,7 @@ impl Environment {
     #[inline]
     fn may_be_linked(&self) -> bool {
         self.links.refresh();
-        !self.links.known.borrow().is_empty() || facts::AT_START.parent_link.is_some() && facts::has_shell()
+        !self.links.known.borrow().is_empty() || (facts::AT_START.parent_link.is_some() && facts::has_shell())
     }
 
     /// Runs after all PHP code.
@@ -123,6 +149,7 @@ impl Environment {
         self.is_pending.set(false);
         self.has_fastcgi_setting.set(false);
         self.has_own_store.set(false);
+
         // No script is left that a failure to log could stop.
         let _ = self.edits.finish();
         if self.decision.take().is_some() {
@@ -151,6 +178,7 @@ impl Environment {
         let is_undone = matches!(stage, INI_STAGE_DEACTIVATE | INI_STAGE_SHUTDOWN);
         self.has_own_store
             .set(is_by_request || (self.has_own_store.get() && !is_undone));
+
         let is_refused = is_by_request && (!self.keys.borrow().is_empty() || self.links.has_setting());
         if !is_refused && sys::cfg_is_fastcgi_change(entry, stage) {
             self.has_kept_store.set(true);
@@ -158,7 +186,8 @@ impl Environment {
         is_refused
     }
 
-    /// Ends the request on failure, because an application's defaults could select another database.
+    /// Reads the variables. It ends the request on failure, because an application's defaults could select another
+    /// database.
     fn load_or_fail(&self) -> Result {
         // A tracer may compile code during the read. It may also swallow the error, so the next script fails again.
         self.is_pending.set(false);
@@ -167,6 +196,7 @@ impl Environment {
         let Err(Failure::Store(error)) = result else {
             return result;
         };
+
         let message = if let Some(place) = self.granted() {
             // Only this count tells the cluster's status that one access rule lacks a key that its host has.
             crate::stats::count_exception(exceptions::class_name(error.kind));
@@ -182,46 +212,45 @@ impl Environment {
         left_out::stop(message)
     }
 
-    fn load(&self) -> Result {
+    #[inline]
+    fn misconfiguration(&self) -> Option<Misconfiguration> {
         if self.has_fastcgi_setting.get() {
-            return Err(invalid(
-                "the FastCGI parameters PHP_VALUE and PHP_ADMIN_VALUE cannot set it, because php-fpm would keep \
-                 the setting for other sites; use php_admin_value in a pool for this site",
-            ));
+            return Some(Misconfiguration::SetByFastcgi);
         }
         if self.has_own_store.get() || self.has_kept_store.get() {
-            return Err(invalid(
-                ".user.ini, .htaccess and FastCGI parameters cannot choose its store, keyring or login; \
-                 move these settings to php.ini or php_admin_value",
-            ));
+            return Some(Misconfiguration::StoreChosenByRequest);
         }
         if !hooks::ARE_FUNCTIONS_WRAPPED.load(Ordering::Relaxed) {
-            return Err(invalid(
-                "a pool has loaded the extension too late; put extension=cfgstore.so into php.ini",
-            ));
+            return Some(Misconfiguration::LoadedTooLate);
         }
-        match self.is_inherited.get() {
-            None => return Err(invalid("cfgstore.env_children must be on or off")),
-            Some(true) if ext_php_rs::PHP_ZTS => {
-                return Err(invalid(
-                    "cfgstore.env_children needs a PHP without threads; turn it off, and pass getenv() to proc_open()",
-                ));
-            }
-            _ => {}
+        match self.passes_to_children.get() {
+            None => Some(Misconfiguration::InvalidChildrenSetting),
+            Some(true) if ext_php_rs::PHP_ZTS => Some(Misconfiguration::ChildrenWithThreads),
+            Some(_) => None,
         }
+    }
+
+    /// Reads the variables from their source, and adds them to `$_SERVER` and `$_ENV`.
+    fn load(&self) -> Result {
+        if let Some(mistake) = self.misconfiguration() {
+            return Err(invalid(mistake.message()));
+        }
+
         if self.table.get().is_null() {
-            let (keys, allowed) = (self.keys.borrow().clone(), self.allowed.borrow().clone());
+            let keys = self.keys.borrow().clone();
+            let allowed = self.allowed.borrow().clone();
             let decision = self.decision.borrow().clone();
             self.table.set(match (decision, self.config_cache.builder()) {
                 (Some(decision), _) => self.read_linked(&decision, &allowed)?,
                 (None, Some(builder)) => builder.variables()?,
-                (None, None) => self.cache.read(&keys, &allowed)?,
+                (None, None) => self.documents.read(&keys, &allowed)?,
             });
             if inherited::must_hide() && !self.table.get().is_null() {
                 // SAFETY: these are the request's variables.
                 unsafe { inherited::hide_marked(self.table.get())? };
             }
         }
+
         // SAFETY: each pointer is null or a variable of the request.
         protect(|| unsafe {
             self.add_to(sys::cfg_superglobal(true));
@@ -266,7 +295,9 @@ unsafe fn merge(value: *mut Zval, table: *mut ZendHashTable) -> bool {
     true
 }
 
-/// Stores any value from an administrator. An invalid one fails on use, because the default would hide the mistake.
+/// The engine calls this when one of the settings about variables changes. Only an administrator may change them.
+///
+/// Any value is stored. An invalid one fails on use, because the default would hide the mistake.
 pub unsafe extern "C" fn on_modify(
     entry: *mut zend_ini_entry,
     value: *mut ZendStr,
@@ -277,18 +308,16 @@ pub unsafe extern "C" fn on_modify(
 ) -> c_int {
     let env = &globals().env;
     // SAFETY: the engine passes a registered entry, and a string or null.
-    let ((name, value), is_fastcgi) = unsafe {
-        (
-            name_and_value(entry, value),
-            sys::cfg_is_fastcgi_change(&*entry, stage),
-        )
-    };
+    let (name, value) = unsafe { name_and_value(entry, value) };
+    // SAFETY: the engine passes a registered entry.
+    let is_fastcgi = sys::cfg_is_fastcgi_change(unsafe { &*entry }, stage);
     if is_fastcgi {
         env.has_fastcgi_setting.set(true);
     }
     if is_fastcgi || is_by_application(stage) {
         return FAILURE;
     }
+
     ignore_panic(|| match name {
         b"cfgstore.env" => *env.keys.borrow_mut() = String::from_utf8_lossy(value).into(),
         b"cfgstore.environment" => env
@@ -297,7 +326,7 @@ pub unsafe extern "C" fn on_modify(
             .borrow_mut()
             .set_setting(&String::from_utf8_lossy(value)),
         b"cfgstore.env_allow" => *env.allowed.borrow_mut() = String::from_utf8_lossy(value).into(),
-        _ => env.is_inherited.set(parse_switch(value).ok()),
+        _ => env.passes_to_children.set(parse_switch(value).ok()),
     });
     SUCCESS
 }

@@ -1,4 +1,7 @@
-//! Leaves [notes](cfgstore_link_usage::notes) about the requests of this worker, for `cfgctl env status` and `env clean`.
+//! Leaves [notes](cfgstore_link_usage::notes) in shared memory about the requests of this worker.
+//!
+//! They tell `cfgctl env status` and `env clean` that a link really serves requests, or that Laravel loads a cache of
+//! its own, which hides the linked variables.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -9,13 +12,12 @@ use std::sync::LazyLock;
 
 use cfgstore_client::host::Process;
 use cfgstore_link_usage::notes::{Event, Note};
-use cfgstore_link_usage::wording::OWN_CACHE_ADVICE;
+use cfgstore_links::Link;
 use cfgstore_links::frameworks::laravel;
-use cfgstore_links::{Link, log_line};
 use foldhash::fast::RandomState;
 
 use super::facts::{SAPI, Sapi};
-use super::{left_out, sys};
+use super::{left_out, sys, wording};
 use crate::engine::{current_frame, zval};
 use crate::failure::Result;
 use crate::module::globals;
@@ -34,10 +36,12 @@ static SERVER: LazyLock<String> = LazyLock::new(|| {
     }
 });
 
+/// Remembers when this worker may write its next notes, so that most requests write none.
 #[derive(Default)]
 pub struct Notes {
     /// When the next request of each link's directory is noted.
     next_request_ms: RefCell<HashMap<OsString, u64, RandomState>>,
+    /// When Laravel's own cache is noted again.
     next_cache_ms: Cell<u64>,
 }
 
@@ -48,7 +52,7 @@ pub fn mirror_dir() -> Option<PathBuf> {
     source.mirror_dir().map(Path::to_owned)
 }
 
-/// Without a note, the status only says that it has seen nothing. So a failure is no error.
+/// Writes a note. A failure is no error, because without the note the status only says that it has seen nothing.
 pub fn save(link: &Link, event: Event) {
     if let Some(dir) = mirror_dir() {
         let _ = Note::new(link, event).save(&dir);
@@ -56,6 +60,7 @@ pub fn save(link: &Link, event: Event) {
 }
 
 impl Notes {
+    /// Notes that a link has served a request, unless this worker has done so recently.
     #[inline]
     pub fn begin_request(&self, link: &Link) {
         let next_ms = self
@@ -99,13 +104,8 @@ impl Notes {
         }
 
         self.next_cache_ms.set(now_ms() + REPEAT_MS);
-        let cause = format!(
-            "Laravel loads {}, which no change of {} reaches",
-            file.display(),
-            place.link.environment()
-        );
         save(&place.link, Event::OwnCache { file: file.into() });
-        left_out::log_hourly(&[log_line(&cause, OWN_CACHE_ADVICE)])
+        left_out::log_hourly(&[wording::own_cache_loaded(&place.link, file)])
     }
 }
 

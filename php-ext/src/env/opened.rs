@@ -1,4 +1,7 @@
-//! Shows the files that a command opens to [`Loads`], and obeys its answers. A web server never installs this hook.
+//! Watches the files that a command opens, so that it cannot mix one site's variables with another site's settings.
+//!
+//! [`OpenedFiles`] judges each file, and this module obeys: it logs a line, stops the command, or gives it the
+//! variables of the site that the file has revealed. A web server never installs this hook.
 
 use std::cell::{Cell, RefCell};
 use std::ffi::{CStr, OsStr, c_char};
@@ -6,24 +9,28 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use cfgstore_links::app_env::APP_ENV;
-use cfgstore_links::{Command, Decision, Loaded, Loads, Program, Running};
+use cfgstore_links::{Command, CommandState, Decision, FileVerdict, OpenedFiles, Program};
 
 use super::{Environment, facts, hooks, left_out, sys};
 use crate::engine::{current_frame, zval};
 use crate::failure::{Result, boundary, ignore_panic};
 use crate::module::globals;
 
+/// The watch over one command's files.
 #[derive(Default)]
-pub struct Opened {
+pub struct FileWatch {
+    /// Whether `files` is set. The compiler's wrapper asks this for every script.
     pub is_watching: Cell<bool>,
-    loads: RefCell<Option<Loads>>,
+    files: RefCell<Option<OpenedFiles>>,
 }
 
-impl Opened {
+impl FileWatch {
+    /// Starts the watch, unless no file can change what the command gets.
     pub fn watch(&self, command: &Command, decision: &Decision) {
-        let loads = Loads::of(command, decision);
-        self.is_watching.set(loads.is_some());
-        self.loads.replace(loads);
+        let files = OpenedFiles::of(command, decision);
+        self.is_watching.set(files.is_some());
+        self.files.replace(files);
+
         if self.is_watching.get() {
             // With opcache's file cache, only the compiler hears of an included script.
             hooks::install();
@@ -41,27 +48,27 @@ pub unsafe extern "C" fn may_read(path: *const c_char) -> bool {
     let env = &globals().env;
     // SAFETY: the caller guarantees this.
     let file = Path::new(OsStr::from_bytes(unsafe { CStr::from_ptr(path) }.to_bytes()));
+
     let mut is_concerned = false;
     ignore_panic(|| {
-        is_concerned = file.is_absolute()
-            && env
-                .opened
-                .loads
-                .borrow()
-                .as_ref()
-                .is_some_and(|it| it.concerns(file));
+        if file.is_absolute()
+            && let Some(files) = env.opened.files.borrow().as_ref()
+        {
+            is_concerned = files.concerns(file);
+        }
     });
     !is_concerned || boundary(|| env.before_reading(file)).is_some()
 }
 
 impl Environment {
+    /// Obeys the verdict about a file that the command is about to read.
     #[cold]
     fn before_reading(&self, file: &Path) -> Result {
         match self.check_file(file) {
-            None | Some(Loaded::Proceed) => Ok(()),
-            Some(Loaded::Log(line)) => left_out::write(line),
-            Some(Loaded::Stop(line)) => left_out::stop(line),
-            Some(Loaded::Decide(decision)) => {
+            None | Some(FileVerdict::Proceed) => Ok(()),
+            Some(FileVerdict::Log(line)) => left_out::write(line),
+            Some(FileVerdict::Stop(line)) => left_out::stop(line),
+            Some(FileVerdict::Decide(decision)) => {
                 self.drop_table();
                 self.follow(decision);
                 self.load_or_fail()
@@ -69,7 +76,8 @@ impl Environment {
         }
     }
 
-    fn check_file(&self, file: &Path) -> Option<Loaded> {
+    /// Collects the command's present state from the engine, and asks for a verdict about a file.
+    fn check_file(&self, file: &Path) -> Option<FileVerdict> {
         let command = self.command.borrow().clone()?;
         let decision = self.decision.borrow().clone()?;
         let links = self.links.known.borrow();
@@ -80,9 +88,10 @@ impl Environment {
                 sys::cfg_running_function(),
                 sys::cfg_calling_class(current_frame(), 1),
             ]
-            .map(|it| it.as_ref().map(zval::bytes).unwrap_or_default())
+            .map(|name| name.as_ref().map(zval::bytes).unwrap_or_default())
         };
-        let running = Running {
+
+        let running = CommandState {
             command: &command,
             facts: &facts::of(Program::Command(&command), &links),
             decision: &decision,
@@ -91,11 +100,12 @@ impl Environment {
             function: &String::from_utf8_lossy(function),
             class,
         };
-        Some(self.opened.loads.borrow_mut().as_mut()?.check(file, &running))
+        Some(self.opened.files.borrow_mut().as_mut()?.check(file, &running))
     }
 }
 
-/// A script may set it in any of three places, and frameworks differ in the one that they prefer.
+/// Returns `APP_ENV` from `$_SERVER`, `$_ENV` and the process. A script may set it in any of them, and frameworks
+/// differ in the one that they prefer.
 fn present_app_envs() -> Vec<String> {
     let in_superglobal = |is_server| {
         // SAFETY: the result is null, or a variable of the request.

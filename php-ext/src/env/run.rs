@@ -12,7 +12,7 @@ use super::{merge, sys};
 use crate::engine::protect;
 use crate::failure::Result;
 
-/// Must follow the engine's creation of `$_ENV`.
+/// Copies the process's variables with these names into `$_ENV`. It must follow the engine's creation of that array.
 #[cold]
 pub fn add_to_env(names: &[String]) -> Result {
     let value_of = |name: &str| {
@@ -25,6 +25,7 @@ pub fn add_to_env(names: &[String]) -> Result {
         }
     };
     let present = BTreeMap::from_iter(names.iter().filter_map(|name| Some((name, value_of(name)?))));
+
     // SAFETY: each pointer comes with its length, `$_ENV` is writable, and nothing else refers to the new array.
     protect(|| unsafe {
         let table = ffi::_zend_new_array(0);

@@ -1,4 +1,8 @@
-//! Keeps a queue worker's [`Seat`] current, from its start to its end.
+//! Reports the stages of a queue worker's life: that it starts, works, has left for a change, or has failed.
+//!
+//! A worker exits when its variables change, and its supervisor should start a successor. The reports go into a
+//! [`Seat`], a note that passes from each worker to the next. From it, the host's status and a container's entrypoint
+//! learn whether a successor has come, and whether it works with the new values.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,7 +18,7 @@ use cfgstore_mirror::boot_ms;
 use super::{notes, supervision, sys};
 use crate::module::globals;
 
-/// A worker that cannot reach its queue gives up within this time.
+/// A worker counts as working once it has run for this long. One that cannot reach its queue gives up sooner.
 pub const PROOF_MS: u64 = 3_000;
 /// Horizon's master repeats this often that it is still starting, if it is a container's main worker.
 const REPEAT_MS: u64 = 5_000;
@@ -23,18 +27,20 @@ const CRASHES: [i32; 2] = [1, 255];
 /// Laravel exits with 12 at its limit on memory. Any other code may be that of an exception, which Symfony passes on.
 const ORDERLY_EXITS: [i32; 2] = [0, 12];
 
+/// What this worker has reported so far.
 pub struct Succession {
     seat: Seat,
     /// Horizon's master needs no database, so only one of its workers can show that the values work.
     needs_witness: bool,
     started_ms: u64,
     announced_ms: u64,
-    /// Whether it is in its loop, and does not give up.
+    /// Whether the worker has reached its main loop, and is not about to give up.
     is_well: bool,
 }
 
 impl Succession {
-    /// Returns `None` for a command that is no worker, that is meant to end soon, or that Horizon supervises.
+    /// Reports that a worker is starting. Returns `None` for a command that is no worker, that is meant to end soon, or
+    /// that Horizon supervises.
     pub fn begin(link: &Link, command: &Command, role: Role) -> Option<Succession> {
         let ends_soon = |argument: &String| laravel::ENDING_OPTIONS.contains(&argument.as_str());
         let is_child_of_horizon = command.subcommand().starts_with("horizon:");
@@ -46,7 +52,7 @@ impl Succession {
         let process = std::process::id();
         let worker = Worker {
             name: frameworks::public_name(command, command.name()),
-            // Another argument could be a password, which a whole hash would help to guess.
+            // An argument could be a password, which a whole hash would help to guess.
             arguments: fnv1a(command.arguments.join("\0").as_bytes()) % (1 << 16),
             seat: fnv1a(format!("{process} {}", boot_ms()).as_bytes()),
             process,
@@ -75,7 +81,7 @@ impl Succession {
         })
     }
 
-    /// Takes a sign of life.
+    /// Takes a sign of life from the worker, and reports it as working once it has lasted for [`PROOF_MS`].
     pub fn observe(&mut self, is_in_loop: bool, is_quitting: bool) {
         if is_in_loop {
             self.is_well = !is_quitting;
@@ -93,10 +99,11 @@ impl Succession {
         }
     }
 
-    /// Begins the wait for a successor, unless that would have no link and so could not answer.
+    /// Reports that the worker leaves for a change, so that the status waits for a successor. It does not if the link
+    /// is gone, because a successor could not answer then.
     pub fn leave(&mut self, place: &Place) {
-        if self.seat.worker.command.is_none() {
-            // Its note may be under an earlier link.
+        if self.is_outside_of_entrypoint() {
+            // The worker's note may be under an earlier link. This stage removes it.
             self.announce(Stage::Working);
             let is_linked = globals().env.links.known.borrow().covering(&place.path).is_some();
             if !is_linked && !place.link.is_of_everything() {
@@ -116,7 +123,7 @@ impl Succession {
 
         let stage = match self.seat.worker.stage {
             // A successor may have removed the note already.
-            Stage::Left if self.seat.worker.command.is_none() => return,
+            Stage::Left if self.is_outside_of_entrypoint() => return,
             // The entrypoint compares this time with the end of its command.
             Stage::Left => Stage::Left,
             Stage::Starting if is_early && !has_finished => Stage::Failed,
@@ -126,8 +133,14 @@ impl Succession {
         self.announce(stage);
     }
 
+    /// Returns whether the worker runs on a host, or under `docker exec`.
+    fn is_outside_of_entrypoint(&self) -> bool {
+        self.seat.worker.command.is_none()
+    }
+
+    /// Writes a stage into the worker's note.
     fn announce(&mut self, stage: Stage) {
-        // A job may have forked.
+        // A job may have forked, and its child must not speak for the worker.
         if self.seat.worker.process != std::process::id() {
             return;
         }
@@ -148,7 +161,8 @@ fn notes_dir() -> Option<PathBuf> {
     container::notes_dir().or_else(notes::mirror_dir)
 }
 
-/// Ends the start of a container's Horizon, on behalf of one of its workers.
+/// Reports a container's Horizon as working. One of Horizon's workers calls this once it has shown that the values
+/// work.
 pub fn confirm_master() {
     if let Some(dir) = container::notes_dir() {
         let _ = Seat::confirm_ancestors(&dir);

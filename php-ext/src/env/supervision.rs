@@ -1,4 +1,7 @@
-//! Finds out how a process in a container relates to the entrypoint, and warns a queue worker that nothing restarts.
+//! Finds out how a queue worker in a container was started, and warns if nothing would restart it.
+//!
+//! A worker exits after a change of its variables. That is fine if it is the container's command, or has a supervisor.
+//! But one that a start script has put into the background with `&` would be gone for good.
 
 use std::fs::File;
 use std::io::Write;
@@ -7,13 +10,13 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use cfgstore_link_usage::container::Notes;
-use cfgstore_links::{Role, log_line};
+use cfgstore_links::Role;
 use cfgstore_os::{has_signal, lineage, parent_process};
 use libc::SIGQUIT;
 
-use super::left_out;
+use super::{left_out, wording};
 
-/// A script ignores SIGQUIT for the commands that it starts with `&`. PHP replaces that before it runs any code.
+/// Whether this process was started with SIGQUIT ignored, as a script does for the commands that it starts with `&`.
 static IGNORED_QUIT: LazyLock<bool> = LazyLock::new(|| {
     // SAFETY: zeros are a valid action, and without a new one the call only reads.
     unsafe {
@@ -23,6 +26,7 @@ static IGNORED_QUIT: LazyLock<bool> = LazyLock::new(|| {
     }
 });
 
+/// Looks at SIGQUIT in time. PHP replaces its action before it runs any code.
 pub fn startup() {
     LazyLock::force(&IGNORED_QUIT);
 }
@@ -30,9 +34,11 @@ pub fn startup() {
 /// Where a worker is among the processes of a container.
 #[derive(Clone, Copy, Default)]
 pub struct Position {
-    /// `None` on a host, and under `docker exec`.
+    /// The entrypoint's child that the worker is or descends from. It is `None` on a host, and under `docker exec`.
     pub command: Option<u32>,
+    /// Whether a script has started the worker with `&`.
     pub is_in_background: bool,
+    /// Whether the container's command is the worker, or waits for it without a supervisor in between.
     pub is_main: bool,
 }
 
@@ -46,22 +52,16 @@ pub fn examine(role: Role) -> Position {
     let Some(entrypoint) = Notes::read().entrypoint() else {
         return Position::default();
     };
-    let warn = |cause: &str, remedy| tell_container(&log_line(&format!("warning: {cause}"), remedy));
     if role == Role::WithoutPcntl {
-        warn(
-            "without PHP's extension pcntl, this worker follows no change of its variables, and a stop cuts its job short",
-            "add `RUN docker-php-ext-install pcntl` to the image",
-        );
+        tell_container(&wording::worker_without_pcntl());
     }
 
-    // If the parent ignores the signal too, it is a loop in the background.
+    // Under `docker exec`, the parent is outside of the container and has the id 0. If the parent ignores SIGQUIT too,
+    // it is a loop in the background, which starts the worker again.
     let parent = std::os::unix::process::parent_id();
-    let is_left_alone = parent == 0 || *IGNORED_QUIT && !has_signal(parent, "SigIgn:", SIGQUIT);
+    let is_left_alone = parent == 0 || (*IGNORED_QUIT && !has_signal(parent, "SigIgn:", SIGQUIT));
     if is_left_alone && role.follows_changes() {
-        warn(
-            "this worker exits after a change of its variables, but was started with & or `docker exec`",
-            "unless your script restarts it or ends with it, give it its own container with CFGSTORE_RESTART_WORKERS=1, or add no-restart to CFGSTORE_ENVIRONMENT",
-        );
+        tell_container(&wording::worker_without_supervisor());
     }
 
     // The entrypoint gives its command a process group, and a supervisor gives each child another.

@@ -1,4 +1,7 @@
-//! Declarations of `c/env.c`, and of the engine's items that only this module needs.
+//! Declares the C functions through which the extension reaches a request's variables, superglobals and call stack.
+//!
+//! `c/env.c` implements and describes those that begin with `cfg_`, because they need the engine's macros. The items at
+//! the end are the engine's own.
 
 use std::ffi::{c_char, c_int, c_void};
 
@@ -6,10 +9,16 @@ use ext_php_rs::ffi::zend_ini_entry;
 use ext_php_rs::types::{ZendHashTable, ZendStr, Zval};
 use ext_php_rs::zend::ExecuteData;
 
+/// One of PHP's built-in functions. It gets the frame with its arguments, and the place for its result.
 pub type Handler = unsafe extern "C" fn(*mut ExecuteData, *mut Zval);
+/// The callback that fills a superglobal such as `$_ENV`.
 pub type CreateGlobal = unsafe extern "C" fn(*mut ZendStr) -> bool;
+/// The engine's compiler of files.
 pub type CompileFile = unsafe extern "C" fn(*mut c_void, c_int) -> *mut c_void;
+/// The function with which the parser of ini files looks up a `${NAME}`.
 pub type IniVariable = unsafe extern "C" fn(*const c_char, usize) -> *const c_char;
+/// The engine's compiler of strings.
+///
 /// PHP 8.1 lacks the last parameter. It is a register on all supported processors, and is only passed on.
 pub type CompileString = unsafe extern "C" fn(*mut ZendStr, *const c_char, c_int) -> *mut c_void;
 

@@ -1,7 +1,7 @@
-//! Records which values this process has, for `cfgctl env status`.
+//! Records which values of an environment this process has, so that `cfgctl env status` can name those with old ones.
 //!
-//! A web request writes one word into its slot of the workers page, which costs no system call. Everything else, and a
-//! request without a slot, keeps a [`Record`], which outlasts the mirror.
+//! A web request writes one word into its worker's *slot* in shared memory, which costs no system call. Everything
+//! else, and a request without a slot, keeps a [`Record`]. That is a lock on a file, and so outlasts the shared memory.
 
 use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
@@ -22,85 +22,112 @@ use crate::module::globals;
 use crate::read::Store;
 
 thread_local! {
-    /// Another extension's thread may fork, and has none of PHP's globals.
+    /// Whether this thread runs a linked command. Another extension's thread may fork too, and has none of PHP's
+    /// globals.
     static IS_COMMAND: Cell<bool> = const { Cell::new(false) };
 }
 
+/// What this thread has recorded for the running request or command.
 #[derive(Default)]
 pub struct Usage {
-    /// The store whose slot shows the request's values, and the word that follows them.
+    /// The store whose slot shows the request's values, and the word to write there when the request ends.
     slot: Cell<Option<(Weak<Store>, u64)>>,
     record: RefCell<Option<Record>>,
-    caching: Cell<Option<Box<Caching>>>,
+    caching: Cell<Option<Box<CachingCommand>>>,
 }
 
 /// A command that may write Laravel's own configuration cache.
-struct Caching {
+struct CachingCommand {
     cache: PathBuf,
+    /// The version of that file when the command started.
     former_version: Option<String>,
+    /// The values that a new cache will have.
     values: Fingerprint,
 }
 
 impl Usage {
+    /// Records the values of a web request. `has_setting` says whether its link is the pool's `cfgstore.environment`.
     #[inline]
     pub fn begin_request(&self, place: &Place, variant: &Variant, has_setting: bool) -> Result {
-        let (store, values) = (&globals().registry.default_scope()?.store, variant.recorded);
+        let store = &globals().registry.default_scope()?.store;
+        let values = variant.recorded;
+
+        // The script of a FrankenPHP worker is one endless request, which keeps its values like a command.
         if *SAPI == Sapi::FrankenPhp && is_frankenphp_worker() {
             let role = if place.path.ends_with(laravel::FRANKENPHP_SCRIPT) {
                 Role::Octane
             } else {
                 Role::FrankenPhp
             };
-            self.keep(store, in_effect(place, values), role);
+            self.keep_record(store, values_in_effect(place, values), role);
             return Ok(());
         }
-        // No line of the links tells the server that such a pool uses the environment.
-        let afterwards = if has_setting {
+
+        // No line of the links tells the server that a pool with the setting uses the environment. So its slot goes on
+        // naming the environment between requests.
+        let word_afterwards = if has_setting {
             values.with(Fingerprint::NONE).word()
         } else {
             0
         };
-        self.slot.set(Some((Rc::downgrade(store), afterwards)));
+        self.slot.set(Some((Rc::downgrade(store), word_afterwards)));
         if variant.is_saved || !store.stats.report_variables(values.word()) {
-            self.keep(store, values, Role::Request);
+            self.keep_record(store, values, Role::Request);
         }
         Ok(())
     }
 
+    /// Records the values of a command, and returns its role.
     #[cold]
     pub fn begin_command(&self, place: &Place, command: &Command, values: Values) -> Result<Role> {
-        let (mut role, effective) = (Role::of(command, &AT_START), in_effect(place, values));
+        let plain_role = Role::of(command, &AT_START);
+        let effective = values_in_effect(place, values);
+
+        // A worker stops by itself only with pcntl, and only if no outdated cache would give its successor old values.
         // SAFETY: the name is a C string.
         let has_pcntl = unsafe { !sys::cfg_function_handler(c"pcntl_signal".as_ptr()).is_null() };
-        if has_pcntl && effective == values {
-            role = role.stopping_under(&place.link);
-        } else if effective == values && role.stopping_under(&place.link) == Role::Worker {
-            role = Role::WithoutPcntl;
-        }
+        let role = if effective != values {
+            plain_role
+        } else if has_pcntl {
+            plain_role.stopping_under(&place.link)
+        } else if plain_role.stopping_under(&place.link) == Role::Worker {
+            Role::WithoutPcntl
+        } else {
+            plain_role
+        };
+
         // Messenger's loop may lack the listeners through which it stops. The worker says so once it has met them.
-        let is_unproven = Role::of(command, &AT_START) == Role::StayingMessenger && role == Role::Worker;
-        let recorded = if is_unproven { Role::StayingMessenger } else { role };
-        self.keep(&globals().registry.default_scope()?.store, effective, recorded);
+        let is_unproven = plain_role == Role::StayingMessenger && role == Role::Worker;
+        let recorded_role = if is_unproven { Role::StayingMessenger } else { role };
+        self.keep_record(
+            &globals().registry.default_scope()?.store,
+            effective,
+            recorded_role,
+        );
+
+        // If this command builds Laravel's cache, its end notes the values in that.
         if frameworks::applies_dotenv(command)
             && let Some(cache) = kept_cache_of(place)
         {
-            self.caching.set(Some(Box::new(Caching {
+            self.caching.set(Some(Box::new(CachingCommand {
                 former_version: kept_cache::version(&cache).unwrap_or_default(),
                 cache,
                 values: values.fingerprint,
             })));
         }
+
+        // A forked child needs a record of its own, or it would only appear under the id of its parent.
         IS_COMMAND.set(true);
         static FOLLOW_FORKS: Once = Once::new();
-        // Otherwise a child only appears under the id of its parent.
         FOLLOW_FORKS.call_once(|| _ = cfgstore_os::on_fork_in_child(record_fork));
         Ok(role)
     }
 
-    /// Without a record, a command for another `APP_ENV` would look like one from before the link.
+    /// Records that a command has no values, because it asks for another `APP_ENV`. Without a record, it would look
+    /// like a command from before the link.
     #[cold]
     pub fn decline(&self, values: Values) -> Result {
-        self.keep(
+        self.keep_record(
             &globals().registry.default_scope()?.store,
             values.with(Fingerprint::NONE),
             Role::Launcher,
@@ -108,10 +135,11 @@ impl Usage {
         Ok(())
     }
 
+    /// Keeps a record of these values until the request or command ends.
     #[cold]
-    fn keep(&self, store: &Rc<Store>, values: Values, role: Role) {
+    fn keep_record(&self, store: &Rc<Store>, values: Values, role: Role) {
         let record = Record::new(&store.source().socket_dir(), values, role);
-        // An older server has no such file, and its successor will read the slot.
+        // An older server has no file for records. The slot serves instead, which the server reads after its upgrade.
         if record.is_err() {
             store.stats.report_variables(values.word());
             self.slot.set(Some((Rc::downgrade(store), 0)));
@@ -119,6 +147,7 @@ impl Usage {
         self.record.replace(record.ok());
     }
 
+    /// Changes the process's record, if it has one.
     pub fn with_record(&self, change: impl FnOnce(&mut Record)) {
         if let Ok(Some(record)) = self.record.try_borrow_mut().as_deref_mut() {
             change(record);
@@ -152,19 +181,20 @@ impl Usage {
     }
 }
 
+/// Runs in the child after a fork.
 extern "C" fn record_fork() {
     if IS_COMMAND.get() {
         globals()
             .env
             .usage
-            .with_record(|it| it.renew(it.role().of_fork()));
+            .with_record(|record| record.renew(record.role().of_fork()));
     }
 }
 
 fn is_frankenphp_worker() -> bool {
     // SAFETY: the result is null or a variable of the request.
     let server = unsafe { sys::cfg_superglobal(true).as_ref() }.and_then(zval::as_array);
-    server.is_some_and(|it| zval::find(it, b"FRANKENPHP_WORKER").is_some())
+    server.is_some_and(|variables| zval::find(variables, b"FRANKENPHP_WORKER").is_some())
 }
 
 /// Returns the cache of the Laravel application around a script, if its link keeps that.
@@ -187,9 +217,9 @@ pub fn note_if_kept_cache(place: &Place, written: &Path, values: Values) {
     }
 }
 
-/// Such a cache outranks the variables.
+/// Returns the values with which the application really runs. A cache that its link keeps outranks the variables.
 #[cold]
-fn in_effect(place: &Place, values: Values) -> Values {
+fn values_in_effect(place: &Place, values: Values) -> Values {
     let cached = kept_cache_of(place).and_then(|cache| kept_cache::values(&cache).ok()?);
-    cached.map_or(values, |it| values.with(it))
+    cached.map_or(values, |fingerprint| values.with(fingerprint))
 }

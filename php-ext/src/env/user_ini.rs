@@ -21,6 +21,7 @@ use crate::failure::ignore_panic;
 static INI_VARIABLE: Original<IniVariable> = Original::new();
 /// The values of the container's start that this worker's pool has got.
 static GIVEN: OnceLock<BTreeMap<&str, CString>> = OnceLock::new();
+/// The names about which this worker has already told the entrypoint.
 static ANNOUNCED: Mutex<Vec<&str>> = Mutex::new(Vec::new());
 
 /// Runs at module startup, in a PHP that a container's entrypoint has started.
@@ -31,7 +32,8 @@ pub fn startup() {
     }
 }
 
-/// Must run before the worker removes those values. A pool that has cleared its environment gets none.
+/// Returns the values of the container's start. The first call must come before the worker removes them from its
+/// environment. A pool that has cleared its environment gets none.
 pub fn remember_given() -> &'static BTreeMap<&'static str, CString> {
     GIVEN.get_or_init(|| {
         let inherited = AT_START.inherited.iter();
@@ -42,14 +44,14 @@ pub fn remember_given() -> &'static BTreeMap<&'static str, CString> {
     })
 }
 
-/// The parser of ini files copies the result, and does not free it.
+/// Wraps the engine's look-up of a `${NAME}`. The parser of ini files copies the result, and does not free it.
 unsafe extern "C" fn ini_variable(name: *const c_char, length: usize) -> *const c_char {
     // SAFETY: the arguments are the engine's.
     let (found, name) = unsafe {
         let found = INI_VARIABLE.get()(name, length);
         (found, slice::from_raw_parts(name.cast::<u8>(), length))
     };
-    // The pools and `parse_ini_file()` use the same parser.
+    // The pools and `parse_ini_file()` use the same parser, but only a `.user.ini` is read while a request starts.
     if !sys::cfg_is_starting_request() {
         return found;
     }
@@ -59,7 +61,7 @@ unsafe extern "C" fn ini_variable(name: *const c_char, length: usize) -> *const 
     if found.is_null() { given } else { found }
 }
 
-/// Also tells the entrypoint that a change of this variable needs a restart.
+/// Returns a variable's value from the container's start, and tells the entrypoint that a change of it needs a restart.
 fn expand(name: &[u8]) -> Option<*const c_char> {
     let (&name, value) = remember_given().get_key_value(str::from_utf8(name).ok()?)?;
 

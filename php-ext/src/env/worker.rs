@@ -1,7 +1,10 @@
 //! Ends a queue worker between two jobs once its variables have changed, so that its supervisor starts it again.
 //!
-//! The agent may not signal another user's process, and a signal from outside would cut a job's `sleep()` short. So
-//! the process checks the mirror itself, in the functions that the frameworks' loops call, and raises SIGTERM there.
+//! The host's server may not signal another user's process, and a signal from outside would cut a job's `sleep()`
+//! short. So the process looks for a change itself, in the functions that the frameworks' loops call between jobs, and
+//! raises SIGTERM there. Any other long-running command only logs the change.
+//!
+//! Horizon is Laravel's manager of workers. Its master starts supervisors, and those start the workers.
 
 use std::cell::{Cell, RefCell};
 use std::ffi::CStr;
@@ -17,7 +20,7 @@ use cfgstore_client::environment::Name;
 use cfgstore_link_usage::{Activity, Records};
 use cfgstore_links::file::CHECK_EVERY_MS;
 use cfgstore_links::frameworks::{self, laravel, symfony};
-use cfgstore_links::{Command, NO_RESTART, Place, Role, log_line};
+use cfgstore_links::{Command, NO_RESTART, Place, Role};
 use cfgstore_local::Source;
 use cfgstore_mirror::boot_ms;
 use ext_php_rs::types::Zval;
@@ -26,9 +29,9 @@ use ext_php_rs::zend::ExecuteData;
 use super::declared::Variant;
 use super::facts::AT_START;
 use super::hooks::Original;
-use super::left_out;
 use super::succession::{self, PROOF_MS, Succession};
 use super::sys::{self, Handler};
+use super::{left_out, wording};
 use crate::engine::sys::cfg_has_exception;
 use crate::engine::{protect, zval};
 use crate::failure::{Result, boundary};
@@ -39,13 +42,14 @@ use crate::read::now_ms;
 const STAGGER_MS: u64 = 3_000;
 /// Horizon takes no new job while it stops, so it waits for the end of jobs that have run for this long.
 const LONG_JOB_SECS: RangeInclusive<u32> = 2..=30;
-/// A busy Horizon may always have such a job.
+/// A busy Horizon may always have a long job. After this time, the status asks the user to restart it.
 const MAX_QUIET_WAIT_MS: u64 = 600_000;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The classes that call [`FUNCTIONS`] only outside of a job, and stop in good order on SIGTERM.
 const LOOPS: [&[&[u8]]; 2] = [&laravel::WORKER_LOOPS, &symfony::WORKER_LOOPS];
-/// An idle loop calls one of the first two, and a busy one the others.
+/// The functions in which a command looks for a change. An idle loop calls one of the first two, and a busy one the
+/// others.
 const FUNCTIONS: [(&CStr, Handler); 4] = [
     (c"sleep", check_after::<0>),
     (c"usleep", check_after::<1>),
@@ -54,6 +58,7 @@ const FUNCTIONS: [(&CStr, Handler); 4] = [
 ];
 static ORIGINALS: [Original<Handler>; FUNCTIONS.len()] = [const { Original::new() }; FUNCTIONS.len()];
 
+/// The watch of a linked command over its variables. It stays empty in a web server.
 #[derive(Default)]
 pub struct Worker {
     /// `None` outside of commands, and once the change was handled.
@@ -62,20 +67,24 @@ pub struct Worker {
     succession: RefCell<Option<Succession>>,
 }
 
+/// What a command needs to notice a change, and to choose the moment for its exit.
 struct Watch {
     place: Rc<Place>,
-    /// The script's own store may be pinned, and must not move.
+    /// A reader of its own, because the script may have pinned its store to one revision.
     source: Source,
+    /// The digest of the variables with which the command has started.
     digest: u64,
     /// Whether it has started with the candidates of a release. Otherwise only a publication restarts it.
     is_canary: bool,
     next_check_ms: u64,
+    /// Whether the last check has found a change, so that the random delay has passed by the next one.
     has_waited: bool,
-    /// Whether calls outside of [`LOOPS`] are ignored.
-    is_recognised: bool,
-    /// What it is if it does not stop.
-    role: Role,
+    /// Whether the command is known to run one of [`LOOPS`]. Calls from other code are ignored then.
+    has_known_loop: bool,
+    /// The command's role if it does not stop by itself.
+    staying_role: Role,
     started_ms: u64,
+    /// Since when the command has been waiting for a good moment to exit.
     due_since_ms: Option<u64>,
     lacks_pcntl: bool,
     /// Whether it should stop by itself, but its record does not say so yet.
@@ -85,11 +94,25 @@ struct Watch {
 /// The code that has called one of [`FUNCTIONS`].
 struct Caller<'a> {
     class: &'a [u8],
+    /// Whether the worker is paused, or is beginning a job.
     activity: Option<Activity>,
+    /// Whether the worker is about to give up, as after losing its database.
     is_quitting: bool,
 }
 
+/// What a command does about a change of its variables.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Reaction {
+    /// It exits in good order.
+    Stops,
+    /// It keeps running, although it would stop if its PHP had the extension pcntl.
+    StaysWithoutPcntl,
+    /// It keeps running.
+    Stays,
+}
+
 impl Worker {
+    /// Starts to watch the variables that a command has just got.
     pub fn watch(&self, place: &Rc<Place>, command: &Command, variant: &Variant, role: Role) -> Result {
         let store = &globals().registry.default_scope()?.store;
         let options = Options {
@@ -103,8 +126,8 @@ impl Worker {
             is_canary: !variant.canaries.is_empty(),
             next_check_ms: now_ms() + CHECK_EVERY_MS,
             has_waited: false,
-            is_recognised: frameworks::follows_changes(command),
-            role: Role::of(command, &AT_START),
+            has_known_loop: frameworks::follows_changes(command),
+            staying_role: Role::of(command, &AT_START),
             started_ms: now_ms(),
             due_since_ms: None,
             lacks_pcntl: role == Role::WithoutPcntl,
@@ -123,7 +146,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Must precede the end of the process's record.
+    /// Reports how the worker has ended. This must precede the end of the process's record.
     #[cold]
     pub fn end_command(&self) {
         if let Some(succession) = self.succession.take() {
@@ -131,22 +154,18 @@ impl Worker {
         }
     }
 
+    /// Runs after each call of one of [`FUNCTIONS`], and reacts to a change if this is a good moment.
     fn check(&self, caller: &Caller<'_>) -> Result {
-        let is_in_loop = LOOPS.iter().any(|it| it.contains(&caller.class));
-        if laravel::PAUSES.iter().any(|it| it.0 == caller.class) {
-            globals()
-                .env
-                .usage
-                .with_record(|it| it.set_activity(caller.activity));
-        }
-        if let Some(succession) = self.succession.borrow_mut().as_mut() {
-            succession.observe(is_in_loop, caller.is_quitting);
-        }
+        let is_in_loop = LOOPS.iter().any(|classes| classes.contains(&caller.class));
+        self.report_activity(caller, is_in_loop);
 
+        // The watch is put back unless this call handles a change.
         let Some(mut watch) = self.watch.take() else {
             return Ok(());
         };
         watch.vouch_for_horizon(caller);
+
+        // Symfony's Messenger has now shown that it can stop in good order.
         if watch.is_unproven && is_in_loop && protect(|| sys::cfg_handles_sigterm())? {
             watch.is_unproven = false;
             globals()
@@ -154,106 +173,154 @@ impl Worker {
                 .usage
                 .with_record(|record| record.renew(Role::Worker));
         }
-        watch.is_recognised |= is_in_loop;
-        if watch.is_recognised != is_in_loop || !watch.is_due() {
+
+        // In a command with a known loop, a call from other code comes from a job, which must not be disturbed.
+        watch.has_known_loop |= is_in_loop;
+        let is_in_job = watch.has_known_loop && !is_in_loop;
+        if is_in_job || !watch.is_due() || watch.postpones_exit(caller) {
             self.watch.set(Some(watch));
             return Ok(());
         }
-        let waited_ms = now_ms() - *watch.due_since_ms.get_or_insert_with(now_ms);
-        if watch.must_wait(caller, waited_ms) {
-            if caller.activity == Some(Activity::Paused) {
-                (watch.next_check_ms, watch.due_since_ms) = (0, None);
-            }
-            if caller.class == laravel::HORIZON_LOOP
-                && caller.activity.is_none()
-                && waited_ms > MAX_QUIET_WAIT_MS
-            {
-                watch.ask_for_restart();
-            }
-            self.watch.set(Some(watch));
-            return Ok(());
+        self.react_to_change(&watch, is_in_loop)
+    }
+
+    /// Tells the host's status whether the worker is paused or in a job, and that it is alive.
+    fn report_activity(&self, caller: &Caller<'_>, is_in_loop: bool) {
+        if laravel::PAUSES.iter().any(|(class, ..)| *class == caller.class) {
+            globals()
+                .env
+                .usage
+                .with_record(|record| record.set_activity(caller.activity));
         }
-        let stops =
+        if let Some(succession) = self.succession.borrow_mut().as_mut() {
+            succession.observe(is_in_loop, caller.is_quitting);
+        }
+    }
+
+    /// Logs the change, and stops the worker if it can stop in good order.
+    fn react_to_change(&self, watch: &Watch, is_in_loop: bool) -> Result {
+        let can_stop =
             is_in_loop && !watch.place.link.has(NO_RESTART) && protect(|| sys::cfg_handles_sigterm())?;
-        let outcome = match stops {
-            true => "stops, so that its supervisor starts it with the new ones",
-            false if watch.lacks_pcntl => {
-                "keeps the old ones until you restart it, because its PHP lacks pcntl"
-            }
-            false => "keeps the old ones until you restart it",
-        };
-        let (name, id) = (watch.place.link.environment(), std::process::id());
-        left_out::write(log_line(
-            &format!("the variables of {name} have changed; process {id} {outcome}"),
-            "",
-        ))?;
-        if stops {
-            if let Some(succession) = self.succession.borrow_mut().as_mut() {
-                succession.leave(&watch.place);
-            }
-            // SAFETY: pcntl's handler only queues the signal.
-            unsafe { libc::raise(libc::SIGTERM) };
+        let reaction = if can_stop {
+            Reaction::Stops
+        } else if watch.lacks_pcntl {
+            Reaction::StaysWithoutPcntl
         } else {
+            Reaction::Stays
+        };
+        left_out::write(wording::variables_changed(&watch.place.link, reaction))?;
+
+        if reaction != Reaction::Stops {
             watch.ask_for_restart();
+            return Ok(());
         }
+
+        if let Some(succession) = self.succession.borrow_mut().as_mut() {
+            succession.leave(&watch.place);
+        }
+        // SAFETY: pcntl's handler only queues the signal.
+        unsafe { libc::raise(libc::SIGTERM) };
         Ok(())
     }
 }
 
 impl Watch {
+    /// Lets a worker of Horizon confirm that the values work. The master cannot, because it needs no database.
     fn vouch_for_horizon(&self, caller: &Caller<'_>) {
-        let is_its_worker = self.role == Role::StayingHorizon && caller.class == laravel::QUEUE_LOOP;
-        if is_its_worker && !caller.is_quitting && now_ms() >= self.started_ms + PROOF_MS {
+        let is_worker_of_horizon = self.is_part_of_horizon() && caller.class == laravel::QUEUE_LOOP;
+        if is_worker_of_horizon && !caller.is_quitting && now_ms() >= self.started_ms + PROOF_MS {
             static CONFIRMED: Once = Once::new();
             CONFIRMED.call_once(succession::confirm_master);
         }
     }
 
+    fn is_part_of_horizon(&self) -> bool {
+        self.staying_role == Role::StayingHorizon
+    }
+
     /// Makes the status name the command that restarts this process.
     fn ask_for_restart(&self) {
-        globals().env.usage.with_record(|it| {
-            if it.role().follows_changes() {
-                it.renew(self.role);
+        globals().env.usage.with_record(|record| {
+            if record.role().follows_changes() {
+                record.renew(self.staying_role);
             }
         });
     }
 
-    /// A successor would not be paused, and Horizon's would not start before the end of the longest job.
-    fn must_wait(&self, caller: &Caller<'_>, waited_ms: u64) -> bool {
-        // A job from before the change stays long, whereas a steady flow of slow ones cannot put the restart off for ever.
-        let long_secs = ((waited_ms / 2_000) as u32).clamp(*LONG_JOB_SECS.start(), *LONG_JOB_SECS.end());
-        let has_occupied_child = || {
-            let records = Records::read(&self.source.socket_dir()).unwrap_or_default();
-            records.activities.into_iter().any(|(id, activity)| {
-                let mut ancestors = cfgstore_os::lineage(id);
-                !matches!(activity, Activity::JobSince(secs) if boot_secs().saturating_sub(secs) < long_secs)
-                    && ancestors.any(|it| it == std::process::id())
-            })
-        };
-        match caller.class {
-            // Its supervisor keeps the pause, and then starts a successor with the new values.
-            laravel::QUEUE_LOOP if caller.activity == Some(Activity::Paused) => {
-                self.role != Role::StayingHorizon
-            }
-            _ if caller.activity == Some(Activity::Paused) => true,
-            laravel::HORIZON_LOOP => has_occupied_child(),
-            _ => {
-                self.role == Role::StayingHorizon && now_ms() < self.started_ms + laravel::HORIZON_COOLDOWN_MS
-            }
+    /// Returns whether a worker with changed variables waits for a better moment, and keeps track of that wait.
+    fn postpones_exit(&mut self, caller: &Caller<'_>) -> bool {
+        let waited_ms = now_ms() - *self.due_since_ms.get_or_insert_with(now_ms);
+        if !self.must_wait(caller, waited_ms) {
+            return false;
         }
+
+        // A pause does not count as waiting, and the worker checks again as soon as it continues.
+        if caller.activity == Some(Activity::Paused) {
+            self.next_check_ms = 0;
+            self.due_since_ms = None;
+        }
+        if caller.class == laravel::HORIZON_LOOP && caller.activity.is_none() && waited_ms > MAX_QUIET_WAIT_MS
+        {
+            self.ask_for_restart();
+        }
+        true
     }
 
+    /// Returns whether an exit would do harm right now.
+    fn must_wait(&self, caller: &Caller<'_>, waited_ms: u64) -> bool {
+        // The successor of a paused process would not be paused. Only a worker of Horizon may go, because its
+        // supervisor keeps the pause, and then starts a successor with the new values.
+        if caller.activity == Some(Activity::Paused) {
+            let is_worker_of_horizon = self.is_part_of_horizon() && caller.class == laravel::QUEUE_LOOP;
+            return !is_worker_of_horizon;
+        }
+
+        // The successor of Horizon's master would not start before the end of the longest job.
+        if caller.class == laravel::HORIZON_LOOP {
+            return self.has_occupied_descendant(waited_ms);
+        }
+
+        // Horizon would not replace a process that has only just started.
+        self.is_part_of_horizon() && now_ms() < self.started_ms + laravel::HORIZON_COOLDOWN_MS
+    }
+
+    /// Returns whether a process below this one is paused, or is in a long job.
+    fn has_occupied_descendant(&self, waited_ms: u64) -> bool {
+        // The limit for a long job grows with the wait. So a job from before the change stays long, whereas a steady
+        // flow of slow ones cannot put the restart off for ever.
+        let long_secs = ((waited_ms / 2_000) as u32).clamp(*LONG_JOB_SECS.start(), *LONG_JOB_SECS.end());
+
+        let records = Records::read(&self.source.socket_dir()).unwrap_or_default();
+        records.activities.into_iter().any(|(id, activity)| {
+            let mut ancestors = cfgstore_os::lineage(id);
+            let is_occupied = match activity {
+                Activity::Paused => true,
+                Activity::JobSince(secs) => boot_secs().saturating_sub(secs) >= long_secs,
+            };
+            is_occupied && ancestors.any(|ancestor| ancestor == std::process::id())
+        })
+    }
+
+    /// Returns whether the variables have changed, and the worker's random delay after that has passed.
     fn is_due(&mut self) -> bool {
         if now_ms() < self.next_check_ms {
             return false;
         }
-        // A worker with old values is better than a successor that cannot start.
+
+        // An error counts as no change, because a worker with old values is better than a successor that cannot start.
         let is_outdated = self.is_outdated().unwrap_or(false);
-        let stagger_ms = is_outdated.then(|| RandomState::new().hash_one(std::process::id()) % STAGGER_MS);
-        self.next_check_ms = now_ms() + stagger_ms.unwrap_or(CHECK_EVERY_MS);
-        std::mem::replace(&mut self.has_waited, is_outdated) && is_outdated
+        let delay_ms = if is_outdated {
+            RandomState::new().hash_one(std::process::id()) % STAGGER_MS
+        } else {
+            CHECK_EVERY_MS
+        };
+        self.next_check_ms = now_ms() + delay_ms;
+
+        let was_outdated = std::mem::replace(&mut self.has_waited, is_outdated);
+        was_outdated && is_outdated
     }
 
+    /// Returns whether a new process would get other variables. It fails if that process could not read them.
     fn is_outdated(&mut self) -> cfgstore_client::Result<bool> {
         let links = &globals().env.links;
         links.refresh();
@@ -263,16 +330,18 @@ impl Watch {
             None if AT_START.parent_link.as_ref() == Some(&self.place.link) => {}
             None => return Ok(true),
         }
+
         let name: Name = self.place.link.environment().parse()?;
-        let (basis, overrides) = (self.source.basis_of(&name)?, self.source.overrides(&name)?);
+        let basis = self.source.basis_of(&name)?;
+        let overrides = self.source.overrides(&name)?;
         if basis.digest(&name, self.is_canary)? ^ overrides.digest() == self.digest {
             return Ok(false);
         }
+
+        // Make sure that a successor can decrypt and resolve the new values.
         let variables = self.source.variables_in(&basis, &name)?;
-        variables
-            .overridden_by(&overrides)?
-            .resolve(|_, _| None)
-            .map(|_| true)
+        variables.overridden_by(&overrides)?.resolve(|_, _| None)?;
+        Ok(true)
     }
 }
 
@@ -280,18 +349,28 @@ fn boot_secs() -> u32 {
     (boot_ms() / 1_000) as u32
 }
 
+/// Wraps one of [`FUNCTIONS`]. After the original, it finds out from the call stack what the worker is doing.
 unsafe extern "C" fn check_after<const INDEX: usize>(frame: *mut ExecuteData, result: *mut Zval) {
     // SAFETY: the arguments are the engine's, and the name of a running class is null or a string.
     unsafe {
         ORIGINALS[INDEX].get()(frame, result);
+
+        // Symfony's loop sleeps through a clock, so the caller is the first class outside of that.
         let mut callers =
             (1..).map_while(|depth| sys::cfg_calling_class(frame, depth).as_ref().map(zval::bytes));
         let class = callers
-            .find(|it| !it.starts_with(symfony::CLOCK_NAMESPACE))
+            .find(|class| !class.starts_with(symfony::CLOCK_NAMESPACE))
             .unwrap_or_default();
-        let activity = match laravel::PAUSES.iter().find(|it| it.0 == class) {
+
+        let activity = match laravel::PAUSES
+            .iter()
+            .find(|(pausing_class, ..)| *pausing_class == class)
+        {
+            // Horizon only looks paused while it waits for its children to end.
             Some(_) if sys::cfg_caller_is(frame, laravel::HORIZON_ENDING.as_ptr()) => None,
-            Some((_, name, value)) if sys::cfg_caller_has(frame, name.as_ptr(), *value) => {
+            Some((_, property, when_paused))
+                if sys::cfg_caller_has(frame, property.as_ptr(), *when_paused) =>
+            {
                 Some(Activity::Paused)
             }
             Some(_)
@@ -306,6 +385,7 @@ unsafe extern "C" fn check_after<const INDEX: usize>(frame: *mut ExecuteData, re
             && laravel::QUITTING
                 .iter()
                 .any(|name| sys::cfg_caller_has(frame, name.as_ptr(), true));
+
         if !cfg_has_exception() {
             boundary(|| {
                 globals().env.worker.check(&Caller {

@@ -1,9 +1,13 @@
-//! The command-line PHP that a web server has started for a build. It obeys no link, because it is given its variables.
+//! The extension's part in a *builder*: the `php artisan config:cache` that a web server runs in the background, to
+//! cache Laravel's configuration for one set of variables.
+//!
+//! A builder obeys no link, because it gets its variables on its standard input. It writes no cache to disk, but hands
+//! the configuration to its *supervisor*, the process that has started it and encrypts the result.
 
 use std::cell::RefCell;
 use std::ffi::c_void;
 
-use cfgstore_config_cache::{BuilderInput, Role, supervise};
+use cfgstore_config_cache::{BuildRole, BuilderInput, supervise};
 use ext_php_rs::types::{ZendHashTable, Zval};
 
 use super::configuration::compile;
@@ -12,8 +16,10 @@ use crate::engine::zval::Shared;
 use crate::env::{cache, sys};
 use crate::failure::Result;
 
+/// The script that serializes the configuration, and writes it to the stream `CFGSTORE_RESULT`.
 const SERIALIZE: &str = include_str!("serialize.php");
 
+/// The state of a process that is a builder.
 pub struct Builder {
     input: BuilderInput,
     /// What `config:cache` has written.
@@ -27,7 +33,7 @@ impl Builder {
     /// Only one thread may run.
     pub unsafe fn of_process() -> Option<Builder> {
         // SAFETY: the caller guarantees the same.
-        if unsafe { Role::take() }? == Role::Supervisor {
+        if unsafe { BuildRole::take() }? == BuildRole::Supervisor {
             std::process::exit(i32::from(supervise().is_err()));
         }
         // Without its variables, the application would write a real cache of its defaults.
@@ -51,6 +57,7 @@ impl Builder {
         let script = SERIALIZE
             .trim_start_matches("<?php")
             .replace("CFGSTORE_RESULT", &result);
+
         let text = self.text.borrow().clone();
         let mut value = Zval::new();
         // SAFETY: the text comes with its length.

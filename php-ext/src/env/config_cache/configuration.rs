@@ -1,4 +1,7 @@
-//! Turns a builder's result into an immutable array, and into the script that Laravel requires.
+//! Holds one cached configuration of Laravel in a worker's memory.
+//!
+//! A background build has serialized it. This file turns that into an immutable array, which all requests of the worker
+//! share, and compiles the script that Laravel gets when it requires its cache.
 
 use std::ffi::c_void;
 
@@ -11,10 +14,13 @@ use crate::engine::zval::{self, Shared};
 use crate::failure::Result;
 use crate::read::Value;
 
+/// The script for a configuration without objects. [`compile`] puts the array in the place of the literal.
 const RETURN_VALUE: &[u8] = b"return 'CFGSTORE_VALUE';";
 
 pub struct Configuration {
+    /// The arrays and scalars of the configuration.
     items: Value,
+    /// PHP code that returns them. It also creates the configuration's objects, which cannot outlast a request.
     script: Vec<u8>,
 }
 
@@ -23,11 +29,13 @@ impl Configuration {
     pub fn restore(mut serialized: Vec<u8>) -> Result<Option<Configuration>> {
         let length = serialized.len();
         serialized.push(0);
-        let mut both = Zval::new();
+        let mut parts = Zval::new();
         // SAFETY: a zero byte follows the text.
-        protect(|| unsafe { sys::cfg_unserialize_plain(&mut both, serialized.as_ptr(), length) })?;
-        let both = Shared::new(both);
-        let part = |name: &[u8]| zval::find(zval::as_array(&both)?, name);
+        protect(|| unsafe { sys::cfg_unserialize_plain(&mut parts, serialized.as_ptr(), length) })?;
+        let parts = Shared::new(parts);
+
+        // `items` has the plain values, and `objects` a PHP expression for the rest.
+        let part = |name: &[u8]| zval::find(zval::as_array(&parts)?, name);
         let Some(items) = part(b"items") else {
             return Ok(None);
         };
@@ -41,6 +49,7 @@ impl Configuration {
             .concat(),
             Some(_) => return Ok(None),
         };
+
         // The only immutable values that unserialize() uses are those that the master process has made.
         let items = Value::of_plan(&Plan::of_value(items));
         Ok(Some(Configuration { items, script }))
@@ -55,7 +64,8 @@ impl Configuration {
     }
 }
 
-/// A file in `config/` may declare the class of its object. Once Laravel has heard of a cache, that error is fatal.
+/// Tries whether this PHP can create the configuration's objects. It cannot if a file in `config/` declares their
+/// class. That error would be fatal once Laravel has heard of a cache.
 fn can_create(objects: &[u8]) -> Result<bool> {
     let trial = [
         b"(static function () { try { return (bool) ",
@@ -73,6 +83,8 @@ pub fn compile(script: &[u8], value: &Zval) -> Result<*mut c_void> {
     protect(|| unsafe { sys::cfg_compile_with_value(script.as_ptr(), script.len(), value) })
 }
 
+/// Compiles a script that returns an empty array, for the `config:cache` that requires the file that it has just
+/// written.
 pub fn compile_empty() -> Result<*mut c_void> {
     compile(RETURN_VALUE, &Shared::new(zval::empty_array()))
 }

@@ -1,35 +1,37 @@
-//! Gets a configuration that the worker's memory lacks.
+//! Gets Laravel's cached configuration when a worker does not have it in its own memory.
+//!
+//! The worker looks among the finished builds in shared memory, and starts a build if none fits. It never waits: until
+//! the build has ended, its requests run without a cache.
 
 use std::cell::Cell;
 use std::path::Path;
 use std::rc::Rc;
 
-use cfgstore_config_cache::{Built, Error, Inputs, Values, Wanted, remove_of_application};
+use cfgstore_config_cache::{Error, Inputs, RequestValues, WantedConfiguration, remove_of_application};
 use cfgstore_link_usage::notes::{Event, version_of};
+use cfgstore_links::Link;
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::frameworks::laravel;
-use cfgstore_links::{Link, log_line};
 
 use super::configuration::Configuration;
-use super::memory::{Entry, Offer};
+use super::memory::{CacheAnswer, Offer};
 use super::{Origin, may_use, pool, sys};
 use crate::engine::protect;
-use crate::env::{left_out, notes};
+use crate::env::{left_out, notes, wording};
 use crate::failure::Result;
 use crate::read::now_ms;
 
-/// A look at the records costs a part of an uncached request, so a worker remembers a miss for a moment.
+/// A look at the builds makes an uncached request slower still, so a worker remembers a miss for a moment.
 const RECHECK_BUILD_MS: u64 = 50;
 const RECHECK_FAILURE_MS: u64 = 1_000;
 
+/// Looks for an application's configuration. The answer may be that there is none yet.
 #[cold]
-pub fn entry(application: &Path, link: &Link, offer: &Offer) -> Result<Entry> {
+pub fn answer_for(application: &Path, link: &Link, offer: &Offer) -> Result<CacheAnswer> {
     let variant = &offer.variant;
-    let inputs = Inputs::of(
-        application,
-        variant.app_env.as_deref().or(offer.server_app_env.as_deref()),
-    );
-    let mut entry = Entry {
+    let app_env = variant.app_env.as_deref().or(offer.server_app_env.as_deref());
+    let inputs = Inputs::of(application, app_env);
+    let mut answer = CacheAnswer {
         application: application.into(),
         variant: Rc::downgrade(variant),
         server_app_env: offer.server_app_env.clone(),
@@ -39,61 +41,72 @@ pub fn entry(application: &Path, link: &Link, offer: &Offer) -> Result<Entry> {
         until_ms: u64::MAX,
         used_ms: Cell::new(now_ms()),
     };
-    let (Some(versions), Some(origin)) = (entry.versions, &variant.origin) else {
+
+    // If no `config:cache` has asked for a cache, the application's old builds are of no use either.
+    let (Some(versions), Some(origin)) = (answer.versions, &variant.origin) else {
         remove_of_application(application);
-        return Ok(entry);
+        return Ok(answer);
     };
-    let wanted = Wanted {
+
+    let wanted = WantedConfiguration {
         application,
         link,
-        inputs: &entry.inputs,
+        inputs: &answer.inputs,
         versions,
-        values: values(offer, origin),
+        values: request_values(offer, origin),
         pool: pool::current()?,
         may_run: may_use(&application.join(laravel::CONSOLE))?,
     };
-    let mut asked = Ok(true);
+    // The callback cannot return a failure of PHP, so that is kept and raised afterwards.
+    let mut dotenv_check = Ok(true);
     let fetched = wanted.fetch(|dotenv| {
-        asked = can_load(dotenv);
-        !matches!(asked, Ok(false))
+        dotenv_check = can_load(dotenv);
+        !matches!(dotenv_check, Ok(false))
     });
-    asked?;
+    dotenv_check?;
 
-    let fetched = match fetched {
-        Ok(Some(Built {
-            serialized,
-            in_spite_of,
-        })) => {
-            if let Some(cause) = in_spite_of {
-                report_stand_in(link, entry.inputs.dotenv(), &cause)?;
-                // A broken file is tried again when it changes.
-                if cause != Error::BrokenDotenv {
-                    entry.until_ms = now_ms() + RECHECK_FAILURE_MS;
-                }
-            }
-            // After a fatal error too, the next request must not try the same.
-            let reject = || wanted.reject(Error::NotRestored);
-            let restored = Configuration::restore(serialized).inspect_err(|_| _ = reject())?;
-            restored.map(Some).ok_or_else(reject)
+    let built = match fetched {
+        Ok(Some(built)) => built,
+        Ok(None) => {
+            answer.until_ms = now_ms() + RECHECK_BUILD_MS;
+            return Ok(answer);
         }
-        Ok(None) => Ok(None),
-        Err(error) => Err(error),
+        Err(error) => return after_failure(answer, application, &error),
     };
-    match fetched {
-        Ok(Some(configuration)) => entry.configuration = Some(configuration),
-        Ok(None) => entry.until_ms = now_ms() + RECHECK_BUILD_MS,
-        Err(error) => {
-            log(application, &error)?;
-            entry.until_ms = now_ms() + RECHECK_FAILURE_MS;
+
+    // A build from before an edit of the dotenv file may stand in for one that has failed.
+    if let Some(cause) = built.in_spite_of {
+        report_stand_in(link, answer.inputs.dotenv(), &cause)?;
+        // A broken file needs no timer, because it is tried again when it changes.
+        if cause != Error::BrokenDotenv {
+            answer.until_ms = now_ms() + RECHECK_FAILURE_MS;
         }
     }
-    Ok(entry)
+
+    // If this PHP cannot restore the build, even with a fatal error, the next request must not try the same.
+    let reject = || wanted.reject(Error::NotRestored);
+    let restored = Configuration::restore(built.serialized).inspect_err(|_| _ = reject())?;
+    if restored.is_none() {
+        let error = reject();
+        return after_failure(answer, application, &error);
+    }
+    answer.configuration = restored;
+    Ok(answer)
 }
 
-fn values<'a>(offer: &'a Offer, origin: &Origin) -> Values<'a> {
+/// Logs why an application is not cached, and lets the answer expire soon.
+fn after_failure(mut answer: CacheAnswer, application: &Path, error: &Error) -> Result<CacheAnswer> {
+    left_out::log_hourly(&[wording::not_cached(application, error)])?;
+    answer.until_ms = now_ms() + RECHECK_FAILURE_MS;
+    Ok(answer)
+}
+
+fn request_values<'a>(offer: &'a Offer, origin: &Origin) -> RequestValues<'a> {
     let mut variables = offer.variant.values();
-    variables.extend(offer.server_app_env.clone().map(|it| (APP_ENV.into(), it)));
-    Values {
+    if let Some(app_env) = &offer.server_app_env {
+        variables.insert(APP_ENV.into(), app_env.clone());
+    }
+    RequestValues {
         variables,
         secrets: &offer.variant.secrets,
         canaries: &offer.variant.canaries,
@@ -104,23 +117,11 @@ fn values<'a>(offer: &'a Offer, origin: &Origin) -> Values<'a> {
     }
 }
 
-fn log(application: &Path, error: &Error) -> Result {
-    let cause = format!(
-        "Laravel's configuration in {} is not cached, because {error}",
-        application.display()
-    );
-    left_out::log_hourly(&[log_line(&cause, error.hint())])
-}
-
-/// Asks the application's own phpdotenv. A version without this method counts as able to load the file.
+/// Asks the application's own phpdotenv whether it can parse a file. A version without this method counts as able to.
 fn can_load(dotenv: &Path) -> Result<bool> {
-    let path = String::from_iter(
-        dotenv
-            .as_os_str()
-            .as_encoded_bytes()
-            .iter()
-            .map(|byte| format!("{byte:02x}")),
-    );
+    // In hexadecimal, the path needs no quoting in PHP's code.
+    let path_bytes = dotenv.as_os_str().as_encoded_bytes();
+    let path = String::from_iter(path_bytes.iter().map(|byte| format!("{byte:02x}")));
     let trial = format!(
         "(static function ($file) {{
             if (!is_readable($file)) return !file_exists($file);
@@ -133,16 +134,12 @@ fn can_load(dotenv: &Path) -> Result<bool> {
     protect(|| unsafe { sys::cfg_is_expression_true(trial.as_ptr(), trial.len()) })
 }
 
+/// Tells the host's status and PHP's log that requests keep a configuration from before an edit of the dotenv file.
 fn report_stand_in(link: &Link, dotenv: &Path, error: &Error) -> Result {
     let event = Event::Broken {
         file: dotenv.into(),
         version: version_of(dotenv).unwrap_or_default(),
     };
     notes::save(link, event);
-
-    let cause = format!(
-        "Laravel keeps its configuration from before the last edit of {}, because {error}",
-        dotenv.display()
-    );
-    left_out::log_hourly(&[log_line(&cause, error.hint())])
+    left_out::log_hourly(&[wording::older_cache_kept(dotenv, error)])
 }

@@ -1,4 +1,7 @@
-//! Wraps the functions with which Laravel looks for its cache, writes it and deletes it.
+//! Wraps the functions of PHP with which Laravel looks for its configuration cache, writes it and deletes it.
+//!
+//! A link gives Laravel a path for that cache which does not exist, so that no secret reaches the disk. For this one
+//! path, the wrappers pretend that the file is there. Every other call goes to PHP's own function.
 
 use cfgstore_links::frameworks::laravel::FOUNDATION_NAMESPACE;
 use ext_php_rs::types::{ZendStr, Zval};
@@ -11,13 +14,15 @@ use crate::env::sys::{self, Handler};
 use crate::failure::boundary;
 use crate::module::globals;
 
-/// What [`super::PATH`] adds to Laravel's own.
+/// What [`super::PATH`] adds to the path of Laravel's real cache.
 const SUFFIX: &str = ".cfgstore/disabled.php";
 
 static EXISTS: [Original<Handler>; 2] = [const { Original::new() }; 2];
 static WRITE: Original<Handler> = Original::new();
 static UNLINK: Original<Handler> = Original::new();
 
+/// Installs the wrappers.
+///
 /// # Safety
 /// It may be called only once for an engine.
 pub unsafe fn wrap_functions() {
@@ -30,11 +35,13 @@ pub unsafe fn wrap_functions() {
     }
 }
 
+/// Returns an argument if it is the pretended path of the cache.
 #[inline]
 fn as_cache(argument: &Zval) -> Option<&ZendStr> {
-    zval::as_string(argument).filter(|it| is_cache(it))
+    zval::as_string(argument).filter(|path| is_cache(path))
 }
 
+/// Wraps `is_file()` and `file_exists()`. `INDEX` chooses the original.
 unsafe extern "C" fn exists<const INDEX: usize>(frame: *mut ExecuteData, result: *mut Zval) {
     // SAFETY: the arguments are the engine's.
     unsafe {
@@ -47,6 +54,8 @@ unsafe extern "C" fn exists<const INDEX: usize>(frame: *mut ExecuteData, result:
     }
 }
 
+/// Returns whether the request gets a cached configuration from this path. Laravel's first question decides that.
+///
 /// # Safety
 /// `frame` must be that of the running function. This function can bail out.
 #[inline(never)]
@@ -54,8 +63,9 @@ unsafe fn is_served(frame: *mut ExecuteData, path: &ZendStr) -> bool {
     let cache = &globals().env.config_cache;
     // SAFETY: the caller guarantees the frame.
     let caller = unsafe { sys::cfg_calling_class(frame, 1).as_ref() };
-    // A build runs the `artisan` at this path, and other code may be testing a path that a visitor has chosen.
-    let is_laravel = caller.is_some_and(|it| zval::bytes(it).starts_with(FOUNDATION_NAMESPACE));
+    // Only Laravel may choose the application, because a build runs the `artisan` at this path. Other code may be
+    // testing a path that a visitor has chosen.
+    let is_laravel = caller.is_some_and(|class| zval::bytes(class).starts_with(FOUNDATION_NAMESPACE));
     let answer = || {
         if is_laravel {
             cache.choose(application_of(path))?;
@@ -65,6 +75,7 @@ unsafe fn is_served(frame: *mut ExecuteData, path: &ZendStr) -> bool {
     boundary(answer) == Some(true)
 }
 
+/// Wraps `file_put_contents()`. It reports a write of the cache as done, although nothing reaches that path.
 unsafe extern "C" fn write(frame: *mut ExecuteData, result: *mut Zval) {
     // SAFETY: the arguments are the engine's.
     unsafe {
@@ -84,7 +95,8 @@ unsafe extern "C" fn write(frame: *mut ExecuteData, result: *mut Zval) {
     }
 }
 
-/// Also deletes a cache from before the link, as `config:clear` and `config:cache` always did.
+/// Wraps `unlink()`. For the pretended cache, it deletes Laravel's real one, which may be from before the link.
+/// `config:clear` and `config:cache` do the same without a link.
 unsafe extern "C" fn unlink(frame: *mut ExecuteData, result: *mut Zval) {
     // SAFETY: the arguments are the engine's. The frame owns the path, which is copied before it is released.
     unsafe {
@@ -92,12 +104,15 @@ unsafe extern "C" fn unlink(frame: *mut ExecuteData, result: *mut Zval) {
             && let Some(path) = as_cache(argument)
         {
             let cache = &globals().env.config_cache;
+            // A background build must not clear the cache that it is filling.
             if cache.builder().is_some() {
                 return (*result).set_bool(true);
             }
             boundary(|| cache.clear(application_of(path)));
-            let (bytes, length) = (zval::bytes(path).as_ptr(), path.len - SUFFIX.len());
-            sys::cfg_replace_with_string(argument, bytes, length);
+
+            let real_path = zval::bytes(path).as_ptr();
+            let real_length = path.len - SUFFIX.len();
+            sys::cfg_replace_with_string(argument, real_path, real_length);
         }
         UNLINK.get()(frame, result);
     }

@@ -25,57 +25,65 @@ use std::sync::LazyLock;
 
 use cfgstore_config_cache::{STAMP, remove_of_application, write_stamp};
 use cfgstore_links::app_env::APP_ENV;
-use cfgstore_links::log_line;
 use ext_php_rs::types::ZendStr;
 
 use super::declared::Variant;
 use super::facts::{SAPI, Sapi, server_variable};
-use super::left_out;
+use super::{left_out, wording};
 use crate::engine::{is_within_basedir, zval};
 use crate::failure::Result;
 use crate::module::globals;
 use builder::Builder;
 pub use functions::wrap_functions;
-use memory::{Entry, Memory, Offer};
+use memory::{CacheAnswer, Memory, Offer};
 pub use origin::Origin;
 
+/// The pretended path of the cache, which a link gives to Laravel in `APP_CONFIG_CACHE`.
+///
 /// It is relative to the application, and so within `open_basedir`. Its folder does not exist, so any other way of
 /// writing it fails.
 pub const PATH: &str = "bootstrap/cache/config.php.cfgstore/disabled.php";
-/// Tells the Composer package that the link has `cache-config`.
+/// The variable that tells our Composer package that the link has `cache-config`.
 pub const VARIABLE: &str = "CFGSTORE_CACHE_CONFIG";
 
+/// What one thread of PHP knows about Laravel's configuration cache.
 #[derive(Default)]
 pub struct ConfigCache {
     /// The variables of a request that may use a cache, until Laravel first asks for one.
     offered: RefCell<Option<Offer>>,
-    /// Laravel asks several times, and would fail if the answer changed.
-    chosen: RefCell<Option<Rc<Entry>>>,
+    /// The configuration of the running request. Laravel asks several times, and would fail if the answer changed.
+    chosen: RefCell<Option<Rc<CacheAnswer>>>,
     memory: Memory,
+    /// It is set only in the command that builds a cache for a web server.
     builder: OnceCell<Builder>,
 }
 
+/// Returns whether a path is the pretended one of some application's cache.
 #[inline]
 pub fn is_cache(path: &ZendStr) -> bool {
     zval::bytes(path).ends_with(PATH.as_bytes())
 }
 
+/// Returns the application's directory from a path for which [`is_cache`] holds.
 fn application_of(cache: &ZendStr) -> &Path {
     let folder = &zval::bytes(cache)[..cache.len - PATH.len()];
     Path::new(OsStr::from_bytes(folder.strip_suffix(b"/").unwrap_or(folder)))
 }
 
-/// A script has named the path, so `open_basedir` applies.
+/// Returns whether the extension may touch a file of an application. A script has named the path, so `open_basedir`
+/// applies.
 fn may_use(file: &Path) -> Result<bool> {
-    let path = CString::new(file.as_os_str().as_bytes()).ok();
-    let Some(path) = path.filter(|_| file.is_absolute()) else {
+    let Ok(path) = CString::new(file.as_os_str().as_bytes()) else {
         return Ok(false);
     };
+    if !file.is_absolute() {
+        return Ok(false);
+    }
     is_within_basedir(&path)
 }
 
 impl ConfigCache {
-    /// Runs at module startup.
+    /// Runs at module startup, and finds out whether this process is a part of a background build.
     pub fn startup(&self) {
         if *SAPI != Sapi::CommandLine {
             return;
@@ -93,12 +101,18 @@ impl ConfigCache {
 
     /// Lets the request use a cache. Its first script has not run yet.
     pub fn offer(&self, variant: &Rc<Variant>) {
-        let process = LazyLock::force(&pool::PROCESS);
+        // The process's variables must be read now, before a script can change them.
+        let process_variables = LazyLock::force(&pool::PROCESS);
+        let app_env_of_process = || {
+            let (_, value) = process_variables.iter().find(|(name, _)| name == APP_ENV)?;
+            Some(value.to_string_lossy())
+        };
+
         let server_app_env = match variant.app_env {
             Some(_) => None,
             None => server_variable(c"APP_ENV")
-                .map(|it| it.to_string_lossy())
-                .or_else(|| Some(process.iter().find(|it| it.0 == APP_ENV)?.1.to_string_lossy())),
+                .map(|value| value.to_string_lossy())
+                .or_else(app_env_of_process),
         };
         self.offered.replace(Some(Offer {
             variant: variant.clone(),
@@ -112,25 +126,30 @@ impl ConfigCache {
         self.chosen.take();
     }
 
+    /// Chooses the request's configuration when Laravel first asks for its cache. Later calls change nothing.
     fn choose(&self, application: &Path) -> Result {
         let Some(offer) = self.offered.take() else {
             return Ok(());
         };
-        let mut entry = self.memory.find(application, &offer);
-        if entry.is_none()
+
+        let mut answer = self.memory.find(application, &offer);
+        if answer.is_none()
             && let Some(place) = globals().env.granted()
         {
-            entry = Some(self.memory.keep(fetch::entry(application, &place.link, &offer)?));
+            let fetched = fetch::answer_for(application, &place.link, &offer)?;
+            answer = Some(self.memory.keep(fetched));
         }
-        self.chosen.replace(entry.filter(|it| it.configuration.is_some()));
+        self.chosen
+            .replace(answer.filter(|answer| answer.configuration.is_some()));
         Ok(())
     }
 
-    fn chosen_for(&self, application: &Path) -> Option<Rc<Entry>> {
+    /// Returns the request's configuration, if it has one and that belongs to this application.
+    fn chosen_for(&self, application: &Path) -> Option<Rc<CacheAnswer>> {
         self.chosen
             .borrow()
             .clone()
-            .filter(|it| it.application == application.as_os_str())
+            .filter(|answer| answer.application == application.as_os_str())
     }
 
     /// Compiles the script that takes the place of the cache.
@@ -138,38 +157,36 @@ impl ConfigCache {
         if let Some(builder) = self.builder() {
             return builder.compile();
         }
-        let entry = self.chosen_for(application_of(cache));
-        match entry.as_ref().and_then(|it| it.configuration.as_ref()) {
+        let chosen = self.chosen_for(application_of(cache));
+        match chosen.as_ref().and_then(|answer| answer.configuration.as_ref()) {
             Some(configuration) => configuration.compile(),
             None => configuration::compile_empty(),
         }
     }
 
+    /// Handles the write of `config:cache`. A builder keeps the text. Any other command discards it, and with
+    /// `cache-config` leaves the stamp, an empty file that asks the web server for a new cache.
     fn write(&self, application: &Path, text: &[u8]) -> Result {
         if let Some(builder) = self.builder() {
             builder.text.replace(text.into());
             return Ok(());
         }
+
         // The link counts even if this command has none of its variables, as under `cfgctl env run`.
         let decision = globals().env.decision.borrow().clone();
-        let has_option = decision.is_some_and(|it| it.link().is_some_and(|link| link.caches_config()));
+        let has_option =
+            decision.is_some_and(|decision| decision.link().is_some_and(|link| link.caches_config()));
         let stamp = application.join(STAMP);
         if has_option
             && may_use(&stamp)?
             && let Err(error) = write_stamp(application)
         {
-            let cause = format!(
-                "Laravel's configuration is not cached anew, because {} cannot be written: {error}",
-                stamp.display()
-            );
-            left_out::tell_user(&log_line(
-                &cause,
-                "run this command as a user who may write there",
-            ));
+            left_out::tell_user(&wording::stamp_not_written(&stamp, &error));
         }
         Ok(())
     }
 
+    /// Handles the deletion of the cache: removes the stamp, and the application's builds with it.
     fn clear(&self, application: &Path) -> Result {
         // `Artisan::call('config:cache')` goes on to boot another application, which must read `config/`.
         self.end_request();

@@ -1,4 +1,8 @@
-//! Where the variables of a cached request come from.
+//! Remembers where a request's variables come from: the host's live copy of the store (its *mirror*), or the copy that
+//! the host has saved for an outage.
+//!
+//! With the link option `cache-config`, Laravel's configuration is cached in shared memory. The origin says to which
+//! values such a cache belongs, and has the keys that encrypt it.
 
 use std::cell::Cell;
 use std::rc::{Rc, Weak};
@@ -14,23 +18,28 @@ use crate::env::facts;
 use crate::failure::Result;
 use crate::read::Store;
 
+/// The source of one set of variables.
 pub struct Origin {
     holder: KeyHolder,
+    /// The environment.
     pub name: Name,
     pub cluster_id: u64,
     pub revision: i64,
     /// A number that changes with the published variables.
     pub published: u64,
+    /// Whether caches may exist for a canary, which is a release that gives new values to only some requests.
     may_have_canaries: Cell<bool>,
 }
 
+/// What has the environment's encryption keys.
 enum KeyHolder {
     Mirror(Weak<Store>),
     Saved(Rc<SavedCopy>),
 }
 
 impl Origin {
-    /// A shell's variables outrank the stored ones, so each command could need another cache.
+    /// Returns whether this PHP caches the configuration under a link. A command does not: its shell's variables
+    /// outrank the stored ones, so each command could need another cache.
     pub fn is_needed(link: &Link) -> bool {
         link.caches_config() && !facts::has_shell()
     }
@@ -66,9 +75,11 @@ impl Origin {
         }
     }
 
-    /// A withdrawal changes no published value, so no new build would delete the canary's record.
+    /// Deletes the caches of canaries once no release is running. The withdrawal of a release changes no published
+    /// value, so no new build would delete them.
     pub fn follow_releases(&self, has_release: bool) {
-        if self.may_have_canaries.replace(has_release) && !has_release {
+        let had_release = self.may_have_canaries.replace(has_release);
+        if had_release && !has_release {
             remove_canaries(self.cluster_id, self.name.as_str());
         }
     }

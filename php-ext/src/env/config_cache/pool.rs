@@ -1,4 +1,7 @@
-//! Describes this PHP for a builder.
+//! Describes the web server's PHP: its version, extensions, settings and variables.
+//!
+//! Laravel's configuration is cached by a *builder*, a command-line PHP in the background. That runs the site's code,
+//! and so must have the same store and the same restrictions as the site's pool.
 
 use std::collections::BTreeMap;
 use std::ffi::{CStr, OsStr, OsString, c_char, c_void};
@@ -18,23 +21,25 @@ use crate::env::sys::cfg_function_handler;
 use crate::failure::Result;
 use crate::module::globals;
 
-/// php-fpm clears these in its workers, after its master has used them.
+/// php-fpm clears these variables in its workers, after its master has used them. A builder needs them too.
 const OF_THE_MASTER: [&str; 3] = ["CFGSTORE_CONFIG", "CFGSTORE_LINKS", "LD_LIBRARY_PATH"];
-/// Only the command line has pcntl, so a pool's `disable_functions` need not name these.
+/// Only the command line has pcntl, so a pool's `disable_functions` need not name these functions.
 const OF_THE_COMMAND_LINE: [&CStr; 2] = [c"pcntl_exec", c"pcntl_fork"];
 
 /// The variables of this process. They are read before any script runs, which could `putenv()` an `LD_PRELOAD`.
 pub static PROCESS: LazyLock<Vec<(OsString, OsString)>> = LazyLock::new(|| {
     let mut variables = AT_START.own.clone();
-    // With threads, they also have what the scripts of other threads have set.
+    // With threads, the present variables also have what the scripts of other threads have set, so only those of the
+    // start count.
     if !ext_php_rs::PHP_ZTS {
-        variables.retain(|name, _| OF_THE_MASTER.iter().any(|it| name == it));
+        variables.retain(|name, _| OF_THE_MASTER.iter().any(|kept| name == kept));
         variables.extend(std::env::vars_os());
     }
     variables.remove(OsStr::new(PASSWORD_VARIABLE));
     variables.into_iter().collect()
 });
 
+/// Describes this PHP as the running request finds it.
 pub fn current() -> Result<Pool> {
     let path = |bytes: &[u8]| PathBuf::from(OsStr::from_bytes(bytes));
     let text = |name| {
@@ -44,19 +49,23 @@ pub fn current() -> Result<Pool> {
     };
     let number = |name| constant(name).and_then(Zval::long).unwrap_or_default() as u32;
 
+    // The command line lies beside the web server's program, or in the installation's folder for programs.
     let server = path(text(c"PHP_BINARY"));
     let mut program_folders = Vec::from_iter(server.parent().map(Path::to_owned));
     program_folders.push(path(text(c"PHP_BINDIR")));
-    program_folders.retain(|it| it.is_absolute());
+    program_folders.retain(|folder| folder.is_absolute());
 
     let modules = list(sys::cfg_each_module);
-    let own_extension = modules.iter().find(|it| it.0 == "cfgstore").map(|it| path(&it.1));
+    let own_module = modules.iter().find(|(name, _)| name == "cfgstore");
+    let own_extension = own_module.map(|(_, file)| path(file));
+    let zend_extensions = list(sys::cfg_each_zend_extension);
     let mut extensions = Vec::from_iter(
-        list(sys::cfg_each_zend_extension)
+        zend_extensions
             .iter()
-            .map(|it| ("zend_extension", path(&it.1))),
+            .map(|(_, file)| ("zend_extension", path(file))),
     );
-    extensions.extend(modules.iter().map(|it| ("extension", path(&it.1))));
+    extensions.extend(modules.iter().map(|(_, file)| ("extension", path(file))));
+
     Ok(Pool {
         version: [number(c"PHP_MAJOR_VERSION"), number(c"PHP_MINOR_VERSION")],
         program_folders,
@@ -67,14 +76,30 @@ pub fn current() -> Result<Pool> {
     })
 }
 
+/// Returns PHP's settings, corrected where their visible values do not tell all.
 fn settings() -> Result<BTreeMap<String, Vec<u8>>> {
     let mut settings = BTreeMap::from_iter(list(sys::cfg_each_setting));
+    add_disabled(&mut settings);
+
+    let reaches_children = !ext_php_rs::PHP_ZTS && globals().env.reaches_children();
+    settings.insert(
+        "cfgstore.env_children".into(),
+        reaches_children.to_string().into(),
+    );
+
+    add_login(&mut settings)?;
+    Ok(settings)
+}
+
+/// Completes the lists of disabled functions and classes, so that a builder can do no more than a request.
+fn add_disabled(settings: &mut BTreeMap<String, Vec<u8>>) {
     let mut disable = |name: &str, more: &[u8]| {
         settings
             .entry(name.into())
             .or_default()
             .extend([b",", more].concat())
     };
+
     // A pool's list adds to that of php.ini, but the setting then shows only the pool's.
     for name in ["disable_functions", "disable_classes"] {
         // SAFETY: the parsed php.ini no longer changes.
@@ -84,27 +109,29 @@ fn settings() -> Result<BTreeMap<String, Vec<u8>>> {
             configured.and_then(zval::as_string).map_or(&[], zval::bytes),
         );
     }
+
     for function in OF_THE_COMMAND_LINE {
         // SAFETY: the name is a C string.
         if unsafe { cfg_function_handler(function.as_ptr()) }.is_null() {
             disable("disable_functions", function.to_bytes());
         }
     }
-    let reaches_children = !ext_php_rs::PHP_ZTS && globals().env.reaches_children();
-    settings.insert(
-        "cfgstore.env_children".into(),
-        reaches_children.to_string().into(),
-    );
+}
 
-    // The login may come from variables that the pool no longer has, and the setting hides its password.
+/// Adds the login to the store. It may come from variables that the pool no longer has, and the setting hides its
+/// password.
+fn add_login(settings: &mut BTreeMap<String, Vec<u8>>) -> Result {
     let login = globals()
         .settings
         .security
         .complete(SecuritySettings::default())?;
-    let of_file = |file: Option<PathBuf>| file.map(|it| it.into_os_string().into_vec());
+    let of_file = |file: Option<PathBuf>| file.map(|path| path.into_os_string().into_vec());
     for (name, value) in [
         ("user", login.user.map(Vec::from)),
-        ("password", login.password.map(|it| it.expose().into())),
+        (
+            "password",
+            login.password.map(|password| password.expose().into()),
+        ),
         ("password_file", of_file(login.password_file)),
         ("ca_file", of_file(login.ca_file)),
         ("cert_file", of_file(login.cert_file)),
@@ -113,9 +140,10 @@ fn settings() -> Result<BTreeMap<String, Vec<u8>>> {
     ] {
         settings.insert(format!("cfgstore.{name}"), value.unwrap_or_default());
     }
-    Ok(settings)
+    Ok(())
 }
 
+/// Returns the value of one of PHP's constants.
 fn constant(name: &CStr) -> Option<&Zval> {
     // SAFETY: the name is a C string, and PHP's own constants outlast every request.
     unsafe { sys::cfg_constant(name.as_ptr()).as_ref() }
@@ -123,6 +151,7 @@ fn constant(name: &CStr) -> Option<&Zval> {
 
 type Pairs = Vec<(String, Vec<u8>)>;
 
+/// Collects the names and values that one of the `cfg_each_…` functions visits.
 fn list(each: unsafe extern "C" fn(Visitor, *mut c_void)) -> Pairs {
     unsafe extern "C" fn add(pairs: *mut c_void, name: *const c_char, value: *const c_char) {
         // SAFETY: the context is the list below, and the others are C strings.
@@ -135,6 +164,7 @@ fn list(each: unsafe extern "C" fn(Visitor, *mut c_void)) -> Pairs {
         };
         pairs.push((name.to_string_lossy().into(), value.to_bytes().into()));
     }
+
     let mut pairs = Pairs::new();
     // SAFETY: the function uses the context only during the call.
     unsafe { each(add, (&raw mut pairs).cast()) };

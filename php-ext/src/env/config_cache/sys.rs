@@ -1,9 +1,11 @@
-//! Declarations of `c/config_cache.c`.
+//! Declares the C functions with which Laravel's cached configuration is compiled, and with which the web server's PHP
+//! is described for a build. They need the engine's macros, so `c/config_cache.c` implements and describes them.
 
 use std::ffi::{c_char, c_void};
 
 use ext_php_rs::types::Zval;
 
+/// A `cfg_each_…` function calls this with its own `context`, once for each name and value.
 pub type Visitor = unsafe extern "C" fn(context: *mut c_void, name: *const c_char, value: *const c_char);
 
 unsafe extern "C" {

@@ -1,0 +1,154 @@
+//! The sentences with which the extension tells a user about a problem with a request's variables.
+//!
+//! Most functions return a whole line for PHP's log. `cfgstore_links` words the decision about who gets variables.
+
+use std::io;
+use std::path::Path;
+
+use cfgstore_config_cache::Error as CacheError;
+use cfgstore_link_usage::wording::{OWN_CACHE_ADVICE, edit_advice};
+use cfgstore_links::{Link, SWITCH, log_line};
+
+use super::Misconfiguration;
+use super::worker::Reaction;
+
+impl Misconfiguration {
+    /// Returns the cause and its cure. The line in the log names the link or the setting before them.
+    pub(super) fn message(self) -> &'static str {
+        match self {
+            Misconfiguration::SetByFastcgi => {
+                "the FastCGI parameters PHP_VALUE and PHP_ADMIN_VALUE cannot set it, because php-fpm would keep \
+                 the setting for other sites; use php_admin_value in a pool for this site"
+            }
+            Misconfiguration::StoreChosenByRequest => {
+                ".user.ini, .htaccess and FastCGI parameters cannot choose its store, keyring or login; \
+                 move these settings to php.ini or php_admin_value"
+            }
+            Misconfiguration::LoadedTooLate => {
+                "a pool has loaded the extension too late; put extension=cfgstore.so into php.ini"
+            }
+            Misconfiguration::InvalidChildrenSetting => "cfgstore.env_children must be on or off",
+            Misconfiguration::ChildrenWithThreads => {
+                "cfgstore.env_children needs a PHP without threads; turn it off, and pass getenv() to proc_open()"
+            }
+        }
+    }
+}
+
+/// A script that has the variables has begun to load PHPUnit.
+pub fn tests_refused(link: &Link) -> String {
+    let cause = format!(
+        "tests must not get the linked variables of {}",
+        link.environment()
+    );
+    log_line(&cause, &format!("run this script with {SWITCH}=off"))
+}
+
+/// A command has waited in vain for its container's entrypoint.
+pub fn container_not_ready() -> String {
+    log_line(
+        "this container has not got its variables yet",
+        "its log says what it waits for",
+    )
+}
+
+/// Says why a request lacks a variable with a reserved name.
+pub fn reserved_name(name: &str) -> String {
+    format!("{name} is reserved; run `cfgctl env allow` or `cfgctl env unset`")
+}
+
+/// Says why a request lacks the value that the web server's process has for a variable.
+pub fn differs_from_server(name: &str) -> String {
+    format!("the web server's own {name} differs from the stored one; remove one of them")
+}
+
+/// `artisan key:generate` writes a key into `.env`, where it has no effect.
+pub fn app_key_outranked(environment: &str) -> String {
+    let remedy = format!(
+        "to change it, keep the present key in APP_PREVIOUS_KEYS, run `php artisan key:generate --show`, and paste the key into `cfgctl env set {environment} APP_KEY`"
+    );
+    log_line("the stored APP_KEY outranks .env", &remedy)
+}
+
+/// A script has edited these variables in a dotenv file, which its link outranks.
+pub fn edit_outranked(link: &Link, file: &Path, names: &[&str]) -> String {
+    let environment = link.environment();
+    let cause = format!(
+        "this edit of {} has no effect, because {environment} outranks it: {}",
+        file.display(),
+        names.join(", ")
+    );
+    log_line(&cause, &edit_advice(environment, &file.to_string_lossy()))
+}
+
+/// Laravel loads a configuration cache that its link does not know.
+pub fn own_cache_loaded(link: &Link, file: &Path) -> String {
+    let cause = format!(
+        "Laravel loads {}, which no change of {} reaches",
+        file.display(),
+        link.environment()
+    );
+    log_line(&cause, OWN_CACHE_ADVICE)
+}
+
+/// `config:cache` cannot write the file that asks for a new cache.
+pub fn stamp_not_written(stamp: &Path, error: &io::Error) -> String {
+    let cause = format!(
+        "Laravel's configuration is not cached anew, because {} cannot be written: {error}",
+        stamp.display()
+    );
+    log_line(&cause, "run this command as a user who may write there")
+}
+
+/// An application's requests run without a cached configuration.
+pub fn not_cached(application: &Path, error: &CacheError) -> String {
+    let cause = format!(
+        "Laravel's configuration in {} is not cached, because {error}",
+        application.display()
+    );
+    log_line(&cause, error.hint())
+}
+
+/// An application's requests keep an older configuration, because its dotenv file gives no new one.
+pub fn older_cache_kept(dotenv: &Path, error: &CacheError) -> String {
+    let cause = format!(
+        "Laravel keeps its configuration from before the last edit of {}, because {error}",
+        dotenv.display()
+    );
+    log_line(&cause, error.hint())
+}
+
+/// The variables of this long-running command have changed.
+pub fn variables_changed(link: &Link, reaction: Reaction) -> String {
+    let outcome = match reaction {
+        Reaction::Stops => "stops, so that its supervisor starts it with the new ones",
+        Reaction::StaysWithoutPcntl => "keeps the old ones until you restart it, because its PHP lacks pcntl",
+        Reaction::Stays => "keeps the old ones until you restart it",
+    };
+    let name = link.environment();
+    let id = std::process::id();
+    log_line(
+        &format!("the variables of {name} have changed; process {id} {outcome}"),
+        "",
+    )
+}
+
+/// A container's worker cannot stop between two jobs.
+pub fn worker_without_pcntl() -> String {
+    warning(
+        "without PHP's extension pcntl, this worker follows no change of its variables, and a stop cuts its job short",
+        "add `RUN docker-php-ext-install pcntl` to the image",
+    )
+}
+
+/// A container's worker will exit after a change, and probably nothing will start it again.
+pub fn worker_without_supervisor() -> String {
+    warning(
+        "this worker exits after a change of its variables, but was started with & or `docker exec`",
+        "unless your script restarts it or ends with it, give it its own container with CFGSTORE_RESTART_WORKERS=1, or add no-restart to CFGSTORE_ENVIRONMENT",
+    )
+}
+
+fn warning(cause: &str, remedy: &str) -> String {
+    log_line(&format!("warning: {cause}"), remedy)
+}
