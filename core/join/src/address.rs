@@ -1,4 +1,6 @@
-//! Where a member listens.
+//! The address at which others reach a member, a server of the cluster, and the sockets that it binds for that.
+//!
+//! The two can differ. Behind NAT no interface of the machine has the address, and a DNS name may lead anywhere.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs, UdpSocket};
 use std::path::Path;
@@ -12,7 +14,7 @@ use tokio::net::TcpStream;
 use crate::{invalid, pb};
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Holds an address once an interface has had it, which never happens behind NAT.
+/// This file holds an address once an interface has had it, which never happens behind NAT.
 const OWN_ADDRESS_FILE: &str = "own-address";
 
 /// A member's address, as the others reach it.
@@ -69,7 +71,7 @@ impl Address {
         let had = self.was_local(folder);
         let has = self.is_local();
         if has && !had {
-            // A full disk has its own alarm.
+            // A failure is ignored, because a full disk has its own alarm.
             let _ = cfgstore_os::replace_file(&folder.join(OWN_ADDRESS_FILE), self.host.as_bytes(), 0o600);
         }
         had && !has
@@ -101,9 +103,11 @@ impl Address {
 
     /// Returns `host:port`.
     pub fn with_port(&self, port: u16) -> String {
-        match self.host.contains(':') {
-            true => format!("[{}]:{port}", self.host),
-            false => format!("{}:{port}", self.host),
+        let is_ipv6 = self.host.contains(':');
+        if is_ipv6 {
+            format!("[{}]:{port}", self.host)
+        } else {
+            format!("{}:{port}", self.host)
         }
     }
 

@@ -1,4 +1,8 @@
-//! The joiner's side: exchanges a token for a certificate, and renews it.
+//! The calls with which a machine or a person joins a cluster, renews its certificate, and leaves.
+//!
+//! A token names some members and the cluster's CA. [`discover`] fetches that CA and checks it against the token.
+//! [`Cluster::join`] then sends the token with a public key, and gets a certificate. Later calls need neither the token
+//! nor a valid certificate: they carry a proof, which is the present time signed with the private key.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -15,17 +19,18 @@ use crate::{Address, Folder, Node, Token, dial, internal, invalid, now, pb};
 
 /// The greatest difference between the clocks of a joiner and a member.
 const MAX_SKEW_SECS: u64 = 120;
-/// A clock that has drifted since must not stop renewals before it stops TLS.
+/// Proofs get more tolerance, because a clock that drifts after the join must not stop renewals before it stops TLS.
 const MAX_PROOF_AGE_SECS: u64 = cfgstore_tls::CLOCK_TOLERANCE.as_secs();
-/// Enough for an election.
+/// This leaves time for the election of a leader.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long [`discover`] waits for a token's first member before it also asks the others.
 const HEAD_START: Duration = Duration::from_millis(500);
 const QUICK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Takes the place of a token's id in the proof of [`leave`].
 pub const LEAVE: &str = "leave";
 
-/// This refusal has no code, and the members of every version word it so.
+/// The refusal of an unknown token. It has no error code, but the members of every version use these words.
 pub const UNKNOWN_TOKEN: &str = "the cluster does not know the token, which was revoked or has expired";
 
 /// Returns the refusal for a machine that was copied, or is the copy.
@@ -34,7 +39,8 @@ pub fn shared_identity(name: &str) -> Message {
         .hint("on the copy, run `cfgctl join TOKEN --name NEW` or `cfgctl leave --force`; if the copy is gone, restart cfgstored here")
 }
 
-/// A member's address is a part of the membership, which only a majority can change.
+/// The hint for a cluster in which most members have moved. A member's address is a part of the membership, which only
+/// a majority can change.
 pub const MAJORITY_HAS_MOVED: &str = "if most members have new addresses, give them the old ones back. Or run `cfgctl backup create` and \
     `cfgctl backup restore --address NAME` on the last leader, and `cfgctl join TOKEN --address NAME` with its new tokens on the others";
 
@@ -49,15 +55,13 @@ pub fn client(endpoint: &str, tls: TlsOptions) -> Result<Client> {
     })
 }
 
-/// Presents no certificate, because that may be missing or expired.
+/// Returns a client that verifies the member, but presents no certificate, because that may be missing or expired.
 pub fn anonymous(folder: &Folder, endpoint: &str) -> Result<Client> {
-    client(
-        endpoint,
-        TlsOptions {
-            ca_file: folder.tls().ca_file,
-            ..TlsOptions::default()
-        },
-    )
+    let tls = TlsOptions {
+        ca_file: folder.tls().ca_file,
+        ..TlsOptions::default()
+    };
+    client(endpoint, tls)
 }
 
 /// Tries each member until one answers or refuses. `call` also gets this host's address towards the member.
@@ -65,22 +69,28 @@ async fn ask_any<T, F: Future<Output = Result<T>>>(
     endpoints: &[String],
     call: impl Fn(String, IpAddr) -> F,
 ) -> Result<T> {
-    let (mut unreachable, mut failed) = (None, None);
+    let mut first_unreachable = None;
+    let mut last_failure = None;
     for endpoint in endpoints {
-        match dial(endpoint)
+        let own_address = dial(endpoint)
             .await
-            .and_then(|stream| stream.local_addr().map_err(internal))
-        {
-            Err(error) => _ = unreachable.get_or_insert(error),
-            Ok(own) => match call(endpoint.clone(), own.ip()).await {
-                Err(error) if is_transient(&error) || error.kind == ErrorKind::Tls => failed = Some(error),
-                result => return result,
-            },
+            .and_then(|stream| stream.local_addr().map_err(internal));
+        let own_ip = match own_address {
+            Ok(address) => address.ip(),
+            Err(error) => {
+                first_unreachable.get_or_insert(error);
+                continue;
+            }
+        };
+        match call(endpoint.clone(), own_ip).await {
+            Err(error) if is_transient(&error) || error.kind == ErrorKind::Tls => last_failure = Some(error),
+            result => return result,
         }
     }
-    Err(failed
-        .or(unreachable)
-        .unwrap_or_else(|| internal("no member is known")))
+
+    // The error of a member that was reached says more.
+    let error = last_failure.or(first_unreachable);
+    Err(error.unwrap_or_else(|| internal("no member is known")))
 }
 
 /// Returns whether another member, or a later attempt, may succeed.
@@ -113,35 +123,38 @@ pub(crate) fn prove_key(key: &PrivateKey, token_id: &str) -> Result<pb::KeyProof
     })
 }
 
-/// Returns the key whose private half the caller has.
+/// Checks a proof on a member. Returns the key whose private half the caller has.
 pub fn verify<'a>(proof: Option<&'a pb::KeyProof>, token_id: &str) -> Result<PublicKey<'a>> {
-    let proof = proof
-        .filter(|it| PublicKey(&it.public_key).has_signed(&proof_text(it.time, token_id), &it.signature));
-    let proof = proof.ok_or_else(|| invalid("the request lacks a valid signature of its key"))?;
+    let is_signed = |proof: &&pb::KeyProof| {
+        PublicKey(&proof.public_key).has_signed(&proof_text(proof.time, token_id), &proof.signature)
+    };
+    let Some(proof) = proof.filter(is_signed) else {
+        return Err(invalid("the request lacks a valid signature of its key"));
+    };
     check_clock(proof.time, MAX_PROOF_AGE_SECS)?;
     Ok(PublicKey(&proof.public_key))
 }
 
-fn check_clock(other: u64, limit_secs: u64) -> Result<()> {
-    match now().abs_diff(other) {
-        secs if secs > limit_secs => Err(Error::new(
-            ErrorKind::Unavailable,
-            format!(
-                "the clocks of this host and the cluster differ by {secs} seconds; correct the wrong one, for example with \
-             `timedatectl set-ntp true`"
-            ),
-        )),
-        _ => Ok(()),
+fn check_clock(other_time: u64, limit_secs: u64) -> Result<()> {
+    let secs = now().abs_diff(other_time);
+    if secs <= limit_secs {
+        return Ok(());
     }
+    let message = format!(
+        "the clocks of this host and the cluster differ by {secs} seconds; correct the wrong one, for example with \
+         `timedatectl set-ntp true`"
+    );
+    Err(Error::new(ErrorKind::Unavailable, message))
 }
 
 /// A cluster whose CA matches a token.
 pub struct Cluster {
     token: Token,
+    /// The CA's certificate.
     authority: String,
     /// This host's address towards the member that answered.
     pub own_ip: IpAddr,
-    /// Each restore changes it. An older member sends 0.
+    /// The cluster's id, which each restore changes. An older member sends 0.
     pub id: u64,
     /// Whether the member that answered has a leader, which a join needs.
     pub is_writable: bool,
@@ -149,50 +162,56 @@ pub struct Cluster {
 
 /// Fetches the CA that a token names. It sends nothing of the token.
 pub fn discover(token: &Token) -> BoxFuture<'_, Result<Cluster>> {
-    let ask = move |endpoint: String, own_ip| async move {
-        let mismatch = || {
-            let message = format!(
-                "the server at {endpoint} does not match the token, which may be for another cluster; get one from \
-                 `cfgctl token create` on a member"
-            );
-            Error::new(ErrorKind::Tls, message)
-        };
-        let stranger = client(
-            &endpoint,
-            TlsOptions {
-                skip_verify: true,
-                ..TlsOptions::default()
-            },
-        )?;
-        let found = match stranger.discover(&pb::DiscoverRequest::default()).await {
-            Err(error) if !is_transient(&error) => return Err(mismatch()),
-            found => found?,
-        };
-        let authority = found.authorities.iter().find(|pem| token.names_authority(pem));
-        let authority = authority.ok_or_else(mismatch)?.clone();
-        check_clock(found.time, MAX_SKEW_SECS)?;
-        let mut token = token.clone();
-        token.endpoints.sort_by_key(|other| *other != endpoint);
-        Ok(Cluster {
-            token,
-            authority,
-            own_ip,
-            id: found.cluster_id,
-            is_writable: found.is_writable,
-        })
-    };
-    // A frozen member accepts connections, and would delay each new container by a whole timeout.
-    let others = async move {
+    let ask = move |endpoint, own_ip| discover_at(token, endpoint, own_ip);
+    // A frozen member accepts connections, and would delay each new container by a whole timeout. So after a moment,
+    // all other members are asked at once as well.
+    let ask_others = async move {
         tokio::time::sleep(HEAD_START).await;
-        let asked =
-            FuturesUnordered::from_iter(token.endpoints.chunks(1).skip(1).map(|one| ask_any(one, ask)));
-        asked.filter_map(|it| ready(it.ok())).next().await
+        let others = token.endpoints.chunks(1).skip(1);
+        let answers = FuturesUnordered::from_iter(others.map(|one| ask_any(one, ask)));
+        answers.filter_map(|answer| ready(answer.ok())).next().await
     };
     Box::pin(async move {
         tokio::select! {
-            found = ask_any(&token.endpoints, ask) => found,
-            Some(found) = others => Ok(found),
+            cluster = ask_any(&token.endpoints, ask) => cluster,
+            Some(cluster) = ask_others => Ok(cluster),
         }
+    })
+}
+
+/// Asks one server for its CAs, and picks the one that the token names.
+async fn discover_at(token: &Token, endpoint: String, own_ip: IpAddr) -> Result<Cluster> {
+    let mismatch = || {
+        let message = format!(
+            "the server at {endpoint} does not match the token, which may be for another cluster; get one from \
+             `cfgctl token create` on a member"
+        );
+        Error::new(ErrorKind::Tls, message)
+    };
+
+    // The server cannot be verified before its CA is known. Its answer counts only if it matches the token.
+    let unverified = TlsOptions {
+        skip_verify: true,
+        ..TlsOptions::default()
+    };
+    let stranger = client(&endpoint, unverified)?;
+    let answer = match stranger.discover(&pb::DiscoverRequest::default()).await {
+        Err(error) if !is_transient(&error) => return Err(mismatch()),
+        result => result?,
+    };
+    let authority = answer.authorities.iter().find(|pem| token.names_authority(pem));
+    let authority = authority.ok_or_else(mismatch)?.clone();
+    check_clock(answer.time, MAX_SKEW_SECS)?;
+
+    // Later calls begin with the member that has answered.
+    let mut token = token.clone();
+    token.endpoints.sort_by_key(|other| *other != endpoint);
+    Ok(Cluster {
+        token,
+        authority,
+        own_ip,
+        id: answer.cluster_id,
+        is_writable: answer.is_writable,
     })
 }
 
@@ -219,7 +238,8 @@ impl Cluster {
         };
         match authorities(folder, asked).await {
             Err(error) if is_transient(&error) => Err(error),
-            found => Ok(found.is_ok_and(|found| found.contains(&self.authority))),
+            Err(_) => Ok(false),
+            Ok(authorities) => Ok(authorities.contains(&self.authority)),
         }
     }
 
@@ -235,8 +255,8 @@ impl Cluster {
             folder.create_key()?;
             folder.write("ca.crt", &self.authority)?;
             let mut endpoints = self.token.endpoints.clone();
-            // A replacement may have the address of a member in the token.
-            endpoints.retain(|it| wish.address.iter().all(|own| *it != own.endpoint()));
+            // A machine that replaces a member may have one of these addresses, and must not ask itself.
+            endpoints.retain(|endpoint| wish.address.iter().all(|own| *endpoint != own.endpoint()));
             let enrolled = self
                 .use_token(folder, &wish, endpoints, checks_ports, (present, false))
                 .await?;
@@ -263,13 +283,17 @@ impl Cluster {
                 dry_run,
                 ..present.clone()
             };
-            match (anonymous(folder, &endpoint)?, is_registered) {
-                (client, true) => client.rejoin(request).await,
-                (client, false) => client.enroll(request).await,
+            let client = anonymous(folder, &endpoint)?;
+            if is_registered {
+                client.rejoin(request).await
+            } else {
+                client.enroll(request).await
             }
         };
-        if let Some(address) = wish.address.as_ref().filter(|_| checks_ports) {
-            endpoints = check_ports(folder, &endpoints, |endpoint, _| call(endpoint, true), address).await?;
+
+        if checks_ports && let Some(address) = &wish.address {
+            let dry_run = |endpoint, _| call(endpoint, true);
+            endpoints = check_ports(folder, &endpoints, dry_run, address).await?;
         }
         ask_any(&endpoints, |endpoint, _| call(endpoint, false)).await
     }
@@ -296,6 +320,9 @@ pub async fn bind(address: &Address) -> Result<Vec<TcpListener>> {
 }
 
 /// Checks both ports in both directions with each member that runs, and returns those members.
+///
+/// `check` is a dry run of the join, during which the member connects to this machine's ports, and expects its public
+/// key.
 async fn check_ports<F: Future<Output = Result<pb::Enrolled>>>(
     folder: &Folder,
     endpoints: &[String],
@@ -305,19 +332,16 @@ async fn check_ports<F: Future<Output = Result<pb::Enrolled>>>(
     let key = &folder.key()?.public().0.to_vec();
     let answer = |listener: TcpListener| async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            // The member reports a missing answer.
+            // A failure is ignored here, because the member reports a missing answer.
             let _ = stream.write_all(key).await;
         }
     };
     let answering = join_all(bind(own).await?.into_iter().map(answer));
+
     let checking = async {
         let mut reached = Vec::new();
-        for member in ask_any(endpoints, check)
-            .await?
-            .members
-            .into_iter()
-            .map(Address::from)
-        {
+        let members = ask_any(endpoints, check).await?.members;
+        for member in members.into_iter().map(Address::from) {
             dial(&member.with_port(member.peer_port)).await?;
             ask_any(&[member.endpoint()], check).await?;
             reached.push(member.endpoint());
@@ -332,17 +356,15 @@ async fn check_ports<F: Future<Output = Result<pb::Enrolled>>>(
 
 /// Takes the CA from a token if an application host's `ca.crt` is damaged. Its server can then start, and [`renew`].
 pub async fn repair_trust(folder: &Folder, token: &Token) -> Result<()> {
-    let is_host = folder.node().is_ok_and(|it| it.kind == crate::Kind::Host);
-    if is_host
-        && folder
-            .trusted()
-            .iter()
-            .all(|it| cfgstore_tls::Unverified::parse(it).is_none())
-    {
-        let authority = discover(token).await?.authority;
-        let data_dir = folder.0.parent().unwrap_or(&folder.0);
-        as_owner_of(data_dir, || folder.write("ca.crt", &authority))?;
+    let is_host = folder.node().is_ok_and(|node| node.kind == crate::Kind::Host);
+    let is_readable = |pem: &String| cfgstore_tls::Unverified::parse(pem).is_some();
+    if !is_host || folder.trusted().iter().any(is_readable) {
+        return Ok(());
     }
+
+    let authority = discover(token).await?.authority;
+    let data_dir = folder.0.parent().unwrap_or(&folder.0);
+    as_owner_of(data_dir, || folder.write("ca.crt", &authority))?;
     Ok(())
 }
 
@@ -376,10 +398,11 @@ pub async fn working_cluster(folder: &Folder, endpoints: &[String]) -> Option<u6
     let asked = endpoints
         .chunks(1)
         .map(|one| tokio::time::timeout(QUICK_TIMEOUT, check(folder, one)));
-    join_all(asked)
-        .await
-        .into_iter()
-        .find_map(|it| Some(it.ok()?.ok()?.cluster_id))
+    let answers = join_all(asked).await;
+    answers.into_iter().find_map(|answer| match answer {
+        Ok(Ok(enrolled)) => Some(enrolled.cluster_id),
+        _ => None,
+    })
 }
 
 /// Like [`check`], but an unknown key is [`ErrorKind::Denied`] only for the store `cluster_id`, which has removed it,

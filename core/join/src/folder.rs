@@ -1,4 +1,6 @@
-//! The files of an identity: in `cluster/` of a host's data directory, or in a person's context.
+//! Reads and writes the files with which a host or a person proves that it belongs to a cluster.
+//!
+//! Such an identity is one folder: `cluster/` in a host's data directory, or the context of a person's login.
 //!
 //! | file | content |
 //! |---|---|
@@ -28,9 +30,9 @@ pub struct Node {
     pub kind: Kind,
     /// The name of the host, or of a login's user.
     pub name: String,
-    /// Set for a member.
+    /// A member's own address.
     pub address: Option<Address>,
-    /// As of the last contact.
+    /// The members as of the last contact.
     pub members: Vec<Address>,
     /// When a login ends, or 0.
     pub ends: u64,
@@ -52,7 +54,7 @@ pub struct Node {
     pub is_superseded: bool,
     /// Whether the host got its store by joining.
     pub has_joined: bool,
-    /// As of the last contact. A restore changes it.
+    /// The cluster's id as of the last contact. A restore changes it.
     pub cluster_id: u64,
     /// The id of the token in the server's environment, once the host has followed it or `cfgctl join` has overruled it.
     #[serde(default)]
@@ -73,18 +75,17 @@ impl Node {
     /// Like [`Node::endpoints`], but a member's own comes last.
     pub fn others_first(&self) -> Vec<String> {
         let mut endpoints = self.endpoints();
-        endpoints.sort_by_key(|it| self.address.iter().any(|own| own.endpoint() == *it));
+        endpoints.sort_by_key(|endpoint| self.address.iter().any(|own| own.endpoint() == *endpoint));
         endpoints
     }
 
     /// Returns the members as a value for `--endpoints`.
     pub fn urls(&self) -> String {
-        Vec::from_iter(
-            self.members
-                .iter()
-                .map(|member| format!("https://{}", member.endpoint())),
-        )
-        .join(",")
+        let urls = self
+            .members
+            .iter()
+            .map(|member| format!("https://{}", member.endpoint()));
+        Vec::from_iter(urls).join(",")
     }
 }
 
@@ -120,15 +121,12 @@ impl Folder {
 
     /// Saves a member's keychain, and renews its certificate if that is due. This needs no other member.
     pub fn save_keychain(&self, keychain: &Keychain, node: &Node) -> Result<()> {
-        self.write(
-            "keychain.json",
-            &serde_json::to_string_pretty(keychain).map_err(internal)?,
-        )?;
-        self.write(
-            "clients.crt",
-            &String::from_iter(keychain.authorities.certificates()),
-        )?;
-        self.write("ca.crt", &String::from_iter(keychain.authorities.trusted()))?;
+        let json = serde_json::to_string_pretty(keychain).map_err(internal)?;
+        let authorities = &keychain.authorities;
+        self.write("keychain.json", &json)?;
+        self.write("clients.crt", &String::from_iter(authorities.certificates()))?;
+        self.write("ca.crt", &String::from_iter(authorities.trusted()))?;
+
         if keychain.is_due(&self.certificate()) {
             let issued = keychain.issue(&node.host_user(), node.address.as_ref(), self.key()?.public())?;
             self.write("node.crt", &issued)?;
@@ -156,9 +154,9 @@ impl Folder {
     /// Copies the identity without a member's keychain.
     pub fn copy_as_agent(&self, node: Node, to: &Folder) -> Result<()> {
         to.create_key()?;
-        ["node.key", "node.crt", "ca.crt"]
-            .into_iter()
-            .try_for_each(|name| to.write(name, &self.read(name)?))?;
+        for name in ["node.key", "node.crt", "ca.crt"] {
+            to.write(name, &self.read(name)?)?;
+        }
         to.save_node(&Node {
             kind: Kind::Host,
             address: None,
@@ -178,28 +176,29 @@ impl Folder {
         };
         self.write("node.crt", &enrolled.certificate)?;
         self.write("ca.crt", &enrolled.trusted)?;
+
+        // Only a member gets the master keys, which belong into the data directory above this folder, and the keychain.
         if !enrolled.master_keys.is_empty() {
             let keys = MasterKeys::parse(enrolled.master_keys.as_bytes());
-            let saved = keys.and_then(|it| it.save(&self.0.with_file_name("")));
+            let saved = keys.and_then(|keys| keys.save(&self.0.with_file_name("")));
             saved.map_err(|error| self.failed("save the master key beside", "", error))?;
         }
         if !enrolled.keychain.is_empty() {
-            self.save_keychain(
-                &serde_json::from_str(&enrolled.keychain).map_err(internal)?,
-                &node,
-            )?;
+            let keychain = serde_json::from_str(&enrolled.keychain).map_err(internal)?;
+            self.save_keychain(&keychain, &node)?;
         }
         self.save_node(&node)?;
         Ok(node)
     }
 
-    /// Keeps the key of an interrupted attempt, by which the cluster recognises the repetition.
+    /// Creates the folder and its key. The key of an interrupted attempt stays, because the cluster recognises the
+    /// repetition by it.
     pub(crate) fn create_key(&self) -> Result<()> {
         cfgstore_os::create_dirs(&self.0, 0o700).map_err(|error| self.failed("create", "", error))?;
-        match self.identity().key_file.exists() {
-            true => Ok(()),
-            false => self.write("node.key", &PrivateKey::generate().map_err(internal)?.pem()),
+        if self.identity().key_file.exists() {
+            return Ok(());
         }
+        self.write("node.key", &PrivateKey::generate().map_err(internal)?.pem())
     }
 
     /// Reads `node.key`.
@@ -220,19 +219,15 @@ impl Folder {
 
     /// Returns the identities in the stores that were set aside.
     pub fn former(data_dir: &Path) -> impl Iterator<Item = Folder> {
-        let stores = data_dir
-            .join(SET_ASIDE)
-            .read_dir()
-            .into_iter()
-            .flatten()
-            .flatten();
-        stores.map(|it| Folder::of_host(&it.path()))
+        let listing = data_dir.join(SET_ASIDE).read_dir();
+        let stores = listing.into_iter().flatten().filter_map(io::Result::ok);
+        stores.map(|store| Folder::of_host(&store.path()))
     }
 
     /// Returns whether release 0.3.0, which lacked [`Node::environment_token`], was the last to write the role.
     pub fn lacks_environment_token(&self) -> bool {
         self.read_json(NODE)
-            .is_ok_and(|it: serde_json::Value| it.get("environment_token").is_none())
+            .is_ok_and(|node: serde_json::Value| node.get("environment_token").is_none())
     }
 
     /// Returns the certificates in `ca.crt`.
@@ -265,13 +260,16 @@ impl Folder {
 
     pub(crate) fn read(&self, name: &str) -> Result<String> {
         let read = cfgstore_os::open_without_waiting(&self.0.join(name)).and_then(|file| {
-            // Root must not follow a link of the server's user, because a renewal sends the certificate's file.
-            match [0, file.metadata()?.uid()].contains(&self.0.symlink_metadata()?.uid()) {
-                true => io::read_to_string(file),
-                false => Err(io::Error::other(
+            // The server's user could put a symlink here. Root must not follow it to somebody else's file, because a
+            // renewal sends the content of `node.crt` to the cluster.
+            let file_owner = file.metadata()?.uid();
+            let folder_owner = self.0.symlink_metadata()?.uid();
+            if folder_owner != 0 && folder_owner != file_owner {
+                return Err(io::Error::other(
                     "it has another owner than its folder; use chown",
-                )),
+                ));
             }
+            io::read_to_string(file)
         });
         read.map_err(|error| self.failed("read", name, error))
     }

@@ -1,4 +1,4 @@
-//! The cluster's CA, with its predecessors.
+//! The cluster's certificate authority (CA), with which members issue certificates, and the CAs that it has replaced.
 //!
 //! Each CA signs its successor, and every certificate carries these links. So hosts and tokens that know only an
 //! earlier CA still verify the members, and a rotation waits for no application host.
@@ -31,10 +31,11 @@ pub struct Authorities {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Authority {
-    /// Of its key.
+    /// The fingerprint of its key.
     fingerprint: String,
+    /// Its self-signed certificate.
     certificate: String,
-    /// The same key, signed by the previous CA.
+    /// A certificate for the same key, signed by the previous CA.
     link: String,
 }
 
@@ -51,16 +52,17 @@ impl Authorities {
 
     /// Returns the certificates of the CAs that members may use.
     pub fn trusted(&self) -> impl DoubleEndedIterator<Item = &str> {
-        self.certificates().take(1 + usize::from(self.is_rotating))
+        let count = if self.is_rotating { 2 } else { 1 };
+        self.certificates().take(count)
     }
 }
 
 /// The CAs with their private keys. Only members and backups have it.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Keychain {
-    /// As of the last contact with a leader.
+    /// The CAs as of the last contact with a leader.
     pub authorities: Authorities,
-    /// PEM, by fingerprint.
+    /// The private keys in PEM, by fingerprint.
     pub keys: BTreeMap<String, String>,
 }
 
@@ -86,6 +88,7 @@ impl Keychain {
         })
     }
 
+    /// Creates a CA, and keeps its key.
     fn generate(&mut self, previous: Option<&PrivateKey>) -> Result<Authority> {
         let key = PrivateKey::generate().map_err(internal)?;
         let signed_by = |issuer: &PrivateKey| issuer.certify_authority(key.public()).map_err(internal);
@@ -96,7 +99,7 @@ impl Keychain {
         })
     }
 
-    /// Returns the key's fingerprint.
+    /// Keeps the private key of a CA, and returns its fingerprint.
     pub fn add_key(&mut self, pem: &str) -> Result<String> {
         let fingerprint = PrivateKey::parse(pem).map_err(internal)?.public().fingerprint();
         self.keys.insert(fingerprint.clone(), pem.to_owned());
@@ -121,10 +124,14 @@ impl Keychain {
     /// Returns the newest CA whose key is here, followed by its predecessors, and that key.
     fn issuer(&self) -> Result<(&[Authority], PrivateKey)> {
         let list = &self.authorities.list;
-        let found = (0..list.len()).find_map(|at| Some((at, self.keys.get(&list[at].fingerprint)?)));
-        let (at, key) =
-            found.ok_or_else(|| internal("this member has no key of the CA; remove it and join again"))?;
-        Ok((&list[at..], PrivateKey::parse(key).map_err(internal)?))
+        for (index, authority) in list.iter().enumerate() {
+            if let Some(key) = self.keys.get(&authority.fingerprint) {
+                return Ok((&list[index..], PrivateKey::parse(key).map_err(internal)?));
+            }
+        }
+        Err(internal(
+            "this member has no key of the CA; remove it and join again",
+        ))
     }
 
     /// Returns a certificate for a user, or for the member at `address`.
@@ -134,42 +141,48 @@ impl Keychain {
             None => Subject::client(user),
         };
         subject.validity.end = SystemTime::now() + Duration::from_secs(self.authorities.certificate_secs);
+
         let (list, issuer) = self.issuer()?;
         let mut chain = issuer.certify(&subject, key).map_err(internal)?;
-        chain.extend(
-            list[..list.len() - 1]
-                .iter()
-                .map(|authority| authority.link.as_str()),
-        );
+        // The links lead back to the oldest CA, whose own link nobody needs.
+        for authority in &list[..list.len() - 1] {
+            chain.push_str(&authority.link);
+        }
         Ok(chain)
     }
 
     /// Signs a claim with the key of the CA, for [`verify`](crate::enroll::verify).
     pub fn prove(&self, claim: &str) -> Result<crate::pb::KeyProof> {
-        crate::enroll::prove_key(&self.issuer()?.1, claim)
+        let (_, key) = self.issuer()?;
+        crate::enroll::prove_key(&key, claim)
     }
 
-    /// Returns whether a certificate should be replaced.
+    /// Returns whether a certificate should be replaced, because it is getting old or comes from another CA.
     pub fn is_due(&self, pem: &str) -> bool {
-        let issuer = self
-            .authorities
-            .list
-            .iter()
-            .find(|it| self.keys.contains_key(&it.fingerprint));
-        let is_from_issuer =
-            || Some(Unverified::parse(pem)?.is_from(&Unverified::parse(&issuer?.certificate)?));
-        is_half_over(pem) || is_from_issuer() != Some(true)
+        is_half_over(pem) || !self.is_from_present_issuer(pem)
+    }
+
+    fn is_from_present_issuer(&self, pem: &str) -> bool {
+        let mut list = self.authorities.list.iter();
+        let Some(issuer) = list.find(|authority| self.keys.contains_key(&authority.fingerprint)) else {
+            return false;
+        };
+        match (Unverified::parse(pem), Unverified::parse(&issuer.certificate)) {
+            (Some(certificate), Some(issuer)) => certificate.is_from(&issuer),
+            _ => false,
+        }
     }
 }
 
 /// Returns whether a certificate is in the second half of its life, or is not valid at all.
 pub fn is_half_over(pem: &str) -> bool {
-    Unverified::parse(pem).is_none_or(|certificate| {
-        let valid = certificate.validity();
-        let life = valid
-            .end
-            .duration_since(valid.start + CLOCK_TOLERANCE)
-            .unwrap_or_default();
-        !(valid.start..valid.end - life / 2).contains(&SystemTime::now())
-    })
+    let Some(certificate) = Unverified::parse(pem) else {
+        return true;
+    };
+    let valid = certificate.validity();
+    // A certificate is backdated for clocks that are behind, which does not count as a part of its life.
+    let issued = valid.start + CLOCK_TOLERANCE;
+    let life = valid.end.duration_since(issued).unwrap_or_default();
+    let first_half = valid.start..valid.end - life / 2;
+    !first_half.contains(&SystemTime::now())
 }

@@ -32,12 +32,14 @@ pub fn now() -> u64 {
 /// Checks the name of a host.
 pub fn check_name(name: &str) -> Result<()> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    match name.len() <= 80 && name.starts_with(char::is_alphanumeric) && name.bytes().all(is_allowed) {
-        true => Ok(()),
-        false => Err(invalid(
+    let is_valid =
+        name.len() <= 80 && name.starts_with(char::is_alphanumeric) && name.bytes().all(is_allowed);
+    if !is_valid {
+        return Err(invalid(
             "a name has up to 80 letters, digits, dots, - and _, and starts with a letter or digit; choose one with --name",
-        )),
+        ));
     }
+    Ok(())
 }
 
 fn invalid(message: impl Into<String>) -> Error {

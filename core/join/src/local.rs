@@ -1,4 +1,7 @@
 //! The JSON calls with which `cfgctl` changes the role of its host's server, at `/v3/local/NAME` on the socket.
+//!
+//! A server is a single host, an application host of a cluster, or a member of one. This module has the messages of the
+//! calls that create, join and leave a cluster, and the steps that `cfgctl` and the server share.
 
 use std::path::Path;
 
@@ -10,19 +13,20 @@ use crate::{Address, HOST_USER_PREFIX, Kind, Node, Token, internal, invalid};
 /// Fails if a single host has users that would gain access to its cluster. Each name comes with whether it has a password.
 pub fn check_users<'a>(users: impl Iterator<Item = (&'a str, bool)>) -> cfgstore_client::Result<()> {
     let gaining = users.filter(|(name, has_password)| *has_password || name.starts_with(HOST_USER_PREFIX));
-    match Vec::from_iter(gaining.map(|(name, _)| name)) {
-        names if names.is_empty() => Ok(()),
-        names => Err(invalid(format!(
-            "the users {names:?} would gain access to the cluster, and root would administer it. Any local program can add \
-             users while authentication is off, so add --keep-users only if you know them all. `cfgctl user delete` removes one"
-        ))),
+    let names = Vec::from_iter(gaining.map(|(name, _)| name));
+    if names.is_empty() {
+        return Ok(());
     }
+    Err(invalid(format!(
+        "the users {names:?} would gain access to the cluster, and root would administer it. Any local program can add \
+         users while authentication is off, so add --keep-users only if you know them all. `cfgctl user delete` removes one"
+    )))
 }
 
 /// The request of `create`.
 #[derive(Serialize, Deserialize)]
 pub struct Create {
-    /// The default is the host name.
+    /// The machine's name in the cluster. The default is the host name.
     pub name: Option<String>,
     /// Where the others reach this member.
     pub address: Address,
@@ -37,9 +41,9 @@ pub struct Create {
 pub struct Join {
     /// The whole token.
     pub token: String,
-    /// The default is the host name.
+    /// The machine's name in the cluster. The default is the host name.
     pub name: Option<String>,
-    /// Set for a member. An empty host stands for this host's address towards the cluster.
+    /// The address, if the machine is to be a member. An empty host stands for this host's address towards the cluster.
     pub address: Option<Address>,
     /// Whether to give up the host's own keys, or its present cluster.
     pub set_aside: bool,
@@ -66,6 +70,7 @@ pub fn commit_leave(dir: &Path) -> cfgstore_client::Result<()> {
     cfgstore_os::replace_file(&staged.join(data_dir::LEFT), b"", 0o600).map_err(internal)?;
     data_dir::commit(&staged, Replace::Store)?;
     close_console(dir);
+
     // An agent's copies would only keep the cluster's secrets on this disk. A member has no such files.
     for copy in [data_dir::LAST_COPY, data_dir::LAST_KEYS] {
         let _ = std::fs::remove_file(dir.join(copy));
@@ -94,21 +99,23 @@ impl Join {
     /// Fails unless the token is valid and suits the request. It contacts nobody.
     pub fn checked_token(&self) -> cfgstore_client::Result<Token> {
         let token = Token::parse(self.token.as_bytes())?;
-        Err(invalid(match token.kind {
-            Kind::User => "this token is for a person or a CI job; use it with `cfgctl login`",
-            Kind::Host if self.address.is_some() => {
+        match token.kind {
+            Kind::User => Err(invalid(
+                "this token is for a person or a CI job; use it with `cfgctl login`",
+            )),
+            Kind::Host if self.address.is_some() => Err(invalid(
                 "this token is for an application host, which takes no address or port; get one for a member with \
-                 `cfgctl token create member`"
-            }
-            _ => return Ok(token),
-        }))
+                 `cfgctl token create member`",
+            )),
+            _ => Ok(token),
+        }
     }
 }
 
 /// The response of `role`. A call that changes the role responds before the server restarts, and this one afterwards.
 #[derive(Serialize, Deserialize)]
 pub struct Role {
-    /// `None` on a single host.
+    /// The host's role in its cluster. It is `None` on a single host.
     pub node: Option<Node>,
     /// Whether the host's programs can read and write.
     pub is_ready: bool,
@@ -116,7 +123,7 @@ pub struct Role {
     pub is_autostarted: bool,
     /// Why the last change failed after its call had been answered.
     pub refusal: Option<String>,
-    /// An older server ignores the token on a host that has joined.
+    /// Whether a host that has joined can use another token. An older server ignores such a token.
     #[serde(default)]
     pub can_rejoin: bool,
     /// Which variables the server's flags have overridden, and what to do about that.

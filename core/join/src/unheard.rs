@@ -1,4 +1,7 @@
-//! A machine that may still serve the values from before a restore.
+//! The record of a machine that a restored cluster has not heard from yet.
+//!
+//! After a restore, a member or host that has not found the new cluster may still serve the values from before. The
+//! cluster keeps a record of each such machine, until that returns or is given up.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,8 +19,8 @@ pub struct Unheard {
 impl Unheard {
     /// Returns whether the machine may still serve an environment.
     pub fn may_serve(&self, environment: &str) -> bool {
-        let has_it = |names: &Vec<String>| names.iter().any(|name| name == environment);
-        now() < self.until && self.environments.as_ref().is_none_or(has_it)
+        let has_environment = |names: &Vec<String>| names.iter().any(|name| name == environment);
+        now() < self.until && self.environments.as_ref().is_none_or(has_environment)
     }
 }
 
