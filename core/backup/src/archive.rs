@@ -1,4 +1,7 @@
-//! A backup is a gzipped tar file with `backup.json`, the [`Manifest`], followed by `snapshot.db` in etcd's format.
+//! Writes and reads the file of a backup.
+//!
+//! It is a gzipped tar file with `backup.json`, the [`Manifest`], followed by `snapshot.db`, the store in etcd's
+//! format.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -13,20 +16,21 @@ use serde::{Deserialize, Serialize};
 const MANIFEST: &str = "backup.json";
 const SNAPSHOT: &str = "snapshot.db";
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+const TAR_BLOCK_BYTES: u64 = 512;
 const MAX_MANIFEST_BYTES: u64 = 1 << 20;
 
 /// What a new machine needs besides the snapshot. An incompatible version must use another file name.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Manifest {
-    /// In Unix milliseconds.
+    /// When the backup was taken, in Unix milliseconds.
     pub time_ms: i64,
-    /// Set for a cluster from `cfgctl cluster create`.
+    /// The cluster's CA with its keys, if the cluster comes from `cfgctl cluster create`.
     pub keychain: Option<Keychain>,
     /// The names and addresses of its members, starting with the one that took the backup.
     pub members: Vec<(String, Address)>,
-    /// Changes with the permanent identities, the reusable tokens and the CA.
+    /// A hash that changes with the permanent identities, the reusable tokens and the CA.
     pub membership_hash: u64,
-    /// Whether flags have set up the cluster.
+    /// Whether the cluster was set up with the server's flags, as with etcd.
     pub is_manual_cluster: bool,
     /// The member's --on-backup, which a new machine lacks. A restore never runs it.
     pub hook: Option<String>,
@@ -35,17 +39,20 @@ pub struct Manifest {
 /// Writes a backup.
 pub fn pack(to: &File, manifest: &Manifest, snapshot: &EtcdSnapshot) -> io::Result<()> {
     let mut archive = tar::Builder::new(GzEncoder::new(to, Compression::fast()));
-    let (mut header, json) = (tar::Header::new_gnu(), serde_json::to_vec_pretty(manifest)?);
+    let json = serde_json::to_vec_pretty(manifest)?;
+    let mut header = tar::Header::new_gnu();
     header.set_mode(0o600);
     header.set_mtime(manifest.time_ms as u64 / 1_000);
     header.set_size(json.len() as u64);
     archive.append_data(&mut header, MANIFEST, &json[..])?;
-    // The library takes content from a reader, but a snapshot needs a writer.
+
+    // The library takes content from a reader, but a snapshot needs a writer. So the library writes only the header,
+    // and the content and its padding are added here.
     let bytes = snapshot.database_bytes() + TRAILER_BYTES;
     header.set_size(bytes);
     archive.append_data(&mut header, SNAPSHOT, io::empty())?;
     snapshot.write_to(archive.get_mut())?;
-    let padding = bytes.next_multiple_of(512) - bytes;
+    let padding = bytes.next_multiple_of(TAR_BLOCK_BYTES) - bytes;
     archive.get_mut().write_all(&vec![0; padding as usize])?;
     archive.into_inner()?.finish().map(drop)
 }
@@ -58,13 +65,17 @@ pub fn open_file(
     scratch: &Path,
     skip_hash_check: bool,
 ) -> Result<(Manifest, SnapshotFile), SnapshotError> {
-    let (mut start, mut manifest, failed) = ([0; 2], Manifest::default(), SnapshotError::io(path));
+    let failed = SnapshotError::io(path);
     let metadata = file.metadata().map_err(failed)?;
-    // Only an archive can be read from a pipe.
-    if metadata.is_file() && (file.read_exact_at(&mut start, 0).is_err() || start != GZIP_MAGIC) {
-        manifest.time_ms = metadata.mtime().saturating_mul(1_000);
+    // Only an archive can be read from a pipe, so a pipe is taken for one.
+    if metadata.is_file() && !is_gzipped(&file) {
+        let manifest = Manifest {
+            time_ms: metadata.mtime().saturating_mul(1_000),
+            ..Manifest::default()
+        };
         return Ok((manifest, SnapshotFile::of_file(file, path, skip_hash_check)?));
     }
+
     let failed = |error| {
         failed(io::Error::other(format!(
             "{error} (while extracting it into {})",
@@ -72,8 +83,13 @@ pub fn open_file(
         )))
     };
     let extracted = tempfile::tempfile_in(scratch).map_err(failed)?;
-    manifest = unpack(file, Some(&extracted)).map_err(failed)?;
+    let manifest = unpack(file, Some(&extracted)).map_err(failed)?;
     Ok((manifest, SnapshotFile::of_file(extracted, path, skip_hash_check)?))
+}
+
+fn is_gzipped(file: &File) -> bool {
+    let mut start = [0; 2];
+    file.read_exact_at(&mut start, 0).is_ok() && start == GZIP_MAGIC
 }
 
 /// Like [`open_file`], with the directory for temporary files.
@@ -86,14 +102,16 @@ pub fn open(path: &Path, skip_hash_check: bool) -> Result<(Manifest, SnapshotFil
 pub fn unpack(from: File, snapshot: Option<&File>) -> io::Result<Manifest> {
     let mut archive = tar::Archive::new(GzDecoder::new(from));
     let mut entries = archive.entries()?.raw(true);
-    let mut next = |name: &str| {
+    let mut next_entry = |name: &str| {
         let entry = entries.next().transpose()?;
         let entry = entry.filter(|entry| *entry.path_bytes() == *name.as_bytes());
         entry.ok_or_else(|| io::Error::other(format!("it lacks {name}")))
     };
-    let manifest = serde_json::from_reader(next(MANIFEST)?.take(MAX_MANIFEST_BYTES))?;
+
+    let manifest = serde_json::from_reader(next_entry(MANIFEST)?.take(MAX_MANIFEST_BYTES))?;
     if let Some(mut snapshot) = snapshot {
-        io::copy(&mut next(SNAPSHOT)?, &mut snapshot)?;
+        io::copy(&mut next_entry(SNAPSHOT)?, &mut snapshot)?;
+        // Gzip's checksum is verified only when the stream is read to its end.
         io::copy(&mut archive.into_inner(), &mut io::sink())?;
     }
     Ok(manifest)

@@ -1,8 +1,12 @@
-//! Gives a restored store the identity of its cluster's first member.
+//! Makes this machine the first member of a cluster that is restored from a backup.
+//!
+//! The restored cluster begins with one member, and the others join it again. That member needs the cluster's CA, and a
+//! name and an address at which the application hosts find it. The restore is refused while the old cluster still
+//! works, because there would then be two.
 
 use std::net::TcpListener;
 
-use cfgstore_client::Result;
+use cfgstore_client::{Error, Result};
 use cfgstore_join::{Address, Folder, Keychain, Node, enroll};
 use cfgstore_os::data_dir::Stage;
 use tokio::task::JoinSet;
@@ -17,13 +21,14 @@ const MAX_EARLIER_MEMBERS: usize = 32;
 pub struct Placement {
     /// Its name.
     pub name: Option<String>,
-    /// Set if any part of the address was given. The host may be empty.
+    /// Its address, if any part of that was given. The host may be empty.
     pub address: Option<Address>,
     /// The ports for clients and for members, where they were given.
     pub ports: [Option<u16>; 2],
 }
 
-/// Returns the member's name and address as text, or `None` for a single host.
+/// Writes the member's identity into the directory in which the restore is staged. Returns its name and address as
+/// text, or `None` if the backup is of a single host, which needs no identity.
 pub async fn prepare(
     backup: &Manifest,
     cluster_id: u64,
@@ -36,89 +41,143 @@ pub async fn prepare(
     }
     let own = Folder::of_host(&present.data_dir);
     let node = own.node().unwrap_or_default();
-    let saved = backup.keychain.as_ref();
-    let saved_ca = saved.and_then(|it| it.authorities.certificates().next());
-    let is_newer = |own: &Keychain| match saved_ca {
-        Some(saved) => own.authorities.certificates().any(|it| it == saved),
+
+    // This machine's keychain is at least as new as the backup's, if it belongs to the same cluster.
+    let newest_ca_of_backup = backup
+        .keychain
+        .as_ref()
+        .and_then(|keychain| keychain.authorities.certificates().next());
+    let is_of_same_cluster = |keychain: &Keychain| match newest_ca_of_backup {
+        Some(ca_of_backup) => keychain.authorities.certificates().any(|ca| ca == ca_of_backup),
         // The backup is from before `cluster create`.
         None => [present.cluster_id, node.cluster_id].contains(&cluster_id),
     };
-    let Some(keychain) = own.keychain().ok().filter(is_newer).or(backup.keychain.clone()) else {
-        if wish.address.is_some() {
-            let text = "a single host's backup takes no address; run `cfgctl cluster create` afterwards";
-            return Err(invalid(text));
-        }
-        if own.has_node() {
-            let text = "this backup of a single host would take this host out of its cluster; restore one of the cluster";
-            return Err(invalid(text));
-        }
+    let own_keychain = own.keychain().ok().filter(is_of_same_cluster);
+    let Some(keychain) = own_keychain.or(backup.keychain.clone()) else {
+        check_single_host(&own, &wish)?;
         return Ok(None);
     };
-    let (name, address) = place(backup, &node, wish)?;
+
+    let (name, address) = name_and_address(backup, &node, wish)?;
     let staged = Folder::of_host(&Stage::Restore.path(&present.data_dir));
     staged.found(&name, address.clone(), &keychain)?;
+
+    // The new member remembers which machines belonged to the cluster before.
     let mut first = staged.node()?;
-    let others = node.members.iter().chain(backup.members.iter().map(|(_, at)| at));
-    for other in others.chain(node.former_members.iter().take(MAX_EARLIER_MEMBERS)) {
+    let of_earlier_restores = node.former_members.iter().take(MAX_EARLIER_MEMBERS);
+    for other in known_members(backup, &node).chain(of_earlier_restores) {
         if *other != address && !first.former_members.contains(other) {
             first.former_members.push(other.clone());
         }
     }
     first.machines_before_restore.clone_from(&present.machines);
     staged.save_node(&first)?;
+
     check_majority(&staged, backup, &node, present).await?;
     Ok(Some(format!("{name} at {}", address.endpoint())))
 }
 
-/// Completes the options from the member that this machine is or replaces.
-fn place(backup: &Manifest, node: &Node, wish: Placement) -> Result<(String, Address)> {
-    let given = wish.address.filter(|it| !it.host.is_empty());
+/// Fails unless this machine can take the backup of a single host.
+fn check_single_host(own: &Folder, wish: &Placement) -> Result<()> {
+    if wish.address.is_some() {
+        let text = "a single host's backup takes no address; run `cfgctl cluster create` afterwards";
+        return Err(invalid(text));
+    }
+    if own.has_node() {
+        let text = "this backup of a single host would take this host out of its cluster; restore one of the cluster";
+        return Err(invalid(text));
+    }
+    Ok(())
+}
+
+/// Returns the members that this machine knows, and those in the backup. An address may occur twice.
+fn known_members<'a>(backup: &'a Manifest, node: &'a Node) -> impl Iterator<Item = &'a Address> {
+    let of_backup = backup.members.iter().map(|(_, address)| address);
+    node.members.iter().chain(of_backup)
+}
+
+/// Completes the operator's options from the member that this machine is or replaces.
+fn name_and_address(backup: &Manifest, node: &Node, wish: Placement) -> Result<(String, Address)> {
+    let given_address = wish.address.filter(|address| !address.host.is_empty());
+    let [given_port, given_peer_port] = wish.ports;
+    let is_here = |address: &Address| match &given_address {
+        Some(given) => given.host == address.host,
+        None => node.address.as_ref() == Some(address) || TcpListener::bind((&*address.host, 0)).is_ok(),
+    };
+
+    // If several members were on this machine, the given port decides first, and then the given name.
     let own = node.address.clone().map(|address| (node.name.clone(), address));
-    let is_here = |at: &Address| match &given {
-        Some(given) => given.host == at.host,
-        None => node.address.as_ref() == Some(at) || TcpListener::bind((&*at.host, 0)).is_ok(),
+    let members_here = own
+        .iter()
+        .chain(&backup.members)
+        .filter(|(_, address)| is_here(address));
+    let best = members_here.min_by_key(|(name, address)| {
+        let has_other_port = given_port != Some(address.client_port);
+        let has_other_name = wish.name.as_ref() != Some(name);
+        (has_other_port, has_other_name)
+    });
+
+    let new_member = wish.name.clone().zip(given_address);
+    let Some((name, mut address)) = best.cloned().or(new_member) else {
+        return Err(unknown_address(backup));
     };
-    let here = own.iter().chain(&backup.members).filter(|(_, at)| is_here(at));
-    let ([port, peer_port], name) = (wish.ports, wish.name.as_ref());
-    let best = here.min_by_key(|(it, at)| (port != Some(at.client_port), name != Some(it)));
-    let Some((name, mut address)) = best.cloned().or(wish.name.clone().zip(given)) else {
-        let known = Vec::from_iter(backup.members.iter().map(|(_, at)| &*at.host)).join(", ");
-        return Err(invalid(format!(
-            "hosts look for the cluster at {known}; give this machine one of these addresses, or behind NAT pass it as \
-             --address. Any other --address needs --name, and hosts will not find it until they run `cfgctl join` again"
-        )));
-    };
-    address.client_port = port.unwrap_or(address.client_port);
-    address.peer_port = peer_port.unwrap_or(address.peer_port);
+    address.client_port = given_port.unwrap_or(address.client_port);
+    address.peer_port = given_peer_port.unwrap_or(address.peer_port);
     Ok((wish.name.unwrap_or(name), address))
 }
 
-/// Fails if the other members would go on without this one. Only a member with a majority says whether it knows a key.
-async fn check_majority(key: &Folder, backup: &Manifest, node: &Node, present: &Overview) -> Result<()> {
-    let (mut asked, mut calls) = (Vec::from_iter(&node.address), JoinSet::new());
-    for other in node.members.iter().chain(backup.members.iter().map(|(_, at)| at)) {
-        if !asked.contains(&other) {
-            asked.push(other);
-            let (key, other) = (key.clone(), other.clone());
-            calls.spawn(async move {
-                let error = enroll::check(&key, &[other.endpoint()]).await.err();
-                let has_answered = error.as_ref().is_none_or(enroll::is_unregistered);
-                has_answered.then_some(other)
-            });
-        }
-    }
-    let working = Vec::from_iter(calls.join_all().await.into_iter().flatten());
-    // The members of this host's own cluster may owe their majority to it.
+/// Fails if the other members would go on without this one.
+async fn check_majority(identity: &Folder, backup: &Manifest, node: &Node, present: &Overview) -> Result<()> {
+    let working = members_with_majority(identity, backup, node).await;
+
+    // The members of this host's own cluster may owe their majority to it, so they must be enough without it.
     let voters = &present.voters;
-    let votes = working.iter().filter(|it| voters.contains(&it.peer_url()));
-    let is_independent = |it: &Address| !present.members.contains(&it.peer_url());
-    if votes.count() > voters.len() / 2 || working.iter().any(is_independent) {
-        return Err(invalid(format!(
-            "the cluster still has a majority at {}, so a restore would split it. To repair a member's data, follow \
-             docs/wal-format.md. To replace its machine, use `cfgctl cluster remove` and `cfgctl join`. To return to \
-             the backup, stop the other members first. For a drill, use `cfgctl backup verify`",
-            Vec::from_iter(working.iter().map(Address::endpoint)).join(", ")
-        )));
+    let votes = working
+        .iter()
+        .filter(|member| voters.contains(&member.peer_url()))
+        .count();
+    let is_in_other_cluster = |member: &Address| !present.members.contains(&member.peer_url());
+    if votes > voters.len() / 2 || working.iter().any(is_in_other_cluster) {
+        return Err(would_split_cluster(&working));
     }
     Ok(())
+}
+
+/// Asks all other members whether they know the key of an identity. Only one with a majority answers yes or no.
+async fn members_with_majority(identity: &Folder, backup: &Manifest, node: &Node) -> Vec<Address> {
+    let mut asked = Vec::from_iter(&node.address);
+    let mut calls = JoinSet::new();
+    for member in known_members(backup, node) {
+        if asked.contains(&member) {
+            continue;
+        }
+        asked.push(member);
+
+        let identity = identity.clone();
+        let member = member.clone();
+        calls.spawn(async move {
+            match enroll::check(&identity, &[member.endpoint()]).await {
+                Err(error) if !enroll::is_unregistered(&error) => None,
+                _ => Some(member),
+            }
+        });
+    }
+    calls.join_all().await.into_iter().flatten().collect()
+}
+
+fn unknown_address(backup: &Manifest) -> Error {
+    let known = Vec::from_iter(backup.members.iter().map(|(_, address)| &*address.host)).join(", ");
+    invalid(format!(
+        "hosts look for the cluster at {known}; give this machine one of these addresses, or behind NAT pass it as \
+         --address. Any other --address needs --name, and hosts will not find it until they run `cfgctl join` again"
+    ))
+}
+
+fn would_split_cluster(working: &[Address]) -> Error {
+    invalid(format!(
+        "the cluster still has a majority at {}, so a restore would split it. To repair a member's data, follow \
+         docs/wal-format.md. To replace its machine, use `cfgctl cluster remove` and `cfgctl join`. To return to \
+         the backup, stop the other members first. For a drill, use `cfgctl backup verify`",
+        Vec::from_iter(working.iter().map(Address::endpoint)).join(", ")
+    ))
 }

@@ -31,7 +31,7 @@ const TIME_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
 pub struct Backup {
     /// Its path.
     pub file: PathBuf,
-    /// In Unix milliseconds.
+    /// When it was taken, in Unix milliseconds.
     pub time_ms: i64,
     /// The cluster id, in hexadecimal.
     pub store: String,
@@ -39,22 +39,23 @@ pub struct Backup {
     pub kind: String,
 }
 
-/// The response of the local call `backups`.
+/// What `cfgctl` must know of this host's server before it takes or restores a backup. It is the response of the
+/// local call `backups`.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Overview {
-    /// Of the store.
+    /// The directory of the store.
     pub data_dir: PathBuf,
-    /// Of the backups.
+    /// The directory of the backups.
     pub backup_dir: PathBuf,
     /// The newest backup of a store whose data is lost.
     pub orphan: Option<PathBuf>,
-    /// Of the running member, or 0.
+    /// The running member's cluster id, or 0.
     pub cluster_id: u64,
-    /// Of the running member, or 0.
+    /// The running member's revision, or 0.
     pub revision: i64,
     /// The members' peer URLs, if this member has a leader.
     pub members: Vec<String>,
-    /// Those of the voters among them.
+    /// The peer URLs of the voters among them.
     pub voters: Vec<String>,
     /// The names of the running member's environments.
     #[serde(default)]
@@ -65,7 +66,7 @@ pub struct Overview {
     /// The members and hosts for which a restored cluster would wait, by their names.
     #[serde(default)]
     pub machines: BTreeMap<String, Unheard>,
-    /// Whether it runs no command that could copy a backup elsewhere.
+    /// Whether the member runs no command that could copy a backup elsewhere.
     #[serde(default)]
     pub lacks_backup_command: bool,
     /// The keys of the variables that have changed last, each with a hash of its stored form.
@@ -83,10 +84,10 @@ pub struct Overview {
 pub fn default_dir(data_dir: &Path) -> PathBuf {
     let data_dir = std::path::absolute(data_dir).unwrap_or_default();
     let name = data_dir.file_name().unwrap_or_default().display();
-    match data_dir == Path::new("/var/lib/cfgstore") {
-        true => "/var/backups/cfgstore".into(),
-        false => data_dir.with_file_name(format!("{name}-backups")),
+    if data_dir == Path::new("/var/lib/cfgstore") {
+        return "/var/backups/cfgstore".into();
     }
+    data_dir.with_file_name(format!("{name}-backups"))
 }
 
 /// Returns the name of a [`Backup`].
@@ -97,25 +98,28 @@ pub fn file_name(time_ms: i64, store: &str, kind: &str) -> String {
 
 /// Returns the backups in a directory, the newest first. Those dated in the future come last.
 pub fn list(dir: &Path) -> io::Result<Vec<Backup>> {
-    let parse = |file: PathBuf| {
-        let name = file.file_name()?.to_str()?.strip_prefix("cfgstore-")?;
-        let mut parts = name.strip_suffix(".tar.gz")?.splitn(3, '-');
-        let time = NaiveDateTime::parse_from_str(parts.next()?, TIME_FORMAT).ok()?;
-        cfgstore_client::trust::check(&file).ok()?;
-        Some(Backup {
-            time_ms: time.and_utc().timestamp_millis(),
-            store: parts.next()?.to_owned(),
-            kind: parts.next()?.to_owned(),
-            file,
-        })
-    };
     if !dir.try_exists()? {
         return Ok(Vec::new());
     }
-    // Below /tmp, a stranger could have prepared the directory or a file.
+    // Below /tmp, a stranger could have prepared the directory.
     cfgstore_client::trust::check(dir).map_err(io::Error::other)?;
-    let mut backups = Vec::from_iter(dir.read_dir()?.filter_map(|entry| parse(entry.ok()?.path())));
+
+    let mut backups = Vec::from_iter(dir.read_dir()?.filter_map(|entry| backup_at(entry.ok()?.path())));
     let now_ms = cfgstore_os::now_unix_ms() as i64;
     backups.sort_by_key(|backup| (backup.time_ms > now_ms, -backup.time_ms));
     Ok(backups)
+}
+
+/// Returns `None` if a file is not named like a backup, or if a stranger could have prepared it.
+fn backup_at(file: PathBuf) -> Option<Backup> {
+    let name = file.file_name()?.to_str()?.strip_prefix("cfgstore-")?;
+    let mut parts = name.strip_suffix(".tar.gz")?.splitn(3, '-');
+    let time = NaiveDateTime::parse_from_str(parts.next()?, TIME_FORMAT).ok()?;
+    cfgstore_client::trust::check(&file).ok()?;
+    Some(Backup {
+        time_ms: time.and_utc().timestamp_millis(),
+        store: parts.next()?.to_owned(),
+        kind: parts.next()?.to_owned(),
+        file,
+    })
 }

@@ -1,4 +1,7 @@
-//! Turns a snapshot into the data directory of its successor.
+//! Turns a loaded snapshot into the data directory of a new store.
+//!
+//! The new store skips many revisions, so that it repeats none that clients have seen since the backup. It also needs
+//! the master keys, which no backup has. They open each environment's data keys, which in turn decrypt its secrets.
 
 use std::path::Path;
 
@@ -11,6 +14,9 @@ use cfgstore_os::data_dir::{self, MASTER_KEYS, SET_ASIDE};
 use cfgstore_replica::{MemberConfig, RestoredMember};
 use cfgstore_store::REVISION_BUMP;
 
+const START_OF_2025_UNIX_MS: i64 = 1_735_689_600_000;
+const REVISIONS_PER_MS: i64 = 100;
+
 /// How many revisions a restored store skips.
 pub enum Jump {
     /// Exactly this many, so that members which are restored one by one agree.
@@ -21,8 +27,9 @@ pub enum Jump {
 }
 
 impl Jump {
+    /// Returns how much to add to the snapshot's `revision`.
     fn amount(self, revision: i64) -> u64 {
-        let of_clock = (cfgstore_os::now_unix_ms() as i64 - 1_735_689_600_000) * 100;
+        let of_clock = (cfgstore_os::now_unix_ms() as i64 - START_OF_2025_UNIX_MS) * REVISIONS_PER_MS;
         match self {
             Jump::By(amount) => amount,
             Jump::Beyond(known) if of_clock > known.max(revision) => of_clock.abs_diff(revision),
@@ -37,7 +44,7 @@ pub struct Restore {
     pub loaded: Loaded,
     /// Those of its master keys that are available.
     pub masters: MasterKeys,
-    /// Whether there is also a key that it does not know, which may have replaced these.
+    /// Whether there is also a master key that the store does not know, which may have replaced these.
     pub lacks_master: bool,
 }
 
@@ -45,12 +52,16 @@ impl Restore {
     /// Takes the master keys from the recovery key, which must be this store's, and from those that the machine has.
     pub fn new(loaded: Loaded, recovery_key: Option<MasterKeys>, mut present: MasterKeys) -> Result<Restore> {
         let state = loaded.store.state();
-        let checks = state.get(CHECKS_KEY.as_bytes()).map_or(&[][..], |it| it.value());
+        // The store has a check value for each of its master keys, by which they can be recognised.
+        let checks = state
+            .get(CHECKS_KEY.as_bytes())
+            .map_or(&[][..], |record| record.value());
         let is_foreign = |key: &MasterKeys| !checks.is_empty() && key.matching(checks).is_empty();
         if recovery_key.as_ref().is_some_and(is_foreign) {
             let message = cause!("the recovery key belongs to another store, and nothing was changed");
             return Err(invalid(message.hint("name the right one, or restore without it")));
         }
+
         present.extend(recovery_key.unwrap_or_default());
         let masters = present.matching(checks);
         let lacks_master = !masters.is_empty() && !present.except(checks).is_empty();
@@ -63,14 +74,17 @@ impl Restore {
 
     /// Writes the store and its master keys to `config.data_dir`, which must be missing or empty.
     pub fn write(&mut self, jump: Jump, config: &MemberConfig) -> Result<RestoredMember> {
-        let (store, mut source) = (&mut self.loaded.store, self.loaded.source);
+        let store = &mut self.loaded.store;
         let bump = jump.amount(store.revision());
         let bumped = store.bump_revision(bump);
         bumped.map_err(|error| invalid(format!("--bump-revision is too large: {error}")))?;
-        // Members with different amounts have different states, so they must refuse each other. The file's digest
-        // has 32 bits.
+
+        // Members with different amounts have different states, so they must refuse each other. The amount therefore
+        // joins the file's digest, which has only the lower 32 bits, in what identifies the restore.
+        let mut source = self.loaded.source;
         source.backup ^= bump.rotate_left(32);
         store.succeed(source);
+
         let member = cfgstore_replica::restore(config, store).map_err(|error| invalid(cause!("{error}")))?;
         let saved = self.masters.save(&config.data_dir);
         saved.map_err(|error| data_dir::Error(config.data_dir.join(MASTER_KEYS), error))?;
@@ -90,7 +104,7 @@ impl Restore {
         Vec::from_iter(state.environments().filter_map(|environment| {
             let keys = self.data_keys(environment);
             let records = state.variables(environment).into_iter();
-            let variables = records.map(|it| (it.key(), it.value()));
+            let variables = records.map(|record| (record.key(), record.value()));
             describe_locked(environment, variables, keys.as_ref())
         }))
     }
@@ -103,6 +117,7 @@ pub fn read_recovery_key(file: &Path) -> Result<MasterKeys> {
             std::io::ErrorKind::PermissionDenied => cfgstore_os::Machine::this().make_readable(),
             _ => "name the file that `cfgctl env recovery-key` wrote".to_owned(),
         };
+        // Somebody may have passed the key itself instead of its file, and the message must not repeat that.
         let is_key = MasterKeys::parse(file.as_os_str().as_encoded_bytes()).is_ok();
         let shown = if is_key { "this text".as_ref() } else { file };
         invalid(cause!("cannot use {} as the recovery key: {error}", shown.display()).hint(hint))
@@ -111,11 +126,13 @@ pub fn read_recovery_key(file: &Path) -> Result<MasterKeys> {
 
 /// Returns a machine's master keys, including those that were set aside with their store.
 pub fn own_master_keys(data_dir: &Path) -> MasterKeys {
-    let (mut all, aside) = (MasterKeys::load(data_dir), data_dir.join(SET_ASIDE));
-    for earlier in aside.read_dir().into_iter().flatten().flatten() {
-        all.extend(MasterKeys::load(&earlier.path()));
+    let mut keys = MasterKeys::load(data_dir);
+    if let Ok(earlier_stores) = data_dir.join(SET_ASIDE).read_dir() {
+        for store in earlier_stores.flatten() {
+            keys.extend(MasterKeys::load(&store.path()));
+        }
     }
-    all
+    keys
 }
 
 pub(crate) fn invalid(message: impl Into<Message>) -> Error {
