@@ -1,4 +1,7 @@
-//! Reads a person's name and groups from an ID token or a response of UserInfo.
+//! Reads a person's name and groups from the claims of an OpenID Connect provider.
+//!
+//! Claims are JSON fields about the person. They come from two sources: the ID token, and the provider's UserInfo
+//! endpoint. The groups decide the person's roles, so they are never taken from a claim that people can edit.
 
 use openidconnect::AdditionalClaims;
 use serde::{Deserialize, Serialize};
@@ -15,7 +18,7 @@ pub struct Identity {
     pub groups: Option<Vec<String>>,
 }
 
-/// The claims besides the standard ones. Those are the profile, which people can edit.
+/// The claims besides the standard ones. The standard claims are the profile, which people can edit.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct OtherClaims {
     #[serde(flatten)]
@@ -34,27 +37,33 @@ pub(crate) struct Claims {
 }
 
 impl Claims {
-    /// `other` is a part of `all`.
+    /// Reads `all` claims of a source, of which `other` are those that are not standard.
     pub fn read(all: &impl Serialize, other: &OtherClaims, groups_claim: &str) -> Claims {
         let all = json!(all);
         let names = ["name", "preferred_username", "email"].map(|claim| all[claim].as_str());
         let name = names.into_iter().flatten().find(|name| !name.trim().is_empty());
+
+        // Of the standard claims, only the subject and a verified address can serve as a group.
         let groups = match (groups_claim, all["email_verified"].as_bool()) {
             ("sub", _) | ("email", Some(true)) => texts(&all[groups_claim]),
             ("email", Some(false)) => Some(Vec::new()),
-            _ => find(&other.by_name, groups_claim),
+            _ => groups_at(&other.by_name, groups_claim),
         };
+
+        // If there are too many groups, a provider may only hint at them, in one of these two ways.
+        let refers_to_groups = !all["_claim_names"][groups_claim].is_null();
+        let mentions_groups = groups_claim == "groups" && !all["hasgroups"].is_null();
         Claims {
             name: name.map(str::to_owned),
             groups,
-            has_overage: !all["_claim_names"][groups_claim].is_null()
-                || groups_claim == "groups" && !all["hasgroups"].is_null(),
+            has_overage: refers_to_groups || mentions_groups,
         }
     }
 }
 
-/// Follows a path. A name may contain dots itself, as a URL does, and then it has priority.
-fn find(claims: &Map<String, Value>, path: &str) -> Option<Vec<String>> {
+/// Returns the groups at a path with dots. A last `*` stands for the names of an object's members.
+/// A name may contain dots itself, as a URL does, and the longest name that fits has priority.
+fn groups_at(claims: &Map<String, Value>, path: &str) -> Option<Vec<String>> {
     if let Some(claim) = claims.get(path) {
         return texts(claim);
     }
@@ -62,11 +71,12 @@ fn find(claims: &Map<String, Value>, path: &str) -> Option<Vec<String>> {
         let inner = claims.get(&path[..dot])?.as_object()?;
         match &path[dot + 1..] {
             "*" => Some(inner.keys().cloned().collect()),
-            rest => find(inner, rest),
+            rest => groups_at(inner, rest),
         }
     })
 }
 
+/// Returns the strings in a claim, or `None` if the claim is missing.
 fn texts(claim: &Value) -> Option<Vec<String>> {
     let items = match claim {
         Value::Null => return None,
@@ -74,11 +84,6 @@ fn texts(claim: &Value) -> Option<Vec<String>> {
         // Some providers send a single group without a list.
         single => std::slice::from_ref(single),
     };
-    Some(
-        items
-            .iter()
-            .filter_map(Value::as_str)
-            .map(str::to_owned)
-            .collect(),
-    )
+    let texts = items.iter().filter_map(Value::as_str);
+    Some(texts.map(str::to_owned).collect())
 }

@@ -1,4 +1,6 @@
-//! Loads the provider's endpoints and keys when a login needs them, so a member starts without the provider.
+//! Loads and caches the endpoints and signing keys of an OpenID Connect provider.
+//!
+//! They are loaded only when a login needs them, so a member starts even while the provider is away.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +16,7 @@ use crate::http::Http;
 /// The least time between two loads, which anybody can cause. A failure is remembered for as long.
 pub(crate) const PAUSE: Duration = Duration::from_secs(1);
 
-type Loaded = Result<Arc<CoreProviderMetadata>, Error>;
+type MetadataResult = Result<Arc<CoreProviderMetadata>, Error>;
 
 pub(crate) struct Discovery {
     issuer: IssuerUrl,
@@ -23,7 +25,8 @@ pub(crate) struct Discovery {
 
 struct Cache {
     /// The last result, and when it arrived.
-    last: Option<(Instant, Loaded)>,
+    last: Option<(Instant, MetadataResult)>,
+    /// The earliest time for the next load.
     next_load: Instant,
 }
 
@@ -37,37 +40,41 @@ impl Discovery {
     }
 
     /// Returns a result that was at most `max_age` old at the time of the call. Calls that wait share one load.
-    pub async fn get(&self, http: &Http, max_age: Duration) -> Loaded {
+    pub async fn get(&self, http: &Http, max_age: Duration) -> MetadataResult {
         let asked = Instant::now();
         let mut cache = self.cache.lock().await;
-        if let Some((arrived, loaded)) = &cache.last
-            && asked
-                <= *arrived
-                    + if loaded.is_ok() {
-                        max_age
-                    } else {
-                        max_age.min(PAUSE)
-                    }
-        {
-            return loaded.clone();
+        if let Some((arrived, last)) = &cache.last {
+            let lifetime = if last.is_ok() { max_age } else { max_age.min(PAUSE) };
+            if asked <= *arrived + lifetime {
+                return last.clone();
+            }
         }
+
         sleep_until(cache.next_load).await;
-        // A load that its client cancels counts too.
+        // The next time is set first, so that a load which its client cancels counts too.
         cache.next_load = Instant::now() + PAUSE;
-        let loaded = CoreProviderMetadata::discover_async(self.issuer.clone(), http).await;
-        let loaded = loaded.map(Arc::new).map_err(|error| {
-            Error::Unavailable(match &error {
-                DiscoveryError::Request(failure) => cause(failure),
-                DiscoveryError::Validation(_) => {
-                    format!("--oidc-issuer must equal its issuer: {}", cause(&error))
-                }
-                _ => cause(&error),
-            })
-        });
-        if let (Err(error), None | Some((_, Ok(_)))) = (&loaded, &cache.last) {
+        let loaded = self.load(http).await;
+
+        // Only the first failure of a series is logged.
+        let has_failed_before = matches!(cache.last, Some((_, Err(_))));
+        if !has_failed_before && let Err(error) = &loaded {
             tracing::warn!(reason = error.to_string(), "single sign-on does not work");
         }
         cache.last = Some((Instant::now(), loaded.clone()));
         loaded
+    }
+
+    async fn load(&self, http: &Http) -> MetadataResult {
+        let error = match CoreProviderMetadata::discover_async(self.issuer.clone(), http).await {
+            Ok(metadata) => return Ok(Arc::new(metadata)),
+            Err(error) => error,
+        };
+        Err(Error::Unavailable(match &error {
+            DiscoveryError::Request(failure) => cause(failure),
+            DiscoveryError::Validation(_) => {
+                format!("--oidc-issuer must equal its issuer: {}", cause(&error))
+            }
+            _ => cause(&error),
+        }))
     }
 }

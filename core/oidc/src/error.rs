@@ -1,6 +1,6 @@
-//! The reasons for which a login fails.
+//! The reasons for which a login at an OpenID Connect provider fails.
 
-/// A provider can put a text of any length into its responses.
+/// A cause is cut to this length, because a provider can put a text of any length into its responses.
 const MAX_CAUSE_CHARS: usize = 400;
 
 /// Why a login has failed. The messages are for the person who tried it, and contain no secret.

@@ -1,4 +1,6 @@
-//! The library's requests to the provider, with limits on their time and size.
+//! The HTTP client through which the library `openidconnect` reaches the provider.
+//!
+//! It limits the time and the size of a response, and refuses URLs without TLS unless they stay on this machine.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -23,7 +25,7 @@ pub fn protected_url(text: &str) -> Result<Url, String> {
         Some(Host::Ipv6(address)) => address.is_loopback(),
         host => host == Some(Host::Domain("localhost")),
     };
-    if url.scheme() == "https" || url.scheme() == "http" && is_loopback {
+    if url.scheme() == "https" || (url.scheme() == "http" && is_loopback) {
         return Ok(url);
     }
     Err(format!(
@@ -33,17 +35,18 @@ pub fn protected_url(text: &str) -> Result<Url, String> {
 
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Failure(String);
+pub(crate) struct HttpFailure(String);
 
+/// Makes one connection for each request, with these settings for TLS.
 pub(crate) struct Http(pub Connector);
 
 impl<'a> AsyncHttpClient<'a> for Http {
-    type Error = Failure;
-    type Future = Pin<Box<dyn Future<Output = Result<HttpResponse, Failure>> + Send + 'a>>;
+    type Error = HttpFailure;
+    type Future = Pin<Box<dyn Future<Output = Result<HttpResponse, HttpFailure>> + Send + 'a>>;
 
     fn call(&'a self, request: HttpRequest) -> Self::Future {
         Box::pin(async move {
-            let url = protected_url(&request.uri().to_string()).map_err(Failure)?;
+            let url = protected_url(&request.uri().to_string()).map_err(HttpFailure)?;
             let cause = match tokio::time::timeout(TIMEOUT, self.send(&url, request)).await {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(error)) if error.is::<LengthLimitError>() => {
@@ -52,7 +55,7 @@ impl<'a> AsyncHttpClient<'a> for Http {
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => format!("no response within {TIMEOUT:?}"),
             };
-            Err(Failure(format!("{url}: {cause}")))
+            Err(HttpFailure(format!("{url}: {cause}")))
         })
     }
 }
@@ -62,18 +65,21 @@ impl<'a> AsyncHttpClient<'a> for Http {
 pub(crate) struct OnlyTokens<'h>(pub &'h Http);
 
 impl<'a> AsyncHttpClient<'a> for OnlyTokens<'_> {
-    type Error = Failure;
-    type Future = Pin<Box<dyn Future<Output = Result<HttpResponse, Failure>> + Send + 'a>>;
+    type Error = HttpFailure;
+    type Future = Pin<Box<dyn Future<Output = Result<HttpResponse, HttpFailure>> + Send + 'a>>;
 
     fn call(&'a self, request: HttpRequest) -> Self::Future {
         let response = self.0.call(request);
         Box::pin(async move {
             let mut response = response.await?;
             if response.status().is_success()
-                && let Ok(all) = serde_json::from_slice::<Value>(response.body())
+                && let Ok(fields) = serde_json::from_slice::<Value>(response.body())
             {
-                let (access, id) = (&all["access_token"], &all["id_token"]);
-                let used = json!({ "token_type": "Bearer", "access_token": access, "id_token": id });
+                let used = json!({
+                    "token_type": "Bearer",
+                    "access_token": fields["access_token"],
+                    "id_token": fields["id_token"],
+                });
                 *response.body_mut() = used.to_string().into();
             }
             Ok(response)
@@ -87,9 +93,11 @@ impl Http {
         url: &Url,
         mut request: HttpRequest,
     ) -> Result<HttpResponse, Box<dyn std::error::Error + Send + Sync>> {
+        // The library gives a whole URL, but HTTP/1 wants its path in the first line and its host in a header.
         *request.uri_mut() = url[Position::BeforePath..Position::AfterQuery].parse()?;
         let authority = &url[Position::BeforeHost..Position::AfterPort];
         request.headers_mut().insert(HOST, authority.parse()?);
+
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
         let port = url.port_or_known_default().unwrap_or_default();
         let tls = (url.scheme() == "https").then_some(Tls::Settings(&self.0));

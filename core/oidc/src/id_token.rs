@@ -28,17 +28,20 @@ pub(crate) fn verify(
     nonce: &Nonce,
     trusted_audiences: &[String],
 ) -> Result<IdTokenClaims<OtherClaims, CoreGenderClaim>, ClaimsVerificationError> {
+    let issuer = provider.issuer().clone();
+    let keys = provider.jwks().clone();
     // The verifier of a public client refuses a signature with the client's secret, which is not the provider's alone.
-    let (issuer, keys) = (provider.issuer().clone(), provider.jwks().clone());
     let verifier = CoreIdTokenVerifier::new_public_client(client_id.clone(), issuer, keys)
         .set_other_audience_verifier_fn(|audience| trusted_audiences.contains(audience))
         .set_allowed_algs(provider.id_token_signing_alg_values_supported().clone());
     let claims = token.claims(&verifier, nonce)?;
-    // The library does not look at `azp`.
+
+    // The library does not look at `azp`, which names the client that the token was issued to.
     if claims.authorized_party().is_some_and(|party| party != client_id) {
         let cause = "`azp` names another client".to_owned();
         return Err(ClaimsVerificationError::InvalidAudience(cause));
     }
+
     let subject = claims.subject().as_str();
     let is_printable = subject.bytes().all(|byte| matches!(byte, b' '..=b'~'));
     if !is_printable || !(1..=MAX_SUBJECT_BYTES).contains(&subject.len()) {

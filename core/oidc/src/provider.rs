@@ -1,4 +1,7 @@
-//! The two steps of a login.
+//! The two steps of a login at an OpenID Connect provider.
+//!
+//! [`Provider::start`] returns the provider's page, to which the browser goes. The browser comes back with a code,
+//! which [`Provider::finish`] exchanges for an ID token with the person's name and groups.
 
 use std::time::Duration;
 
@@ -8,9 +11,9 @@ use openidconnect::core::{
 };
 use openidconnect::{
     AccessToken, AuthType, AuthorizationCode, ClaimsVerificationError, ClientId, ClientSecret, CsrfToken,
-    EndpointMaybeSet, EndpointNotSet, EndpointSet, IssuerUrl, Nonce, OAuth2TokenResponse, PkceCodeChallenge,
-    PkceCodeVerifier, RedirectUrl, RequestTokenError, Scope, SubjectIdentifier, UserInfoClaims,
-    UserInfoError,
+    EndpointMaybeSet, EndpointNotSet, EndpointSet, IdTokenClaims, IssuerUrl, Nonce, OAuth2TokenResponse,
+    PkceCodeChallenge, PkceCodeVerifier, RedirectUrl, RequestTokenError, Scope, SubjectIdentifier,
+    UserInfoClaims, UserInfoError,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
@@ -23,6 +26,7 @@ use crate::id_token::{self, IdToken};
 
 /// A key that the provider has withdrawn is accepted for at most this time.
 const MAX_KEY_AGE: Duration = Duration::from_secs(60);
+/// At most this many logins are finished at the same time. Further ones are refused.
 const MAX_EXCHANGES: usize = 32;
 
 type Client = CoreClient<
@@ -110,11 +114,12 @@ impl Provider {
         &self.groups_claim
     }
 
-    /// Begins a login. It asks the provider first, because a browser could not explain why that is away.
+    /// Begins a login. It contacts the provider first, because a browser could not explain why the provider is away.
     pub async fn start(&self) -> Result<Started, Error> {
         let metadata = self.discovery.get(&self.http, PAUSE).await?;
         protected_url(metadata.authorization_endpoint())
             .map_err(|cause| Error::Unavailable(shortened(&cause)))?;
+
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let flow = CoreAuthenticationFlow::AuthorizationCode;
         let (url, state, nonce) = self
@@ -138,50 +143,63 @@ impl Provider {
         let _turn = self.exchanges.try_acquire().map_err(busy)?;
         let metadata = self.discovery.get(&self.http, MAX_KEY_AGE).await?;
         let (token, access_token) = self.exchange(&metadata, callback.code, callback.verifier).await?;
-        let verify = |metadata: &CoreProviderMetadata| {
-            id_token::verify(
-                &token,
-                metadata,
-                &self.client_id,
-                &callback.nonce,
-                &self.trusted_audiences,
-            )
+        let claims = self.verify(&token, &metadata, &callback.nonce).await?;
+        self.identify(&claims, access_token).await
+    }
+
+    async fn verify(
+        &self,
+        token: &IdToken,
+        metadata: &CoreProviderMetadata,
+        nonce: &Nonce,
+    ) -> Result<IdTokenClaims<OtherClaims, CoreGenderClaim>, Error> {
+        let verify_with = |metadata: &CoreProviderMetadata| {
+            id_token::verify(token, metadata, &self.client_id, nonce, &self.trusted_audiences)
         };
-        let verified = match verify(&metadata) {
+        let verified = match verify_with(metadata) {
             // The provider may have a new key, also under the id of an old one.
             Err(ClaimsVerificationError::SignatureVerification(_)) => {
-                verify(&*self.discovery.get(&self.http, Duration::ZERO).await?)
+                let fresh_metadata = self.discovery.get(&self.http, Duration::ZERO).await?;
+                verify_with(&fresh_metadata)
             }
             verified => verified,
         };
-        let verified = verified.map_err(|error| {
+
+        verified.map_err(|error| {
+            let cause = cause(&error);
             Error::InvalidToken(match error {
                 ClaimsVerificationError::InvalidAudience(_) => {
-                    format!(
-                        "{} (see --oidc-client-id and --oidc-trusted-audience)",
-                        cause(&error)
-                    )
+                    format!("{cause} (see --oidc-client-id and --oidc-trusted-audience)")
                 }
-                _ => cause(&error),
+                _ => cause,
             })
-        })?;
-        let own = Claims::read(&verified, verified.additional_claims(), &self.groups_claim);
-        let mut more = Claims::default();
-        if own.groups.is_none() || own.name.is_none() {
+        })
+    }
+
+    /// Takes the name and the groups from a verified token, and asks UserInfo for what is missing.
+    async fn identify(
+        &self,
+        verified: &IdTokenClaims<OtherClaims, CoreGenderClaim>,
+        access_token: AccessToken,
+    ) -> Result<Identity, Error> {
+        let of_token = Claims::read(verified, verified.additional_claims(), &self.groups_claim);
+        let mut of_user_info = Claims::default();
+        if of_token.groups.is_none() || of_token.name.is_none() {
             match self.user_info(access_token, verified.subject()).await {
-                Ok(claims) => more = claims,
+                Ok(claims) => of_user_info = claims,
                 // Unknown groups must not count as none, which would revoke the person's roles.
-                Err(error) if own.groups.is_none() && !own.has_overage => return Err(error),
+                Err(error) if of_token.groups.is_none() && !of_token.has_overage => return Err(error),
                 Err(error) => tracing::warn!(reason = error.to_string(), "cannot use UserInfo"),
             }
         }
-        let groups = own.groups.or(more.groups);
-        if groups.is_none() && (own.has_overage || more.has_overage) {
+
+        let groups = of_token.groups.or(of_user_info.groups);
+        if groups.is_none() && (of_token.has_overage || of_user_info.has_overage) {
             return Err(Error::GroupOverage);
         }
         Ok(Identity {
             subject: verified.subject().as_str().to_owned(),
-            name: own.name.or(more.name).unwrap_or_default(),
+            name: of_token.name.or(of_user_info.name).unwrap_or_default(),
             groups,
         })
     }
@@ -211,6 +229,7 @@ impl Provider {
         ))
     }
 
+    /// Exchanges the browser's code for the tokens, which are not checked yet.
     async fn exchange(
         &self,
         metadata: &CoreProviderMetadata,
@@ -233,13 +252,12 @@ impl Provider {
             )),
             RequestTokenError::Other(_) => Error::Unavailable(cause(&error)),
         })?;
-        let missing = || Error::InvalidToken("the response has no ID token".to_owned());
-        // The client's own type for the token drops the claim with the groups.
-        let text = response
-            .extra_fields()
-            .id_token()
-            .ok_or_else(missing)?
-            .to_string();
+
+        let Some(id_token) = response.extra_fields().id_token() else {
+            return Err(Error::InvalidToken("the response has no ID token".to_owned()));
+        };
+        // The token is parsed again, because the library's own type for it drops the claim with the groups.
+        let text = id_token.to_string();
         let token = text.parse().map_err(|error| Error::InvalidToken(cause(&error)))?;
         Ok((token, response.access_token().clone()))
     }
@@ -247,10 +265,12 @@ impl Provider {
     fn client(&self, metadata: &CoreProviderMetadata) -> Client {
         let methods = metadata.token_endpoint_auth_methods_supported();
         // Without a list, the specification of discovery says that the secret goes into the header.
-        let auth_type = match methods.is_none_or(|all| all.contains(&CoreClientAuthMethod::ClientSecretBasic))
-        {
-            true => AuthType::BasicAuth,
-            false => AuthType::RequestBody,
+        let takes_basic_auth =
+            methods.is_none_or(|methods| methods.contains(&CoreClientAuthMethod::ClientSecretBasic));
+        let auth_type = if takes_basic_auth {
+            AuthType::BasicAuth
+        } else {
+            AuthType::RequestBody
         };
         CoreClient::from_provider_metadata(
             metadata.clone(),
