@@ -9,23 +9,26 @@
 
 use crate::judge::{ENOUGH_EVIDENCE, Facts, Limits, RATIOS, TOLERATED_RATIO, log_likelihood_ratio};
 use crate::records::Group;
-use crate::responses::{Class, Responses, SIZES, bucket_start};
+use crate::responses::{Class, Responses, SIZES};
+use crate::wording;
 
 /// With this many responses or users in each group, a change that breaks every page has enough evidence.
-const MIN_SAMPLE: u64 = 20;
+pub(crate) const MIN_SAMPLE: u64 = 20;
 /// A step does not pass with this much evidence, but waits until further traffic decides.
 const SUSPICIOUS_EVIDENCE: f64 = 10.0;
 const ALL_CLASSES: u32 = u32::MAX;
-const LAST_SIZE: u8 = SIZES - 1;
+pub(crate) const LAST_SIZE: u8 = SIZES - 1;
 
 /// The responses that one test counts.
 #[derive(Clone, Copy)]
-enum Selection {
+pub(crate) enum Selection {
+    /// A set of classes, and how a message names it.
     Status(u32, &'static str),
-    /// The first and the last bucket.
+    /// The successful responses from a first to a last size bucket.
     Sizes(u8, u8),
 }
 
+/// Returns the set of the size buckets from `first` to `last`.
 fn buckets(first: u8, last: u8) -> u32 {
     (2 << last) - (1 << first)
 }
@@ -39,6 +42,7 @@ impl Selection {
             Selection::Status(Class::CLIENT_ERROR.bit(), "the status 4xx"),
             Selection::Status(successes, "the status 2xx"),
         ];
+        // A range of sizes has at most three buckets, or is open at one end.
         let sizes = (0..LAST_SIZE)
             .flat_map(|width| (width..SIZES).map(move |last| (last - width, last)))
             .filter(|(first, last)| last - first < 3 || *first == 0 || *last == LAST_SIZE);
@@ -61,19 +65,6 @@ impl Selection {
             ],
         }
     }
-
-    fn text(self) -> String {
-        let start = |bucket: u8| match bucket_start(bucket) {
-            bytes @ ..1024 => format!("{bytes} bytes"),
-            bytes => format!("{} KiB", bytes as f64 / 1024.0),
-        };
-        match self {
-            Selection::Status(_, text) => text.to_owned(),
-            Selection::Sizes(0, last) => format!("a body of less than {}", start(last + 1)),
-            Selection::Sizes(first, LAST_SIZE) => format!("a body of {} or more", start(first)),
-            Selection::Sizes(first, last) => format!("a body of {} to {}", start(first), start(last + 1)),
-        }
-    }
 }
 
 /// A difference that chance is unlikely to explain.
@@ -91,81 +82,96 @@ pub fn compare(responses: &Responses, by_user: bool) -> Option<Difference> {
     if totals.contains(&0) {
         return None;
     }
-    let (mut sum, mut tests, mut shown) = (0.0, 0.0, (0.0, None));
+
+    let mut sum_of_evidence = 0.0;
+    let mut tests = 0.0;
+    let mut best_score = 0.0;
+    let mut most_telling = None;
     for selection in Selection::all() {
         let [selected, similar, hiding] = selection
             .classes()
             .map(|classes| responses.count(classes, by_user));
         // What the canary gets tells a person more than what it lacks.
         for (group, preference) in [(Group::Canary, 3.0), (Group::Stable, 1.0)] {
-            let (own, other) = (group as usize, 1 - group as usize);
+            let own = group as usize;
+            let other = 1 - own;
             let scale = totals[other] as f64 / totals[own] as f64;
+            // The other group's surplus of hiding responses may stand for the selected ones.
             let hidden = (hiding[other] as f64 - hiding[own] as f64 * scale).max(0.0);
-            let (here, there) = (selected[own] as f64, similar[other] as f64 + hidden);
+            let in_own = selected[own] as f64;
+            let in_other = similar[other] as f64 + hidden;
+
             tests += RATIOS.len() as f64;
-            if here * scale <= TOLERATED_RATIO * there {
+            if in_own * scale <= TOLERATED_RATIO * in_other {
                 continue;
             }
             for ratio in RATIOS {
-                let logarithm = log_likelihood_ratio(ratio, 1.0 / (1.0 + scale), here, there);
-                sum += logarithm.exp();
-                if logarithm * preference > shown.0 {
-                    shown = (logarithm * preference, Some((selection, selected)));
+                let logarithm = log_likelihood_ratio(ratio, 1.0 / (1.0 + scale), in_own, in_other);
+                sum_of_evidence += logarithm.exp();
+                if logarithm * preference > best_score {
+                    best_score = logarithm * preference;
+                    most_telling = Some((selection, selected));
                 }
             }
         }
     }
-    let (evidence, [all_stable, all_canary]) = (sum / tests, totals);
-    let (selection, [stable, canary]) = shown.1.filter(|_| evidence >= SUSPICIOUS_EVIDENCE)?;
-    let (unit, what) = (unit(by_user), selection.text());
+
+    let evidence = sum_of_evidence / tests;
+    let (selection, selected) = most_telling?;
+    let is_suspicious = evidence >= SUSPICIOUS_EVIDENCE;
+    if !is_suspicious {
+        return None;
+    }
     Some(Difference {
         is_clear: evidence >= ENOUGH_EVIDENCE,
-        text: format!(
-            "{canary} of {all_canary} {unit} with the change got {what}, and {stable} of {all_stable} without it"
-        ),
+        text: wording::difference(selection, selected, totals, by_user),
     })
 }
 
-fn unit(by_user: bool) -> &'static str {
-    if by_user { "users" } else { "requests" }
+/// How many requests with the change have reported their response.
+pub(crate) struct Coverage {
+    pub recorded: u64,
+    pub requests: u64,
 }
 
-/// Returns the reason for a withdrawal.
-pub(crate) fn failure(facts: &Facts) -> Option<String> {
-    let Difference { text, .. } = facts.difference.as_ref().filter(|found| found.is_clear)?;
-    Some(format!(
-        "The responses differ: {text}. If that is intended, propose the change again, and release it with \
-         --expect-difference REASON."
-    ))
+/// Why the comparison keeps a step from passing.
+pub(crate) enum Doubt<'a> {
+    TooFewResponses(Coverage),
+    /// There is a difference, which further traffic must confirm or refute.
+    UnclearDifference(&'a Difference),
+    /// No later step can compare the groups, and one of them has too few responses or users.
+    SmallSample {
+        stable: u64,
+        canary: u64,
+        by_user: bool,
+    },
 }
 
-/// Returns what the comparison adds to the reason of a step that passes, or why the step must wait.
-pub(crate) fn check_passing(facts: &Facts, limits: &Limits) -> Result<String, String> {
+/// Checks whether the responses let the running step pass. The result is `None` if the step has no groups to compare.
+pub(crate) fn check_passing<'a>(facts: &'a Facts, limits: &Limits) -> Result<Option<Coverage>, Doubt<'a>> {
     let Some((target, tally)) = facts.steps.last().filter(|(target, _)| target.lot().is_some()) else {
-        return Ok(String::new());
+        return Ok(None);
     };
     let [_, recorded] = facts.responses.count(ALL_CLASSES, false);
-    let [stable, canary] = facts.responses.count(ALL_CLASSES, target.is_sticky());
-    let (requests, needed) = (tally.canary.requests.max(recorded), limits.min_requests);
-    let lack = if recorded < needed {
-        format!(
-            "{recorded} of {requests} requests with the change have reported one, and this step needs {needed}. Jobs, \
-             RoadRunner, Swoole, and older extensions and agents report none"
-        )
-    } else if let Some(Difference { text, .. }) = &facts.difference {
-        format!("{text}, which is not yet statistically significant")
-    } else if facts.is_last_comparison && stable.min(canary) < MIN_SAMPLE {
-        let unit = unit(target.is_sticky());
-        format!(
-            "each group needs {MIN_SAMPLE} {unit}, and there are {canary} with the change and {stable} without it"
-        )
-    } else {
-        return Ok(format!(
-            " The responses show no clear difference; {recorded} of {requests} requests with the change have reported one."
-        ));
+    let coverage = Coverage {
+        recorded,
+        requests: tally.canary.requests.max(recorded),
     };
-    Err(format!(
-        "Waiting for responses to compare: {lack}. To continue anyway, run `cfgctl release advance {}`.",
-        facts.id
-    ))
+    if recorded < limits.min_requests {
+        return Err(Doubt::TooFewResponses(coverage));
+    }
+    if let Some(difference) = &facts.difference {
+        return Err(Doubt::UnclearDifference(difference));
+    }
+
+    let by_user = target.is_sticky();
+    let [stable, canary] = facts.responses.count(ALL_CLASSES, by_user);
+    if facts.is_last_comparison && stable.min(canary) < MIN_SAMPLE {
+        return Err(Doubt::SmallSample {
+            stable,
+            canary,
+            by_user,
+        });
+    }
+    Ok(Some(coverage))
 }

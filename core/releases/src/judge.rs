@@ -1,5 +1,9 @@
 //! Decides from counted requests whether a release is withdrawn, waits or may go on.
 //!
+//! A release gives new values, its candidates, to some requests, which are the canary group. The others are the stable
+//! group. A step "has a lot" if chance decides between them. Four rules can withdraw a release, and so can the
+//! [`comparison`] of responses. The module `wording` explains each decision.
+//!
 //! **The test.** Chance decides the group of a request. If the candidates make requests bad `r` times as often, a bad
 //! request is therefore a canary request with the probability `q(r) = rp / (rp + 1 - p)`, where `p` is the share. The
 //! evidence is the mean likelihood ratio of some larger `r` to the tolerated one. By Ville's inequality, a tolerated change
@@ -19,9 +23,11 @@
 use std::ops::Add;
 use std::time::Duration;
 
-use crate::comparison::{self, Difference};
+use crate::comparison::{self, Coverage, Difference, Doubt};
+use crate::records::Group;
 use crate::responses::Responses;
 use crate::steps::{Share, Target};
+use crate::wording;
 
 /// The evidence at which a release is withdrawn.
 pub const ENOUGH_EVIDENCE: f64 = 1_000.0;
@@ -29,6 +35,7 @@ pub const ENOUGH_EVIDENCE: f64 = 1_000.0;
 pub const CEILING_PERIOD: Duration = Duration::from_secs(60);
 /// A host that has been silent for this long is lost, as by default for `cfgctl put --wait`.
 pub const LOST_AFTER: Duration = Duration::from_secs(300);
+/// The ceiling needs at least this many failures.
 const CEILING_FAILURES: u64 = 20;
 /// Fewer failures, or failing users, may have causes of their own.
 const SEVERAL: u64 = 3;
@@ -39,6 +46,7 @@ const STALLED_REQUESTS: u64 = 3;
 /// A stall lasts this many times the limit for slow requests.
 const STALL_PERIODS: u32 = 5;
 pub(crate) const TOLERATED_RATIO: f64 = 1.25;
+/// The larger ratios that the test weighs against the tolerated one.
 pub(crate) const RATIOS: [f64; 4] = [2.0, 4.0, 16.0, 256.0];
 
 /// The requests of one group.
@@ -148,7 +156,7 @@ pub struct Facts {
     pub subjects: Tally,
     /// Those of `subjects` whom a host lists.
     pub listed: Tally,
-    /// All users whom a host lists, with or without trouble, at the index of their [`Group`](crate::Group).
+    /// All users whom a host lists, with or without trouble, at the index of their [`Group`].
     pub users: [u64; 2],
     /// Whether requests have set their subject too late to take part.
     pub has_late_subjects: bool,
@@ -158,7 +166,7 @@ pub struct Facts {
     pub recent: Tally,
     /// The age of the running step.
     pub elapsed: Duration,
-    /// The slow requests of the running step that still run, at the index of their [`Group`](crate::Group).
+    /// The slow requests of the running step that still run, at the index of their [`Group`].
     pub overdue: [u64; 2],
     /// For how long canary requests have been overdue while none has ended.
     pub stalled: Duration,
@@ -183,14 +191,19 @@ impl Facts {
         };
         match self.steps.last() {
             Some((Target::Users(_), all)) => {
-                self.subjects
-                    + Tally {
-                        stable: successes(all.stable),
-                        canary: successes(all.canary),
-                    }
+                let successes = Tally {
+                    stable: successes(all.stable),
+                    canary: successes(all.canary),
+                };
+                self.subjects + successes
             }
-            last => last.map(|(_, all)| *all).unwrap_or_default(),
+            _ => self.running_tally(),
         }
+    }
+
+    /// Returns all requests of the running step.
+    pub(crate) fn running_tally(&self) -> Tally {
+        self.steps.last().map(|(_, tally)| *tally).unwrap_or_default()
     }
 
     /// Returns the counts that the test uses. A user keeps their group, so the steps that follow users are not
@@ -230,26 +243,103 @@ pub enum Verdict {
     Failed,
 }
 
-/// Returns the probability that a bad request is a canary request, at the share `p`.
-fn q(ratio: f64, p: f64) -> f64 {
-    ratio * p / (ratio * p + 1.0 - p)
+/// What makes a request bad.
+#[derive(Clone, Copy)]
+pub(crate) enum Symptom {
+    Failed,
+    Slow,
 }
 
-/// Weighs `ratio` against the tolerated one, given the requests inside and outside of a group with the share `p`.
-pub(crate) fn log_likelihood_ratio(ratio: f64, p: f64, inside: f64, outside: f64) -> f64 {
-    let (q, tolerated) = (q(ratio, p), q(TOLERATED_RATIO, p));
-    inside * (q / tolerated).ln() + outside * ((1.0 - q) / (1.0 - tolerated)).ln()
+impl Symptom {
+    pub(crate) fn count(self, counts: &Counts) -> u64 {
+        match self {
+            Symptom::Failed => counts.failed,
+            Symptom::Slow => counts.slow,
+        }
+    }
+}
+
+/// Why a release is withdrawn.
+pub(crate) enum Harm<'a> {
+    /// The test has enough evidence. If `share_of_users` is set, the tally has users instead of requests.
+    Significant {
+        symptom: Symptom,
+        tally: Tally,
+        share_of_users: Option<Share>,
+    },
+    /// Too many of a group's recent requests have failed.
+    AboveCeiling {
+        group: Group,
+        counts: Counts,
+    },
+    /// Canary requests hang, and none has ended for this period.
+    Stall {
+        period: Duration,
+    },
+    /// The few users with the change have trouble.
+    AffectedUsers {
+        symptom: Symptom,
+        share: Share,
+    },
+    DifferentResponses(&'a Difference),
+    /// Too many canary requests have failed during the whole step.
+    TooManyFailuresInStep,
+}
+
+/// What the counts say about the running step.
+pub(crate) enum StepFinding<'a> {
+    Harmful(Harm<'a>),
+    TooFewRequests,
+    /// This much of the step's time is left.
+    TooEarly(Duration),
+    /// The failure rate is above the limit, but the failures are too few for a withdrawal.
+    UnclearFailures,
+    /// The counts of this host or member have not arrived.
+    MissingCounts(&'a str),
+    UnclearResponses(Doubt<'a>),
+    /// The failure rate is probably below the `bound`. There is a `coverage` if responses were compared.
+    Passed {
+        bound: Share,
+        coverage: Option<Coverage>,
+    },
+}
+
+impl StepFinding<'_> {
+    fn verdict(&self) -> Verdict {
+        match self {
+            Self::Harmful(_) => Verdict::Failed,
+            Self::TooFewRequests | Self::UnclearFailures | Self::UnclearResponses(_) => {
+                Verdict::WaitingForTraffic
+            }
+            Self::TooEarly(_) => Verdict::WaitingForTime,
+            Self::MissingCounts(_) => Verdict::WaitingForHosts,
+            Self::Passed { .. } => Verdict::Passed,
+        }
+    }
+}
+
+/// Returns the probability that a bad request is a canary request. This is `q(r)` in the module's comment.
+fn canary_probability(ratio: f64, share: f64) -> f64 {
+    ratio * share / (ratio * share + 1.0 - share)
+}
+
+/// Weighs `ratio` against the tolerated one, given the bad requests inside and outside of a group with this `share`.
+pub(crate) fn log_likelihood_ratio(ratio: f64, share: f64, inside: f64, outside: f64) -> f64 {
+    let suspected = canary_probability(ratio, share);
+    let tolerated = canary_probability(TOLERATED_RATIO, share);
+    inside * (suspected / tolerated).ln() + outside * ((1.0 - suspected) / (1.0 - tolerated)).ln()
 }
 
 /// Returns the evidence that the candidates cause the requests that `bad` selects.
 pub fn evidence(steps: &[(Target, Tally)], bad: fn(&Counts) -> u64) -> f64 {
     let likelihood_ratio = |ratio: f64| {
         let logarithms = steps.iter().filter_map(|(target, tally)| {
-            let p = target.lot()?.fraction();
-            let (canary, stable) = (bad(&tally.canary) as f64, bad(&tally.stable) as f64);
-            Some(log_likelihood_ratio(ratio, p, canary, stable))
+            let share = target.lot()?.fraction();
+            let canary = bad(&tally.canary) as f64;
+            let stable = bad(&tally.stable) as f64;
+            Some(log_likelihood_ratio(ratio, share, canary, stable))
         });
-        // JSON has no infinity.
+        // The evidence is capped, because it is reported in JSON, which has no infinity.
         logarithms.sum::<f64>().min(100.0).exp()
     };
     RATIOS.map(likelihood_ratio).iter().sum::<f64>() / RATIOS.len() as f64
@@ -258,222 +348,201 @@ pub fn evidence(steps: &[(Target, Tally)], bad: fn(&Counts) -> u64) -> f64 {
 /// Returns the verdict, and its reason as a sentence with the counts.
 pub fn judge(facts: &Facts, limits: &Limits) -> (Verdict, String) {
     // Missing data never advances a release, but a lost host that got no candidate has none to give.
-    let awaited = (facts.silent.iter())
+    let awaited_host = facts
+        .silent
+        .iter()
         .filter(|host| host.has_candidates || host.silence < LOST_AFTER)
         .max_by_key(|host| (host.has_candidates, host.silence));
-    let missing = awaited.map(|host| format!("host {}", host.name));
-    let (verdict, mut reason) = by_counts(facts, limits, missing.as_ref().or(facts.missing.as_ref()));
-    if facts.has_late_subjects && verdict != Verdict::Failed {
-        reason += " Some requests set their subject too late, after reading a key of the release, and get the stable \
-                   values. Set it earlier, or use cfgstore.subject_cookie.";
-    }
-    let Some(host) = awaited.filter(|_| verdict != Verdict::Failed) else {
+    let awaited_name = awaited_host.map(|host| format!("host {}", host.name));
+    let missing = awaited_name.as_deref().or(facts.missing.as_deref());
+
+    let finding = examine_step(facts, limits, missing);
+    let verdict = finding.verdict();
+    let mut reason = wording::step(&finding, facts, limits);
+    if verdict == Verdict::Failed {
         return (verdict, reason);
-    };
-    let (name, secs, id) = (&host.name, host.silence.as_secs(), facts.id);
-    let silent = format!("Host {name} has been silent for {secs} s");
-    if host.silence >= LOST_AFTER && facts.elapsed >= limits.wait && !facts.is_held {
-        let advice = "If the host is gone for another reason, propose the change again";
-        return (
-            Verdict::Failed,
-            format!("{silent}, possibly because of the change. {advice}."),
-        );
     }
-    let lost = LOST_AFTER.as_secs();
-    let outlook = match (host.has_candidates, facts.is_held) {
-        (true, true) => "possibly because of the change".to_owned(),
-        (true, false) => {
-            format!("possibly because of the change; after {lost} s, the release is rolled back")
+
+    if facts.has_late_subjects {
+        reason += wording::LATE_SUBJECTS;
+    }
+    if let Some(host) = awaited_host {
+        // The change itself may have brought the host down.
+        if host.silence >= LOST_AFTER && facts.elapsed >= limits.wait && !facts.is_held {
+            return (Verdict::Failed, wording::lost_host(host));
         }
-        (false, _) => format!("and the release waits up to {lost} s for it"),
-    };
-    let advice = format!("To continue without it, run `cfgctl release advance {id}`");
-    (verdict, format!("{reason} {silent}, {outlook}. {advice}."))
+        reason += &wording::awaited_host(host, facts);
+    }
+    (verdict, reason)
 }
 
-fn by_counts(facts: &Facts, limits: &Limits, missing: Option<&String>) -> (Verdict, String) {
-    let failure = by_test(facts, limits).or_else(|| by_ceiling(facts, limits.max_errors));
-    if let Some(reason) = failure
+fn examine_step<'a>(facts: &'a Facts, limits: &Limits, missing: Option<&'a str>) -> StepFinding<'a> {
+    let harm = by_test(facts)
+        .or_else(|| by_ceiling(facts, limits.max_errors))
         .or_else(|| by_stall(facts, limits))
         .or_else(|| by_users(facts, limits))
-        .or_else(|| comparison::failure(facts).filter(|_| limits.compares_responses))
-    {
-        return (Verdict::Failed, reason);
+        .or_else(|| by_responses(facts, limits));
+    if let Some(harm) = harm {
+        return StepFinding::Harmful(harm);
     }
-    let tally = facts.steps.last().map(|(_, tally)| *tally).unwrap_or_default();
-    let (canary, so_far) = (tally.canary, compared(tally, |counts| counts.failed, "failed"));
-    let is_sticky = facts.steps.last().is_some_and(|(target, _)| target.is_sticky());
-    let about_users = match facts.subjects.canary.failed {
-        _ if !is_sticky => String::new(),
-        _ if tally == Tally::default() && !facts.has_late_subjects => {
-            " A request needs a subject: set cfgstore.subject_cookie, or call setSubject().".into()
-        }
-        0 => String::new(),
-        users => format!(" The number of users with failures is {users}, too few for an automatic rollback."),
-    };
+
+    let canary = facts.running_tally().canary;
     if canary.requests < limits.min_requests {
-        let (requests, needed) = (canary.requests, limits.min_requests);
-        let reason = format!(
-            "Waiting for traffic: {requests} of the {needed} requests that this step needs have used the change.{about_users}"
-        );
-        return (Verdict::WaitingForTraffic, reason);
+        return StepFinding::TooFewRequests;
     }
-    if let Some(left) = limits
-        .wait
-        .checked_sub(facts.elapsed)
-        .filter(|left| !left.is_zero())
-    {
-        let secs = left.as_millis().div_ceil(1_000);
-        return (
-            Verdict::WaitingForTime,
-            format!("The step lasts {secs} s more; so far, {so_far}."),
-        );
+    if facts.elapsed < limits.wait {
+        return StepFinding::TooEarly(limits.wait - facts.elapsed);
     }
-    // With little traffic, the ceiling never has its failures within one minute.
+
+    // With little traffic, the ceiling never has its failures within one minute. So the whole step is checked too.
     if canary.failed as f64 > canary.requests as f64 * limits.max_errors.fraction() {
         // The failures of a few users hold a step that follows users, but do not withdraw it.
-        let most = limits.max_errors;
-        return match is_above(facts.counted().canary, most) {
-            true => (
-                Verdict::Failed,
-                format!("In this step, {so_far}; the limit is {most}."),
-            ),
-            false => (
-                Verdict::WaitingForTraffic,
-                format!(
-                    "Waiting for more traffic: {so_far}; a step passes with at most {most}.{about_users}"
-                ),
-            ),
-        };
+        if is_above(facts.counted().canary, limits.max_errors) {
+            return StepFinding::Harmful(Harm::TooManyFailuresInStep);
+        }
+        return StepFinding::UnclearFailures;
     }
     if let Some(missing) = missing {
-        return (
-            Verdict::WaitingForHosts,
-            format!("Waiting for request counts from {missing}; so far, {so_far}."),
-        );
+        return StepFinding::MissingCounts(missing);
     }
-    let responses = match comparison::check_passing(facts, limits) {
-        _ if !limits.compares_responses => String::new(),
-        Ok(sentence) => sentence,
-        Err(reason) => return (Verdict::WaitingForTraffic, reason),
+
+    let responses = if limits.compares_responses {
+        comparison::check_passing(facts, limits)
+    } else {
+        Ok(None)
     };
-    let bound = upper_bound(canary);
-    let reason = format!(
-        "The step has passed: {so_far}, so the failure rate with the change is probably below {bound}.{responses}"
-    );
-    (Verdict::Passed, reason)
+    match responses {
+        Ok(coverage) => StepFinding::Passed {
+            bound: upper_bound(canary),
+            coverage,
+        },
+        Err(doubt) => StepFinding::UnclearResponses(doubt),
+    }
 }
 
-fn by_test(facts: &Facts, limits: &Limits) -> Option<String> {
+fn by_test(facts: &Facts) -> Option<Harm<'_>> {
     let tested = facts.tested();
-    let with_lot = tested.iter().filter(|(target, _)| target.lot().is_some());
-    let sum = with_lot.fold(Tally::default(), |sum, (_, tally)| sum + *tally);
-    let test = |bad: fn(&Counts) -> u64, what: &str| {
-        (evidence(&tested, bad) >= ENOUGH_EVIDENCE).then_some(())?;
-        let counts = match tested[..] {
-            [(Target::Users(share), _)] => compared_users(share, sum, bad, what),
-            _ => compared(sum, bad, what),
-        };
-        Some(format!("{counts}, which is statistically significant."))
+    let symptom = if evidence(&tested, |counts| counts.failed) >= ENOUGH_EVIDENCE {
+        Symptom::Failed
+    } else if evidence(&tested, |counts| counts.slow) >= ENOUGH_EVIDENCE {
+        Symptom::Slow
+    } else {
+        return None;
     };
-    let slow = format!("took longer than {:?}", limits.slow);
-    test(|counts| counts.failed, "failed").or_else(|| test(|counts| counts.slow, &slow))
+
+    let with_lot = tested.iter().filter(|(target, _)| target.lot().is_some());
+    let tally = with_lot.fold(Tally::default(), |sum, (_, tally)| sum + *tally);
+    let share_of_users = match tested[..] {
+        [(Target::Users(share), _)] => Some(share),
+        _ => None,
+    };
+    Some(Harm::Significant {
+        symptom,
+        tally,
+        share_of_users,
+    })
 }
 
 /// Judges a step that follows few users, once those without trouble have had time to appear.
-fn by_users(facts: &Facts, limits: &Limits) -> Option<String> {
+fn by_users<'a>(facts: &Facts, limits: &Limits) -> Option<Harm<'a>> {
     let (target @ Target::Users(share), all) = facts.steps.last()? else {
         return None;
     };
     if facts.elapsed < limits.wait.min(CEILING_PERIOD) {
         return None;
     }
-    // More users have failed than requests have succeeded, which no amount of reloading causes.
+
+    // A group is down if more users have failed than requests have succeeded, which no amount of reloading causes.
     let is_down = |counted: Counts| counted.failure_rate() > 0.5;
-    let (counted, most) = (facts.counted(), limits.max_errors);
-    let is_outage =
-        is_down(counted.canary) && (all.stable.failure_rate() <= most.fraction() || is_down(counted.stable));
-    let test = |bad: fn(&Counts) -> u64, is_outage: bool, what: &str| {
-        let [stable, canary] = [&facts.listed.stable, &facts.listed.canary].map(bad);
-        let is_frequent = is_above(
-            Counts {
-                failed: bad(&all.canary),
-                ..all.canary
-            },
-            most,
-        );
-        let is_evident =
-            |share| evidence_of_users(share, [stable, canary], facts.users) >= ENOUGH_EVIDENCE_OF_USERS;
-        (canary >= SEVERAL && is_frequent && (is_outage || target.lot().is_some_and(is_evident))).then(|| {
-            format!(
-                "{}: {}.",
-                compared_users(*share, facts.listed, bad, what),
-                compared(*all, bad, what)
-            )
-        })
+    let counted = facts.counted();
+    let is_stable_healthy = all.stable.failure_rate() <= limits.max_errors.fraction();
+    let is_outage = is_down(counted.canary) && (is_stable_healthy || is_down(counted.stable));
+
+    let is_widespread = |symptom: Symptom| {
+        let bad_requests = Counts {
+            failed: symptom.count(&all.canary),
+            ..all.canary
+        };
+        symptom.count(&facts.listed.canary) >= SEVERAL && is_above(bad_requests, limits.max_errors)
     };
-    let slow = || test(|counts| counts.slow, false, "were slow").filter(|_| !all.is_repair());
-    test(|counts| counts.failed, is_outage, "failed").or_else(slow)
+    let is_evident = |symptom: Symptom| {
+        let affected = [&facts.listed.stable, &facts.listed.canary].map(|users| symptom.count(users));
+        target
+            .lot()
+            .is_some_and(|share| evidence_of_users(share, affected, facts.users) >= ENOUGH_EVIDENCE_OF_USERS)
+    };
+
+    let symptom = if is_widespread(Symptom::Failed) && (is_outage || is_evident(Symptom::Failed)) {
+        Symptom::Failed
+    } else if is_widespread(Symptom::Slow) && is_evident(Symptom::Slow) && !all.is_repair() {
+        Symptom::Slow
+    } else {
+        return None;
+    };
+    Some(Harm::AffectedUsers {
+        symptom,
+        share: *share,
+    })
 }
 
 /// Returns the likelihood ratio of "the change decides who is affected" to chance. The arrays are by group.
 fn evidence_of_users(share: Share, affected: [u64; 2], users: [u64; 2]) -> f64 {
-    let p = share.fraction();
+    let share = share.fraction();
     let unaffected = [0, 1].map(|group| users[group].saturating_sub(affected[group]));
-    let logarithm = |[stable, canary]: [u64; 2], q: f64| {
-        canary as f64 * (q / p).ln() + stable as f64 * ((1.0 - q) / (1.0 - p)).ln()
+    let logarithm = |[stable, canary]: [u64; 2], ratio: f64| {
+        let probability = canary_probability(ratio, share);
+        canary as f64 * (probability / share).ln()
+            + stable as f64 * ((1.0 - probability) / (1.0 - share)).ln()
     };
-    let at = |ratio: f64| (logarithm(affected, q(ratio, p)) + logarithm(unaffected, q(1.0 / ratio, p))).exp();
-    f64::midpoint(at(16.0), at(256.0))
+    let at_ratio = |ratio: f64| (logarithm(affected, ratio) + logarithm(unaffected, 1.0 / ratio)).exp();
+    f64::midpoint(at_ratio(16.0), at_ratio(256.0))
 }
 
+/// Returns whether there are enough failures to act on, at a rate above the limit.
 fn is_above(counts: Counts, max_errors: Share) -> bool {
     counts.failed >= CEILING_FAILURES && counts.failed as f64 > counts.requests as f64 * max_errors.fraction()
 }
 
-fn by_ceiling(facts: &Facts, max_errors: Share) -> Option<String> {
+fn by_ceiling(facts: &Facts, max_errors: Share) -> Option<Harm<'_>> {
     let Tally { stable, canary } = facts.recent;
-    let earlier = facts.steps.iter().rev().skip(1);
-    let best = earlier.fold(facts.best_stable, |best, (_, all)| best.healthier(all.stable));
+    if is_above(canary, max_errors) {
+        return Some(Harm::AboveCeiling {
+            group: Group::Canary,
+            counts: canary,
+        });
+    }
+
+    // Failures without the change count only if they have begun during the release, or if both groups have them.
+    let earlier_steps = facts.steps.iter().rev().skip(1);
+    let best = earlier_steps.fold(facts.best_stable, |best, (_, all)| best.healthier(all.stable));
     let began_in_release = best.failure_rate() <= max_errors.fraction()
         && 3.0 * upper_bound(best).fraction() < stable.failure_rate();
     let fails_in_both = canary.failed >= SEVERAL
         && canary.failure_rate() > max_errors.fraction()
         && !facts.recent.is_repair();
-    let (Counts { requests, failed, .. }, group) = if is_above(canary, max_errors) {
-        (canary, "with")
-    } else if is_above(stable, max_errors) && (began_in_release || fails_in_both) {
-        (stable, "without")
-    } else {
+    if is_above(stable, max_errors) && (began_in_release || fails_in_both) {
+        return Some(Harm::AboveCeiling {
+            group: Group::Stable,
+            counts: stable,
+        });
+    }
+    None
+}
+
+fn by_stall<'a>(facts: &Facts, limits: &Limits) -> Option<Harm<'a>> {
+    let [stable, canary] = facts.overdue;
+    let period = limits.slow * STALL_PERIODS;
+    // Stable requests that hang too point to another cause.
+    let is_stalled = canary >= STALLED_REQUESTS && canary > 2 * stable && facts.stalled >= period;
+    is_stalled.then_some(Harm::Stall { period })
+}
+
+fn by_responses<'a>(facts: &'a Facts, limits: &Limits) -> Option<Harm<'a>> {
+    let difference = facts.difference.as_ref()?;
+    if !limits.compares_responses || !difference.is_clear {
         return None;
-    };
-    Some(format!(
-        "In the last minute, {failed} of {requests} requests {group} the change failed, which is more than {max_errors}."
-    ))
-}
-
-/// Stable requests that hang too point to another cause.
-fn by_stall(facts: &Facts, limits: &Limits) -> Option<String> {
-    let ([stable, canary], period) = (facts.overdue, limits.slow * STALL_PERIODS);
-    (canary >= STALLED_REQUESTS && canary > 2 * stable && facts.stalled >= period).then(|| {
-        format!("{canary} requests with the change hang, and {stable} without it; none with it has ended for {period:?}.")
-    })
-}
-
-/// A slow request may not have ended yet.
-fn compared(tally: Tally, bad: fn(&Counts) -> u64, what: &str) -> String {
-    let [canary, stable] = [tally.canary, tally.stable].map(|counts| {
-        let bad = bad(&counts);
-        format!("{bad} of {}", counts.requests.max(bad))
-    });
-    format!("{canary} requests with the change {what}, and {stable} without it")
-}
-
-fn compared_users(share: Share, users: Tally, bad: fn(&Counts) -> u64, what: &str) -> String {
-    let (canary, stable) = (bad(&users.canary), bad(&users.stable));
-    format!(
-        "Requests {what} for {canary} users among the {share} with the change, and for {stable} without it"
-    )
+    }
+    Some(Harm::DifferentResponses(difference))
 }
 
 /// Approximates the 95 % limit for the rate of failures, which is 3 in `n` if none of `n` requests has failed.
@@ -481,6 +550,7 @@ fn upper_bound(counts: Counts) -> Share {
     let next = counts.failed as f64 + 1.0;
     let rate = (next + 1.645 * next.sqrt() + 0.35) / counts.requests.max(1) as f64;
     let millionths = (rate.min(1.0) * 1e6).ceil() as u32;
+    // The result is rounded up to two significant digits.
     let two_digits = 10_u32.pow(millionths.max(10).ilog10() - 1);
     Share(millionths.next_multiple_of(two_digits))
 }

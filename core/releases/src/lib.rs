@@ -13,6 +13,7 @@ pub mod responses;
 mod set_time;
 mod steps;
 pub mod subjects;
+mod wording;
 
 pub use records::{Candidate, Group, Host, OnHost, Running, canary_key, cutoff, release_key};
 pub use set_time::{Moment, SetTime};

@@ -1,4 +1,7 @@
 //! The keys of a running release, in the store and in a host's mirror. Their formats belong to feature levels 5 and 6.
+//!
+//! A release tries new values on a part of the requests. The store has a [`Candidate`] for each new value, and the
+//! [`Running`] step. Each host turns the latter into an [`OnHost`], by which its readers choose a request's [`Group`].
 
 use cfgstore_common::namespace::{CANARY_PREFIX, RELEASE_PREFIX};
 use serde::{Deserialize, Serialize};
@@ -68,7 +71,7 @@ pub struct Host {
 }
 
 impl Host {
-    /// Two servers on one machine differ in their data directories.
+    /// Derives the identity from the name and the data directory, in which two servers on one machine differ.
     pub fn new(name: &str, data_dir: &str, labels: Vec<String>) -> Host {
         let bytes = name.bytes().chain([0]).chain(data_dir.bytes());
         let identity = bytes.fold(0, |hash, byte| mix(hash ^ u64::from(byte))).max(1);
@@ -96,10 +99,14 @@ pub fn cutoff(release: i64, share: Share, identities: impl IntoIterator<Item = u
     ranks.sort_unstable();
     ranks.dedup();
     let chosen = (ranks.len() as u64 * u64::from(share.0)).div_ceil(u64::from(Share::ALL.0));
-    match ranks.get((chosen as usize).wrapping_sub(1)) {
-        Some(last) if share < Share::ALL => *last,
-        _ => (u128::from(u64::MAX) * u128::from(share.0) / u128::from(Share::ALL.0)) as u64,
+    if share < Share::ALL
+        && chosen > 0
+        && let Some(last) = ranks.get(chosen as usize - 1)
+    {
+        return *last;
     }
+    // If no host is known, or all are meant, the cutoff is that share of all possible ranks.
+    (u128::from(u64::MAX) * u128::from(share.0) / u128::from(Share::ALL.0)) as u64
 }
 
 /// The running step of a release, as the store holds it. It names no key, so every user may read it.
@@ -132,6 +139,9 @@ impl Running {
 
     /// Returns what the step means for a host whose mirror shows the store `cluster_id`, or `None` if it is void there.
     pub fn on_host(&self, host: &Host, cluster_id: u64) -> Option<OnHost> {
+        if self.cluster_id != cluster_id {
+            return None;
+        }
         let is_host_chosen = match &self.target {
             Target::Label(label) => host.labels.contains(label),
             Target::Requests(_) | Target::Hosts(_) | Target::Users(_) => {
@@ -143,7 +153,7 @@ impl Running {
             _ if is_host_chosen => Share::ALL,
             _ => Share::NONE,
         };
-        (self.cluster_id == cluster_id).then_some(OnHost {
+        Some(OnHost {
             id: self.id,
             step: self.step,
             share,
@@ -189,9 +199,10 @@ impl OnHost {
 
     /// Returns the group of a request. `random` must be independent of the request, and of its other lots.
     pub fn draw(&self, random: u64) -> Group {
-        match self.share.contains(random) {
-            true => Group::Canary,
-            false => Group::Stable,
+        if self.share.contains(random) {
+            Group::Canary
+        } else {
+            Group::Stable
         }
     }
 
@@ -257,7 +268,8 @@ mod tests {
 
     #[test]
     fn a_share_of_hosts_is_exact_grows_and_begins_with_different_hosts() {
-        let (hosts, mut firsts) = (hosts(10), Vec::new());
+        let hosts = hosts(10);
+        let mut firsts = Vec::new();
         for id in 1..200 {
             let chosen = |percent: u32| {
                 let step = running(id, Target::Hosts(Share(percent * 10_000)), &hosts);

@@ -1,4 +1,7 @@
-//! What the canary and the baseline have responded in one step, for the [comparison](crate::comparison).
+//! Counts the HTTP responses during one step of a release, for the [comparison](crate::comparison).
+//!
+//! The canary is the group of requests with the new values, and the baseline the group without. Each response falls
+//! into a [`Class`] by its status and size. A set of classes is a `u32` with one bit for each.
 
 use crate::records::Group;
 use crate::subjects::Subject;
@@ -96,7 +99,8 @@ impl Responses {
         users.truncate(MAX_USERS);
     }
 
-    /// Returns what a host reports: the counts of each group by class, and each user above their set of classes.
+    /// Returns what a host reports: the counts of each group by class, and a number for each user, whose upper half is
+    /// the subject and whose lower half is the set of classes.
     pub fn report(&self) -> ([Vec<u64>; 2], Vec<u64>) {
         let users = self.users.iter().flatten();
         let users = users.map(|(subject, classes)| u64::from(subject.0) << 32 | u64::from(*classes));
@@ -115,16 +119,17 @@ impl Responses {
         }
     }
 
-    /// Returns how many responses of each group are in a set of classes, or how many users have received such a one.
+    /// Returns how many responses of each group are in a set of classes, or how many users have received one of those.
     pub(crate) fn count(&self, classes: u32, by_user: bool) -> [u64; 2] {
-        [0, 1].map(|group| match by_user {
-            true => self.users[group]
-                .iter()
-                .filter(|(_, own)| own & classes != 0)
-                .count() as u64,
-            false => (classes.trailing_zeros() as usize..CLASSES - classes.leading_zeros() as usize)
-                .filter(|class| classes >> class & 1 == 1)
-                .fold(0, |sum, class| self.counts[group][class].saturating_add(sum)),
+        [0, 1].map(|group| {
+            if by_user {
+                let users = self.users[group].iter();
+                return users.filter(|(_, received)| received & classes != 0).count() as u64;
+            }
+            let lowest_to_highest =
+                classes.trailing_zeros() as usize..CLASSES - classes.leading_zeros() as usize;
+            let selected = lowest_to_highest.filter(|class| (classes >> class) & 1 == 1);
+            selected.fold(0, |sum, class| self.counts[group][class].saturating_add(sum))
         })
     }
 }

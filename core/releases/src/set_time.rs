@@ -1,4 +1,7 @@
-//! When a change set with a set time goes ahead. The leader and the simulation share this rule.
+//! Decides when a proposed change that is scheduled for a set time goes ahead.
+//!
+//! The cluster may be down at that time, or be restored from a backup later. The leader then has to choose between
+//! making the change late and giving it up. The simulation uses the same rule.
 
 /// The time of a publication, or of the start of a release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,11 +30,14 @@ pub enum Moment {
 impl SetTime {
     /// Returns what the leader of the store `cluster_id` does now.
     pub fn moment(&self, cluster_id: u64, now_unix_ms: i64) -> Moment {
-        match () {
-            () if cluster_id != self.cluster_id => Moment::Restored,
-            () if now_unix_ms < self.at_unix_ms => Moment::Early,
-            () if now_unix_ms.abs_diff(self.at_unix_ms) <= self.grace_ms => Moment::Due,
-            () => Moment::Late,
+        if cluster_id != self.cluster_id {
+            Moment::Restored
+        } else if now_unix_ms < self.at_unix_ms {
+            Moment::Early
+        } else if now_unix_ms.abs_diff(self.at_unix_ms) <= self.grace_ms {
+            Moment::Due
+        } else {
+            Moment::Late
         }
     }
 }

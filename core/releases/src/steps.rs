@@ -1,4 +1,6 @@
 //! The steps of a release, as people write them: `10%`, `users:10%`, `label:ring=0` and `hosts:10%`.
+//!
+//! A release tries new values, its candidates, on more and more requests. Each step says who gets them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -37,9 +39,13 @@ impl Share {
     pub fn parse(text: &str) -> Option<Share> {
         let number = text.strip_suffix('%')?.trim_end();
         let (whole, decimals) = number.split_once('.').unwrap_or((number, ""));
+        // With exactly four decimals, the digits of a percentage are its millionths.
         let digits = format!("{whole}{decimals:0<4}");
         let is_plain = decimals.len() <= 4 && digits.bytes().all(|byte| byte.is_ascii_digit());
-        let share = Share(digits.parse().ok().filter(|_| is_plain)?);
+        if !is_plain {
+            return None;
+        }
+        let share = Share(digits.parse().ok()?);
         (Share::NONE < share && share <= Share::ALL).then_some(share)
     }
 }
@@ -157,13 +163,13 @@ pub fn parse_steps(texts: &[impl AsRef<str>]) -> Result<Vec<Target>, StepError> 
     let mut steps = Vec::<Target>::new();
     for text in texts {
         let step: Target = text.as_ref().parse()?;
-        let excludes = |earlier: &&Target| match (earlier, &step) {
+        let forbids_step = |earlier: &&Target| match (earlier, &step) {
             (Target::Requests(before), Target::Requests(after))
             | (Target::Users(before), Target::Users(after))
             | (Target::Hosts(before), Target::Hosts(after)) => before >= after,
             _ => earlier.share() == Some(Share::ALL) || **earlier == step,
         };
-        if let Some(earlier) = steps.iter().find(excludes) {
+        if let Some(earlier) = steps.iter().find(forbids_step) {
             return Err(StepError::Order(earlier.clone(), step));
         }
         steps.push(step);

@@ -1,5 +1,7 @@
 //! Counts each user once in a step that follows users, because one who reloads a broken page is no new evidence.
 //!
+//! In such a step of a release, a user keeps their group, with or without the new values. A [`Subject`] is such a user.
+//!
 //! Workers report a [`Mark`] beside the count of each request. A host counts each mark once, and lists its
 //! lowest ones. The judge's test sees only the union of these lists, which has no duplicates and is a fair sample.
 //!
@@ -8,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::judge::{Counts, Tally};
+use crate::judge::Tally;
 use crate::records::Group;
 
 /// The most subjects that a host lists for each [`Trouble`].
@@ -21,7 +23,8 @@ const MAX_COUNTED: usize = 1 << 16;
 pub struct Subject(pub u32);
 
 impl Subject {
-    /// `hash` has decided the group by its high bits.
+    /// Creates the subject for a user's `hash`, whose high bits have decided the group. The bits are reversed so that
+    /// they hardly affect the order, and the lowest one holds the group.
     pub fn new(hash: u32, group: Group) -> Subject {
         Subject(hash.reverse_bits() & !1 | group as u32)
     }
@@ -51,6 +54,7 @@ pub type Mark = (Subject, Trouble);
 /// The different marks of one step.
 #[derive(Clone, Debug, Default)]
 pub struct Marks {
+    /// The subjects at the index of each [`Trouble`].
     subjects: [BTreeSet<Subject>; 4],
     tally: Tally,
 }
@@ -61,25 +65,26 @@ impl Marks {
         let subjects = &mut self.subjects[trouble as usize];
         let is_new = subjects.insert(subject);
         let is_counted = matches!(trouble, Trouble::Failed | Trouble::Slow);
-        if subjects.len() > if is_counted { MAX_COUNTED } else { MAX_LISTED } {
+        let limit = if is_counted { MAX_COUNTED } else { MAX_LISTED };
+        if subjects.len() > limit {
             subjects.pop_last();
             return false;
         }
-        let Counts {
-            requests,
-            failed,
-            slow,
-        } = match subject.group() {
+        if !is_new || !is_counted {
+            return false;
+        }
+
+        let counts = match subject.group() {
             Group::Stable => &mut self.tally.stable,
             Group::Canary => &mut self.tally.canary,
         };
-        match trouble {
-            _ if !is_new => {}
-            Trouble::Failed => (*requests, *failed) = (*requests + 1, *failed + 1),
-            Trouble::Slow => *slow += 1,
-            Trouble::None | Trouble::Late => {}
+        if trouble == Trouble::Failed {
+            counts.requests += 1;
+            counts.failed += 1;
+        } else {
+            counts.slow += 1;
         }
-        is_new && is_counted
+        true
     }
 
     /// Adds the lists of a host.

@@ -23,7 +23,8 @@ const LIMITS: Limits = Limits {
 
 /// Sends 30,000 requests to ten hosts, and looks after each failure. Returns the counts, and whether the test withdrew.
 fn release(seed: u64, rate: impl Fn(usize, Group) -> f64) -> (Tally, bool) {
-    let (mut random, mut tally) = (SmallRng::seed_from_u64(seed), Tally::default());
+    let mut random = SmallRng::seed_from_u64(seed);
+    let mut tally = Tally::default();
     let step = OnHost {
         id: 1,
         step: 1,
@@ -95,8 +96,9 @@ fn sticky_release(seed: u64, canary_rate: f64, counts_once: bool) -> bool {
             is_sticky: true,
             slow_ms: 1_000,
         };
-        let (mut hosts, mut listed, mut plain) =
-            (vec![Marks::default(); 10], Marks::default(), Tally::default());
+        let mut hosts = vec![Marks::default(); 10];
+        let mut listed = Marks::default();
+        let mut plain = Tally::default();
         facts.steps.push((
             if counts_once {
                 Target::Users(share)
@@ -331,7 +333,8 @@ fn a_repair_goes_on_but_failures_that_begin_during_the_release_end_it() {
 
 /// Lets each user make 60 requests in a step whose time has passed. Returns whether the judge withdrew.
 fn small_release(share: Share, groups: &[Group], mut request: impl FnMut(u32, Group) -> Trouble) -> bool {
-    let (mut marks, mut all) = (Marks::default(), Tally::default());
+    let mut marks = Marks::default();
+    let mut all = Tally::default();
     (0..20).any(|_| {
         for (user, group) in (0..).zip(groups).flat_map(|user| [user; 3]) {
             let trouble = request(user, *group);
@@ -359,7 +362,8 @@ fn small_release(share: Share, groups: &[Group], mut request: impl FnMut(u32, Gr
 
 #[test]
 fn a_change_that_harms_few_users_is_withdrawn() {
-    let (half, mut random) = (Share(500_000), SmallRng::seed_from_u64(1));
+    let half = Share(500_000);
+    let mut random = SmallRng::seed_from_u64(1);
     for (share, canary, stable, trouble, rate, expected) in [
         (half, 8, 8, Trouble::Failed, 1.0, true),
         (half, 8, 8, Trouble::Failed, 0.2, true),
@@ -395,9 +399,10 @@ fn of_a_thousand_harmless_releases_to_few_users_at_most_two_are_withdrawn() {
                     |_| [Group::Stable, Group::Canary][usize::from(random.random_bool(share.fraction()))];
                 let groups = Vec::from_iter((0..users).map(draw));
                 small_release(share, &groups, |user, _| {
-                    match user < always_failing || random.random_bool(0.02) {
-                        true => Trouble::Failed,
-                        false => Trouble::None,
+                    if user < always_failing || random.random_bool(0.02) {
+                        Trouble::Failed
+                    } else {
+                        Trouble::None
                     }
                 })
             };

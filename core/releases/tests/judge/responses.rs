@@ -31,7 +31,8 @@ fn site(random: &mut SmallRng, changed: [Page; 2], count: usize) -> Vec<[Page; 2
 }
 
 fn facts_of(target: &Target, hosts: &[Responses], canary_requests: u64) -> Facts {
-    let (mut responses, mut tally) = (Responses::default(), Tally::default());
+    let mut responses = Responses::default();
+    let mut tally = Tally::default();
     for ([stable, canary], users) in hosts.iter().map(Responses::report) {
         responses.add_report([&stable, &canary], &users);
     }
@@ -57,14 +58,17 @@ fn run(random: &mut SmallRng, pages: &[[Page; 2]], users: usize) -> (Verdict, u6
             random.random::<[u16; 3]>(),
         )
     };
-    let (users, mut exposed) = (Vec::from_iter((0..users).map(user)), 0);
+    let users = Vec::from_iter((0..users).map(user));
+    let mut exposed = 0;
     for share in [Share(10_000), TENTH, Share(500_000)] {
         let target = if users.is_empty() {
             Target::Requests(share)
         } else {
             Target::Users(share)
         };
-        let (mut hosts, mut requests, mut next_look) = (<[Responses; 2]>::default(), 0, 2);
+        let mut hosts = <[Responses; 2]>::default();
+        let mut requests = 0;
+        let mut next_look = 2;
         loop {
             let user = users.get((random.random::<f64>().powi(2) * users.len() as f64) as usize);
             let (hash, page) = match user {
@@ -145,7 +149,8 @@ fn verdict_on(counts: &[(Page, [u32; 2])]) -> (Verdict, String) {
     let mut host = Responses::default();
     for ((status, bytes), counts) in counts {
         for group in [Group::Stable, Group::Canary] {
-            let (subject, class) = (None, Class::of(*status, Some(*bytes)));
+            let subject = None;
+            let class = Class::of(*status, Some(*bytes));
             (0..counts[group as usize]).for_each(|_| {
                 host.add(Response {
                     group,
@@ -204,7 +209,8 @@ fn a_step_waits_for_missing_and_doubtful_responses() {
 
 #[test]
 fn a_report_with_any_numbers_stays_bounded() {
-    let (mut responses, random) = (Responses::default(), &mut SmallRng::seed_from_u64(1));
+    let mut responses = Responses::default();
+    let random = &mut SmallRng::seed_from_u64(1);
     for _ in 0..3 {
         responses.add_report([&[u64::MAX; 99], &[1]], &random.random::<[u64; 999]>());
         for by_user in [false, true] {

@@ -1,0 +1,231 @@
+//! Explains the decisions of the [judge](crate::judge) in sentences with the counts.
+//!
+//! People read these in the status of a release. They call the canary group "with the change", and the stable group
+//! "without it". A text that begins with a space is appended to another sentence.
+
+use crate::comparison::{Coverage, Difference, Doubt, LAST_SIZE, MIN_SAMPLE, Selection};
+use crate::judge::{Counts, Facts, Harm, LOST_AFTER, Limits, Silent, StepFinding, Symptom, Tally};
+use crate::records::Group;
+use crate::responses::bucket_start;
+use crate::steps::Share;
+
+pub(crate) const LATE_SUBJECTS: &str = " Some requests set their subject too late, after reading a key of the release, \
+    and get the stable values. Set it earlier, or use cfgstore.subject_cookie.";
+
+/// Returns the reason for a verdict.
+pub(crate) fn step(finding: &StepFinding<'_>, facts: &Facts, limits: &Limits) -> String {
+    let so_far = failures_in_step(facts);
+    match finding {
+        StepFinding::Harmful(harm) => withdrawal(harm, facts, limits),
+        StepFinding::TooFewRequests => format!(
+            "Waiting for traffic: {} of the {} requests that this step needs have used the change.{}",
+            facts.running_tally().canary.requests,
+            limits.min_requests,
+            about_users(facts)
+        ),
+        StepFinding::TooEarly(left) => {
+            let secs = left.as_millis().div_ceil(1_000);
+            format!("The step lasts {secs} s more; so far, {so_far}.")
+        }
+        StepFinding::UnclearFailures => format!(
+            "Waiting for more traffic: {so_far}; a step passes with at most {}.{}",
+            limits.max_errors,
+            about_users(facts)
+        ),
+        StepFinding::MissingCounts(missing) => {
+            format!("Waiting for request counts from {missing}; so far, {so_far}.")
+        }
+        StepFinding::UnclearResponses(doubt) => format!(
+            "Waiting for responses to compare: {}. To continue anyway, run `cfgctl release advance {}`.",
+            about_doubt(doubt, limits),
+            facts.id
+        ),
+        StepFinding::Passed { bound, coverage } => {
+            let responses = coverage.as_ref().map(equal_responses).unwrap_or_default();
+            format!(
+                "The step has passed: {so_far}, so the failure rate with the change is probably below {bound}.{responses}"
+            )
+        }
+    }
+}
+
+fn withdrawal(harm: &Harm<'_>, facts: &Facts, limits: &Limits) -> String {
+    let max_errors = limits.max_errors;
+    match *harm {
+        Harm::Significant {
+            symptom,
+            tally,
+            share_of_users,
+        } => {
+            let what = match symptom {
+                Symptom::Failed => "failed".to_owned(),
+                Symptom::Slow => format!("took longer than {:?}", limits.slow),
+            };
+            let counts = match share_of_users {
+                Some(share) => compared_users(share, tally, symptom, &what),
+                None => compared_requests(tally, symptom, &what),
+            };
+            format!("{counts}, which is statistically significant.")
+        }
+        Harm::AboveCeiling { group, counts } => {
+            let Counts { requests, failed, .. } = counts;
+            let group = match group {
+                Group::Canary => "with",
+                Group::Stable => "without",
+            };
+            format!(
+                "In the last minute, {failed} of {requests} requests {group} the change failed, which is more than {max_errors}."
+            )
+        }
+        Harm::Stall { period } => {
+            let [stable, canary] = facts.overdue;
+            format!(
+                "{canary} requests with the change hang, and {stable} without it; none with it has ended for {period:?}."
+            )
+        }
+        Harm::AffectedUsers { symptom, share } => {
+            let what = match symptom {
+                Symptom::Failed => "failed",
+                Symptom::Slow => "were slow",
+            };
+            let users = compared_users(share, facts.listed, symptom, what);
+            let requests = compared_requests(facts.running_tally(), symptom, what);
+            format!("{users}: {requests}.")
+        }
+        Harm::DifferentResponses(Difference { text, .. }) => format!(
+            "The responses differ: {text}. If that is intended, propose the change again, and release it with \
+             --expect-difference REASON."
+        ),
+        Harm::TooManyFailuresInStep => format!(
+            "In this step, {}; the limit is {max_errors}.",
+            failures_in_step(facts)
+        ),
+    }
+}
+
+fn failures_in_step(facts: &Facts) -> String {
+    compared_requests(facts.running_tally(), Symptom::Failed, "failed")
+}
+
+fn compared_requests(tally: Tally, symptom: Symptom, what: &str) -> String {
+    let [canary, stable] = [tally.canary, tally.stable].map(|counts| {
+        let bad = symptom.count(&counts);
+        // A slow request may not have ended yet, and is then missing from `requests`.
+        format!("{bad} of {}", counts.requests.max(bad))
+    });
+    format!("{canary} requests with the change {what}, and {stable} without it")
+}
+
+fn compared_users(share: Share, users: Tally, symptom: Symptom, what: &str) -> String {
+    let canary = symptom.count(&users.canary);
+    let stable = symptom.count(&users.stable);
+    format!(
+        "Requests {what} for {canary} users among the {share} with the change, and for {stable} without it"
+    )
+}
+
+/// Adds why a step that follows users may be waiting.
+fn about_users(facts: &Facts) -> String {
+    let follows_users = facts.steps.last().is_some_and(|(target, _)| target.is_sticky());
+    if !follows_users {
+        return String::new();
+    }
+    if facts.running_tally() == Tally::default() && !facts.has_late_subjects {
+        return " A request needs a subject: set cfgstore.subject_cookie, or call setSubject().".into();
+    }
+    match facts.subjects.canary.failed {
+        0 => String::new(),
+        users => format!(" The number of users with failures is {users}, too few for an automatic rollback."),
+    }
+}
+
+/// Returns the reason for a withdrawal because a host has stayed silent.
+pub(crate) fn lost_host(host: &Silent) -> String {
+    let advice = "If the host is gone for another reason, propose the change again";
+    format!("{}, possibly because of the change. {advice}.", silence(host))
+}
+
+/// Adds that the release waits for a silent host.
+pub(crate) fn awaited_host(host: &Silent, facts: &Facts) -> String {
+    let lost = LOST_AFTER.as_secs();
+    let outlook = if !host.has_candidates {
+        format!("and the release waits up to {lost} s for it")
+    } else if facts.is_held {
+        "possibly because of the change".to_owned()
+    } else {
+        format!("possibly because of the change; after {lost} s, the release is rolled back")
+    };
+    let advice = format!(
+        "To continue without it, run `cfgctl release advance {}`",
+        facts.id
+    );
+    format!(" {}, {outlook}. {advice}.", silence(host))
+}
+
+fn silence(host: &Silent) -> String {
+    format!(
+        "Host {} has been silent for {} s",
+        host.name,
+        host.silence.as_secs()
+    )
+}
+
+fn about_doubt(doubt: &Doubt<'_>, limits: &Limits) -> String {
+    match doubt {
+        Doubt::TooFewResponses(Coverage { recorded, requests }) => format!(
+            "{recorded} of {requests} requests with the change have reported one, and this step needs {}. Jobs, \
+             RoadRunner, Swoole, and older extensions and agents report none",
+            limits.min_requests
+        ),
+        Doubt::UnclearDifference(Difference { text, .. }) => {
+            format!("{text}, which is not yet statistically significant")
+        }
+        Doubt::SmallSample {
+            stable,
+            canary,
+            by_user,
+        } => format!(
+            "each group needs {MIN_SAMPLE} {}, and there are {canary} with the change and {stable} without it",
+            unit(*by_user)
+        ),
+    }
+}
+
+fn equal_responses(Coverage { recorded, requests }: &Coverage) -> String {
+    format!(
+        " The responses show no clear difference; {recorded} of {requests} requests with the change have reported one."
+    )
+}
+
+/// Says how many in each group got the selected responses. The arrays are by [`Group`].
+pub(crate) fn difference(
+    selection: Selection,
+    selected: [u64; 2],
+    totals: [u64; 2],
+    by_user: bool,
+) -> String {
+    let [stable, canary] = selected;
+    let [all_stable, all_canary] = totals;
+    let unit = unit(by_user);
+    let what = selected_responses(selection);
+    format!(
+        "{canary} of {all_canary} {unit} with the change got {what}, and {stable} of {all_stable} without it"
+    )
+}
+
+fn selected_responses(selection: Selection) -> String {
+    let start = |bucket: u8| match bucket_start(bucket) {
+        bytes @ ..1024 => format!("{bytes} bytes"),
+        bytes => format!("{} KiB", bytes as f64 / 1024.0),
+    };
+    match selection {
+        Selection::Status(_, text) => text.to_owned(),
+        Selection::Sizes(0, last) => format!("a body of less than {}", start(last + 1)),
+        Selection::Sizes(first, LAST_SIZE) => format!("a body of {} or more", start(first)),
+        Selection::Sizes(first, last) => format!("a body of {} to {}", start(first), start(last + 1)),
+    }
+}
+
+fn unit(by_user: bool) -> &'static str {
+    if by_user { "users" } else { "requests" }
+}
