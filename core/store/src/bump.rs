@@ -1,4 +1,7 @@
 //! Skips revisions in a store that was restored from a backup.
+//!
+//! The lost store went on after the backup, and clients have seen its later revisions. The restored one must not use
+//! those numbers again for other writes.
 
 use thiserror::Error;
 

@@ -1,4 +1,8 @@
-//! Declared environments, whose variables must be usable after every write.
+//! Keeps the variables of declared environments usable after every write.
+//!
+//! An environment such as `shop/prod` has a key for each variable in its folder, `/shop/prod/env/`. Variables may refer
+//! to each other, so a write is checked together with the others, and with the candidates, which are the values that a
+//! running release tries out.
 //!
 //! These checks depend on other keys, so they run when a command is applied. A store without environments pays nothing.
 
@@ -43,30 +47,38 @@ impl State {
     pub fn environments(&self) -> impl Iterator<Item = &Name> {
         self.environments
             .iter()
-            .flat_map(|all| all.iter())
-            .map(|it| &it.1)
+            .flat_map(|declared| declared.iter())
+            .map(|(_, name)| name)
     }
 
     /// Returns whether an environment is declared.
     pub fn has_environment(&self, environment: &Name) -> bool {
-        self.environments().any(|it| it == environment)
+        self.environments().any(|declared| declared == environment)
     }
 
     /// Returns the first environment whose folder overlaps a range.
     #[inline]
     pub fn environment_of(&self, keys: KeyRange<'_>) -> Option<&Name> {
-        let all = self.environments.as_deref().filter(|_| !keys.is_empty())?;
-        let (before, after) = all.split_at(all.partition_point(|it| it.0 <= keys.start()));
-        let covering = before.last().filter(|it| keys.start().starts_with(&it.0));
-        Some(&covering.or(after.first().filter(|it| keys.contains(&it.0)))?.1)
+        let declared = self.environments.as_deref()?;
+        if keys.is_empty() {
+            return None;
+        }
+
+        // The range either starts inside a folder, or reaches the next one.
+        let (before, after) =
+            declared.split_at(declared.partition_point(|(folder, _)| *folder <= keys.start()));
+        let around_start = before
+            .last()
+            .filter(|(folder, _)| keys.start().starts_with(folder));
+        let next = after.first().filter(|(folder, _)| keys.contains(folder));
+        around_start.or(next).map(|(_, name)| name)
     }
 
     /// Returns the records of an environment's variables.
     pub fn variables(&self, environment: &Name) -> Vec<&Record> {
-        let (start, end) = (
-            environment.key("\0"),
-            prefix_range_end(environment.folder().as_bytes()),
-        );
+        // The key of the folder itself holds the declaration, so the range starts after it.
+        let start = environment.key("\0");
+        let end = prefix_range_end(environment.folder().as_bytes());
         self.live.records(KeyRange::new(start.as_bytes(), &end)).collect()
     }
 
@@ -76,8 +88,11 @@ impl State {
         writes: impl IntoIterator<Item = Write<'a>>,
     ) -> BTreeMap<&Name, Vec<Write<'a>>> {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
-        for write in writes.into_iter().take_while(|_| self.environments.is_some()) {
-            let key = write.0.strip_prefix(CANARY_PREFIX).unwrap_or(write.0);
+        if self.environments.is_none() {
+            return groups;
+        }
+        for write @ (key, _) in writes {
+            let key = key.strip_prefix(CANARY_PREFIX).unwrap_or(key);
             if let Some(environment) = self.environment_of(KeyRange::Single(key)) {
                 groups.entry(environment).or_default().push(write);
             }
@@ -99,13 +114,16 @@ impl State {
         let end = prefix_range_end(folder.as_bytes());
         let candidates = self.candidates(KeyRange::new(folder.as_bytes(), &end));
         let present = self.variables(environment).into_iter().chain(candidates);
-        let mut all = BTreeMap::from_iter(present.map(|it| (it.key(), it.value())));
-        let is_secret = |value| Stored::parse(value).is_ok_and(|it| it.is_secret());
+        let mut values = BTreeMap::from_iter(present.map(|record| (record.key(), record.value())));
+
+        let is_secret = |value| Stored::parse(value).is_ok_and(|variable| variable.is_secret());
         for &(key, value) in writes {
+            if key == folder.as_bytes() {
+                return Err(Problem::Declaration.of(environment.as_str()));
+            }
             let old = match value {
-                _ if key == folder.as_bytes() => return Err(Problem::Declaration.of(environment.as_str())),
-                Some(value) => all.insert(key, value),
-                None => all.remove(key),
+                Some(value) => values.insert(key, value),
+                None => values.remove(key),
             };
             let problem = match (old, value) {
                 (Some(_), None) if intent < Intent::Deleting => Problem::Deletion,
@@ -116,7 +134,7 @@ impl State {
             };
             return Err(problem.of(&String::from_utf8_lossy(key)));
         }
-        check_with_releases(environment, all)
+        check_with_releases(environment, values)
     }
 
     /// Checks the writes of one revision.
@@ -137,8 +155,10 @@ impl State {
         command: &'a Command,
         ops: impl FnOnce() -> Vec<&'a TxnOp>,
     ) -> Result<(), Error> {
+        if self.environments.is_none() {
+            return Ok(());
+        }
         let intent = match command {
-            _ if self.environments.is_none() => return Ok(()),
             Command::Put(put) => return self.check_variables(self.written_by(put)?, Intent::Ordinary),
             Command::DeleteRange(delete) => {
                 return self.check_variables(self.deleted_by(delete)?, Intent::Ordinary);
@@ -148,6 +168,7 @@ impl State {
             // The server has checked the intent of the request or the proposal.
             _ => Intent::Explicit,
         };
+
         let mut writes = Vec::new();
         for op in ops() {
             writes.extend(match op {
@@ -159,70 +180,96 @@ impl State {
         self.check_variables(writes, intent)
     }
 
+    /// Returns the write that a put makes, if it has a value. Fails if it gives a variable a lease.
     fn written_by<'a>(&self, put: &'a Put) -> Result<Option<Write<'a>>, Error> {
         if put.lease != 0 && self.environment_of(KeyRange::Single(&put.key)).is_some() {
             return Err(Problem::Lease.of(&String::from_utf8_lossy(&put.key)));
         }
-        Ok((!put.ignore_value).then_some((&put.key, Some(&put.value))))
+        if put.ignore_value {
+            return Ok(None);
+        }
+        Ok(Some((&put.key, Some(&put.value))))
     }
 
+    /// Returns the deletion of a single key. A range must not touch any environment.
     fn deleted_by<'a>(&self, delete: &'a DeleteRange) -> Result<Option<Write<'a>>, Error> {
         match KeyRange::new(&delete.key, &delete.range_end) {
             KeyRange::Single(key) => Ok(Some((key, None))),
-            keys => self
-                .environment_of(keys)
-                .map_or(Ok(None), |it| Err(Problem::Declaration.of(it.as_str()))),
+            keys => match self.environment_of(keys) {
+                Some(environment) => Err(Problem::Declaration.of(environment.as_str())),
+                None => Ok(None),
+            },
         }
     }
 
-    /// Reads the environments from their records. Below their level, a client has written those.
+    /// Reads the environments from their records. Below their feature level, any such record is a client's, and is
+    /// ignored.
     pub(crate) fn load_environments(&mut self) {
         if self.feature_level < FeatureLevel::Environments {
             return;
         }
         let end = prefix_range_end(DECLARED_PREFIX.as_bytes());
         let records = self.live.records(KeyRange::new(DECLARED_PREFIX.as_bytes(), &end));
-        let names = records.filter_map(|it| {
-            str::from_utf8(&it.key()[DECLARED_PREFIX.len()..])
-                .ok()?
-                .parse()
-                .ok()
+        let names = records.filter_map(|record| {
+            let name = str::from_utf8(&record.key()[DECLARED_PREFIX.len()..]).ok()?;
+            name.parse::<Name>().ok()
         });
-        let all = BTreeMap::from_iter(names.map(|it: Name| (Bytes::from(it.folder()), it)));
-        if !self.environments().eq(all.values()) {
-            self.auth = self.auth.with_environments(all.values());
+        let by_folder = BTreeMap::from_iter(names.map(|name| (Bytes::from(name.folder()), name)));
+
+        if !self.environments().eq(by_folder.values()) {
+            self.auth = self.auth.with_environments(by_folder.values());
         }
-        self.environments = (!all.is_empty()).then(|| all.into_iter().collect());
+        self.environments = (!by_folder.is_empty()).then(|| by_folder.into_iter().collect());
     }
 }
 
+/// The stored value of a variable, or the candidate that a release has for it.
+struct VariableVersion<'a> {
+    /// The release, if this is a candidate.
+    release: Option<i64>,
+    name: &'a str,
+    /// `None` if the release deletes the variable.
+    value: Option<Stored>,
+}
+
 /// Checks all that a request can see of these variables and candidates.
-fn check_with_releases(environment: &Name, all: BTreeMap<&[u8], &[u8]>) -> Result<(), Error> {
-    let (folder_bytes, mut versions) = (environment.folder().len(), Vec::new());
-    for (key, value) in all {
+fn check_with_releases(environment: &Name, values: BTreeMap<&[u8], &[u8]>) -> Result<(), Error> {
+    let folder_bytes = environment.folder().len();
+    let mut versions = Vec::new();
+    for (key, value) in values {
         let (key, release, value) = match key.strip_prefix(CANARY_PREFIX).zip(Candidate::decode(value)) {
             Some((key, candidate)) => (key, Some(candidate.release), candidate.value),
             None => (key, None, Some(value)),
         };
         let name = check_name(&key[folder_bytes..])?;
-        versions.push((
-            release,
-            name,
-            value.map(Stored::parse).transpose().map_err(|it| it.of(name))?,
-        ));
+        let value = value
+            .map(Stored::parse)
+            .transpose()
+            .map_err(|problem| problem.of(name))?;
+        versions.push(VariableVersion { release, name, value });
     }
-    versions.sort_by_key(|it| it.0);
-    let releases = BTreeSet::from_iter(versions.iter().filter_map(|it| it.0));
+    // The stored values come first, so that the candidates replace them.
+    versions.sort_by_key(|version| version.release);
+
+    let releases = BTreeSet::from_iter(versions.iter().filter_map(|version| version.release));
     if releases.len() > MAX_RELEASES {
         return Err(Problem::TooManyReleases.of(environment.as_str()));
     }
-    for chosen in 0..1_u32 << releases.len() {
-        let is_chosen = |release| chosen >> releases.range(..release).count() & 1 == 1;
+
+    // A combination has one bit for each release, which says whether a request gets its candidates.
+    for combination in 0..1_u32 << releases.len() {
+        let is_chosen = |release| {
+            let bit = releases.range(..release).count();
+            (combination >> bit) & 1 == 1
+        };
         let mut variables = BTreeMap::new();
-        for (_, name, value) in versions.iter().filter(|it| it.0.is_none_or(is_chosen)) {
-            match value {
-                Some(value) => variables.insert(*name, value),
-                None => variables.remove(name),
+        for version in versions
+            .iter()
+            .filter(|version| version.release.is_none_or(is_chosen))
+        {
+            match &version.value {
+                Some(value) => variables.insert(version.name, value),
+                None => variables.remove(version.name),
             };
         }
         if variables.is_empty() {

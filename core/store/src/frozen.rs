@@ -1,5 +1,8 @@
 //! The keys of running releases, which only [`Command::Release`](crate::Command::Release) writes.
 //!
+//! A release tries new values, its candidates, on a part of the requests, and compares them with the stored values. So
+//! those must stay as they are.
+//!
 //! A key is frozen while its candidate exists below [`CANARY_PREFIX`]. The store reads nothing else of a release.
 
 use cfgstore_common::namespace::CANARY_PREFIX;
@@ -51,7 +54,8 @@ impl State {
         let Some(candidate) = self.first_candidates(keys, 1).pop() else {
             return Ok(());
         };
-        // A candidate begins with the id of its release.
+
+        // A candidate begins with the id of its release. Up to 18 digits cannot overflow.
         let digits = candidate
             .value()
             .iter()
@@ -71,21 +75,20 @@ impl State {
         self.check_not_frozen(KeyRange::Single(key))?;
         self.check_approved(key, consent)?;
         let is_leased = self.get(key).is_some_and(|record| record.lease() != 0);
+        // ZooKeeper's containers and nodes with a time to live are deleted without a request, like keys with a lease.
         let is_reapable = || {
-            self.tree
-                .as_ref()
-                .and_then(|tree| tree.reapable_key(key))
-                .is_some_and(|found| found == key)
+            let Some(tree) = &self.tree else { return false };
+            tree.reapable_key(key).is_some_and(|reapable| reapable == key)
         };
-        match is_leased || is_reapable() {
-            true => Err(CommandError::CannotFreeze {
+        if is_leased || is_reapable() {
+            return Err(CommandError::CannotFreeze {
                 key: key.to_vec().into(),
-            }),
-            false => Ok(()),
+            });
         }
+        Ok(())
     }
 
-    /// Brings the copies of what releases change up to date. Most writes then need no search.
+    /// Updates what the state caches about releases. Most writes then need no search for a candidate.
     pub(crate) fn load_releases(&mut self) {
         self.has_frozen_keys = !self.first_candidates(KeyRange::From(b""), 1).is_empty();
         if self.feature_level >= FeatureLevel::Releases && !self.auth.has_releases() {

@@ -1,4 +1,4 @@
-//! A Bloom filter that tells that no prefix of a set begins a key.
+//! A Bloom filter that quickly tells that a key begins with none of a set of prefixes, such as the protected ones.
 //!
 //! A binary search over a thousand prefixes misses the CPU cache at each step, which would make a put 7 % dearer. The
 //! filter reads one word for each distinct length.
@@ -14,7 +14,8 @@ pub(crate) struct PrefixFilter {
 
 impl PrefixFilter {
     pub fn new<'a>(prefixes: impl Iterator<Item = &'a [u8]>) -> PrefixFilter {
-        let (mut lengths, mut words) = (Vec::new(), [0; WORDS]);
+        let mut lengths = Vec::new();
+        let mut words = [0; WORDS];
         for prefix in prefixes {
             lengths.push(prefix.len());
             let (index, bits) = place(extend(0, prefix));
@@ -27,10 +28,12 @@ impl PrefixFilter {
 
     /// Returns false only if `key` begins with none of the prefixes.
     pub fn may_match(&self, key: &[u8]) -> bool {
-        let (mut hash, mut hashed) = (0, 0);
+        let mut hash = 0;
+        let mut hashed_bytes = 0;
         let mut lengths = self.lengths.iter().take_while(|length| **length <= key.len());
         lengths.any(|&length| {
-            (hash, hashed) = (extend(hash, &key[hashed..length]), length);
+            hash = extend(hash, &key[hashed_bytes..length]);
+            hashed_bytes = length;
             let (index, bits) = place(hash);
             self.words[index] & bits == bits
         })

@@ -1,5 +1,8 @@
 //! Protected prefixes, whose keys only a [`Publication`](crate::Publication) writes.
 //!
+//! A change of such a key is first proposed as a change set. The prefix's rule says how many users must approve it, and
+//! whether it must be released in steps.
+//!
 //! Each rule is a key of the server, so snapshots and backups need no code for it. The state keeps a sorted copy of
 //! the rules, behind a filter that spares most puts the search. A store without rules pays nothing. Reserved keys are
 //! never protected, so locks and queues work below a rule for `/`.
@@ -109,16 +112,20 @@ impl Protection {
     fn decode(key: &[u8], value: &[u8]) -> Option<Protection> {
         let prefix = key.strip_prefix(PROTECT_PREFIX)?;
         let text = str::from_utf8(value).ok()?;
-        let (approvals, role) = text.strip_prefix("approvals=")?.split_once(" role=")?;
-        let (approvals, kill_switch) = approvals.split_once(" kill-switch=").unwrap_or((approvals, ""));
-        let with_responses = approvals.strip_suffix(" responses");
-        let approvals = with_responses.unwrap_or(approvals);
-        let with_release = approvals.strip_suffix(" release");
+
+        // The parts of `approvals=2 release responses kill-switch=ROLE role=ROLE` are taken off from the end.
+        let (rest, role) = text.strip_prefix("approvals=")?.split_once(" role=")?;
+        let (rest, kill_switch) = rest.split_once(" kill-switch=").unwrap_or((rest, ""));
+        let before_responses = rest.strip_suffix(" responses");
+        let rest = before_responses.unwrap_or(rest);
+        let before_release = rest.strip_suffix(" release");
+        let approvals = before_release.unwrap_or(rest);
+
         Some(Protection {
             prefix: Bytes::copy_from_slice(prefix),
-            approvals: with_release.unwrap_or(approvals).parse().ok()?,
-            requires_release: with_release.is_some(),
-            compares_responses: with_responses.is_some(),
+            approvals: approvals.parse().ok()?,
+            requires_release: before_release.is_some(),
+            compares_responses: before_responses.is_some(),
             role: role.to_owned(),
             kill_switch_role: kill_switch.replace("%20", " ").replace("%25", "%"),
         })
@@ -133,25 +140,22 @@ impl Protection {
         !self.kill_switch_role.is_empty() && (access.is_root() || access.has_role(&self.kill_switch_role))
     }
 
-    /// Returns whether this rule stands in the way of a caller's kill switch. That leaves a change set, and so
-    /// satisfies a rule that asks for nothing else.
+    /// Returns whether this rule stands in the way of a caller's kill switch, which turns a flag off at once. The
+    /// switch is recorded as a change set, and so satisfies a rule that asks for nothing else.
     pub fn blocks_kill_switch(&self, access: &Access<'_>) -> bool {
         self.needs_more_than_change_set() && !self.grants_kill_switch(access)
     }
 
-    /// Returns whether these roles include the rule's. An application's approver is one of each of its environments.
+    /// Returns whether these roles include the rule's. The approver of an application, such as `shop`, is also an
+    /// approver of each of its environments, such as `shop/prod`.
     pub fn accepts(&self, state: &State, roles: &[String]) -> bool {
-        roles
-            .iter()
-            .any(|own| match self.role.strip_prefix(own.as_str()) {
-                Some("") => true,
-                Some(rest) => {
-                    rest.starts_with('/')
-                        && own.starts_with(APPROVER_PREFIX)
-                        && state.feature_level >= FeatureLevel::Teams
-                }
-                None => false,
-            })
+        roles.iter().any(|own| {
+            let Some(rest) = self.role.strip_prefix(own.as_str()) else {
+                return false;
+            };
+            let approves_application = rest.starts_with('/') && own.starts_with(APPROVER_PREFIX);
+            rest.is_empty() || (approves_application && state.feature_level >= FeatureLevel::Teams)
+        })
     }
 
     /// Returns the users whose approvals count for this rule now.
@@ -196,20 +200,26 @@ impl Protections {
         self.rules.partition_point(|rule| rule.prefix.as_ref() <= key)
     }
 
-    /// A prefix of `key` is also a prefix of the last rule before `key`, so only that rule and its parents can match.
+    /// Returns the indexes of the rules that cover `key`, the longest prefix first. `after` is the first rule after
+    /// `key`. A prefix of `key` is also a prefix of the last rule before `key`, so only that rule and its parents can
+    /// match.
     fn covering(&self, after: usize, key: &[u8]) -> impl Iterator<Item = usize> {
         successors(after.checked_sub(1), |index| self.parents[*index])
             .filter(|index| key.starts_with(&self.rules[*index].prefix))
     }
 
+    /// Returns a rule that covers the start of a range, or else the first one within the range.
     fn overlapping(&self, keys: KeyRange<'_>) -> Option<&Protection> {
         if matches!(keys, KeyRange::Single(key) if !self.filter.may_match(key)) {
             return None;
         }
         let start = keys.start();
-        if keys.is_empty() || is_reserved(start) && !keys.contains(&prefix_range_end(RESERVED_PREFIX)) {
+        let has_only_reserved_keys =
+            || is_reserved(start) && !keys.contains(&prefix_range_end(RESERVED_PREFIX));
+        if keys.is_empty() || has_only_reserved_keys() {
             return None;
         }
+
         let after = self.after(start);
         let covering = self.covering(after, start).next().map(|index| &self.rules[index]);
         covering.or_else(|| self.rules.get(after).filter(|next| keys.contains(&next.prefix)))
@@ -236,17 +246,20 @@ impl State {
 
     /// Returns the rules that a change of `key` must satisfy, the longest prefix first.
     pub fn protections_of<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a Protection> {
-        let all = self.protections.iter().filter(|_| !is_reserved(key));
-        all.flat_map(|all| all.covering(all.after(key), key).map(|index| &all.rules[index]))
+        let applicable = match &self.protections {
+            Some(all) if !is_reserved(key) => Some(all),
+            _ => None,
+        };
+        applicable
+            .into_iter()
+            .flat_map(|all| all.covering(all.after(key), key).map(|index| &all.rules[index]))
     }
 
     /// Returns whether a rule of `key` gives the caller a kill switch, and no other one blocks it.
     pub fn may_kill_flags(&self, access: &Access<'_>, key: &[u8]) -> bool {
-        self.protections_of(key)
-            .any(|rule| rule.grants_kill_switch(access))
-            && !self
-                .protections_of(key)
-                .any(|rule| rule.blocks_kill_switch(access))
+        let rules = || self.protections_of(key);
+        rules().any(|rule| rule.grants_kill_switch(access))
+            && !rules().any(|rule| rule.blocks_kill_switch(access))
     }
 
     /// Checks that a range has no frozen key, and overlaps no protected prefix. It does not matter which keys exist, so
@@ -303,9 +316,13 @@ impl State {
             return Ok(());
         };
         if self.protections().len() >= MAX_PROTECTIONS && self.get(key).is_none() {
-            let (kind, limit) = ("protected prefixes", MAX_PROTECTIONS as u64);
-            return Err(CommandError::TooManyRules { kind, limit });
+            return Err(CommandError::TooManyRules {
+                kind: "protected prefixes",
+                limit: MAX_PROTECTIONS as u64,
+            });
         }
+
+        // A key that is deleted automatically would change without a change set.
         let end = prefix_range_end(&prefix);
         let mut records = self.live.records(KeyRange::new(&prefix, &end));
         let leased = records.find(|record| record.lease() != 0 && !is_reserved(record.key()));
@@ -316,7 +333,8 @@ impl State {
         }
     }
 
-    /// Reads the rules from their keys. Below the level of the server's keys, a client has written those.
+    /// Reads the rules from their keys. Below the feature level of the server's keys, any such key is a client's, and
+    /// is ignored.
     pub(crate) fn load_protections(&mut self) {
         if self.feature_level < FeatureLevel::ServerKeys {
             return;

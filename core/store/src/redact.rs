@@ -1,4 +1,7 @@
-//! Replaces the old values of keys with placeholders, in the watch history and in the change log.
+//! Removes a secret that was stored by mistake from the history of its key.
+//!
+//! A redaction replaces the old values of keys with placeholders, in the watch history and in the change log. The
+//! present value stays, and so do the revisions and the authors of the changes.
 
 use std::collections::BTreeSet;
 use std::iter::successors;
@@ -20,10 +23,10 @@ use crate::write::{Origin, Writer, expiring_cost_bytes, record_cost_bytes};
 /// Which old values a redaction removes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Redacting {
-    /// The secrets of an environment stay for a rollback.
+    /// The encrypted secrets of an environment stay, so that a rollback can still use them.
     #[default]
     Plaintext,
-    /// All go.
+    /// All old values are removed.
     SecretsToo,
 }
 
@@ -44,19 +47,18 @@ impl State {
     pub fn is_redactable(&self, key: &[u8], value: &[u8], values: Redacting) -> bool {
         let is_kept = values == Redacting::Plaintext
             && self.environment_of(KeyRange::Single(key)).is_some()
-            && Stored::parse(value).is_ok_and(|it| it.is_secret());
+            && Stored::parse(value).is_ok_and(|variable| variable.is_secret());
         !is_kept && !is_placeholder(value)
     }
 
     /// Returns the key and the revision of each old value that a redaction of these keys would remove.
     pub fn redactable(&self, keys: KeyRange<'_>, values: Redacting) -> BTreeSet<(&[u8], i64)> {
-        let logged = self
-            .all_logged_changes()
-            .map(|it| &it.record)
-            .filter(|it| keys.contains(it.key()));
-        let all = logged.chain(self.retained_puts(keys));
-        all.filter(|it| self.loses_value(it, values))
-            .map(|it| (it.key(), it.mod_revision()))
+        let logged = self.all_logged_changes().map(|change| &change.record);
+        let logged_in_range = logged.filter(|record| keys.contains(record.key()));
+        let records = logged_in_range.chain(self.retained_puts(keys));
+        records
+            .filter(|record| self.loses_value(record, values))
+            .map(|record| (record.key(), record.mod_revision()))
             .collect()
     }
 
@@ -66,12 +68,12 @@ impl State {
     /// [`CommandError::Redacted`] if it is a placeholder.
     #[inline]
     pub fn check_not_redacted(&self, key: &[u8], value: &[u8]) -> Result<(), CommandError> {
-        match self.is_placeholder(value) {
-            true => Err(CommandError::Redacted {
+        if self.is_placeholder(value) {
+            return Err(CommandError::Redacted {
                 key: Bytes::copy_from_slice(key),
-            }),
-            false => Ok(()),
+            });
         }
+        Ok(())
     }
 
     #[inline]
@@ -91,20 +93,21 @@ impl State {
 
     pub(crate) fn redact(&mut self, by: Origin<'_>, redaction: &Redaction) -> Result<(), CommandError> {
         let path = txn::plan(self, &redaction.txn, Authority::Server)?;
-        if !path[0] {
+        let comparisons_hold = path[0];
+        if !comparisons_hold {
             return Err(CommandError::ValuesChanged);
         }
         txn::execute(&mut Writer::new(self, by), &redaction.txn, &path);
 
-        let (before, keys) = (
-            self.clone(),
-            BTreeSet::from_iter(redaction.keys.iter().map(|it| &it[..])),
-        );
-        let versions = |key: &&[u8]| successors(before.newest(key), |it| before.predecessor(it));
+        // The old values are looked up in a copy, while this state changes.
+        let before = self.clone();
+        let keys = BTreeSet::from_iter(redaction.keys.iter().map(|key| &key[..]));
+
+        // The watch history has each old value beside the record that has replaced it.
+        let versions = |key: &&[u8]| successors(before.newest(key), |record| before.predecessor(record));
         for successor in keys.iter().flat_map(versions) {
-            if let Some(old) = before
-                .previous(successor)
-                .filter(|it| before.loses_value(it, redaction.values))
+            if let Some(old) = before.previous(successor)
+                && before.loses_value(old, redaction.values)
             {
                 let new = without_value(old);
                 self.size_bytes = self.size_bytes + record_cost_bytes(&new) - record_cost_bytes(old);
@@ -113,8 +116,10 @@ impl State {
                 self.log.replace_superseded(successor.seq(), &new);
             }
         }
-        let logged = before.all_logged_changes().map(|it| &it.record);
-        let old = logged.filter(|it| keys.contains(it.key()) && before.loses_value(it, redaction.values));
+
+        let logged = before.all_logged_changes().map(|change| &change.record);
+        let old = logged
+            .filter(|record| keys.contains(record.key()) && before.loses_value(record, redaction.values));
         self.change_log
             .replace_values(old.map(without_value), self.feature_level);
         Ok(())

@@ -1,7 +1,8 @@
-//! The record of who has revealed which secrets.
+//! The record of who has revealed which secrets, that is, had a member decrypt them.
 //!
-//! It is no key, so it advances no revision, wakes no watch and does not count towards the quota. Its limits drop the
-//! oldest reveals of whoever has the most, and each loss is recorded in their place.
+//! Each user has an account with their reveals. The record is no key, so it advances no revision, wakes no watch and
+//! does not count towards the quota. Its limits drop the oldest reveals of whoever has the most. No loss is silent: an
+//! account counts what it has dropped, and a gap marks a time in which anybody's reveals may be missing.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,7 +32,7 @@ pub enum RevealReport {
         /// What was revealed.
         reveal: Reveal,
     },
-    /// It has failed to report some.
+    /// The member has failed to report some reveals.
     Gap(RevealGap),
 }
 
@@ -112,9 +113,9 @@ impl GapCause {
 /// The reveals of one user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RevealAccount {
-    /// The oldest first.
+    /// Its reveals, the oldest first.
     pub reveals: VecDeque<(Arc<Reveal>, Occurrences)>,
-    /// Those that a limit has removed.
+    /// The reveals that a limit has removed.
     pub dropped: Occurrences,
 }
 
@@ -146,7 +147,7 @@ fn cost_bytes(reveal: &Reveal) -> usize {
 
 /// An account with the figures that the limits compare.
 #[derive(Clone)]
-struct Measured {
+struct MeasuredAccount {
     account: Arc<RevealAccount>,
     size_bytes: usize,
     total: Occurrences,
@@ -155,7 +156,7 @@ struct Measured {
 /// The whole record.
 #[derive(Clone, Default)]
 pub struct Reveals {
-    accounts: Map<Arc<str>, Measured>,
+    accounts: Map<Arc<str>, MeasuredAccount>,
     size_bytes: usize,
     gaps: Vec<RevealGap>,
 }
@@ -183,7 +184,10 @@ impl State {
     /// A restored store lacks what was revealed after the last event that it knows.
     pub(crate) fn interrupt_reveals(&mut self) {
         let Some(reveals) = self.reveals() else { return };
-        let times = reveals.accounts.iter().map(|(_, it)| it.total.last_unix_ms);
+        let times = reveals
+            .accounts
+            .iter()
+            .map(|(_, measured)| measured.total.last_unix_ms);
         let from_unix_ms = times.fold(self.time().unix_ms, i64::max);
         self.reveals_mut().add_gap(RevealGap {
             cause: GapCause::Restored,
@@ -197,7 +201,9 @@ impl State {
 impl Reveals {
     /// Returns the accounts by name.
     pub fn accounts(&self) -> impl Iterator<Item = (&str, &RevealAccount)> {
-        self.accounts.iter().map(|(name, it)| (&**name, &*it.account))
+        self.accounts
+            .iter()
+            .map(|(name, measured)| (&**name, &*measured.account))
     }
 
     /// Returns the gaps that may concern every account, the oldest first.
@@ -229,15 +235,25 @@ impl Reveals {
             Some((_, when)) if time_unix_ms.saturating_sub(when.first_unix_ms) < MERGE_MS => when.add(now),
             _ => account.reveals.push_back((Arc::new(reveal.clone()), now)),
         }
+
         account.shrink_to(MAX_ACCOUNT_BYTES);
         if self.accounts.len() >= MAX_ACCOUNTS {
             self.drop_idlest();
         }
         self.insert(name, account);
+        self.enforce_total_limit();
+    }
+
+    /// Shrinks the largest accounts until the whole record fits.
+    fn enforce_total_limit(&mut self) {
         while self.size_bytes > MAX_TOTAL_BYTES
-            && let Some((name, largest)) = self.accounts.iter().max_by_key(|(_, it)| it.size_bytes)
+            && let Some((name, largest)) = self
+                .accounts
+                .iter()
+                .max_by_key(|(_, measured)| measured.size_bytes)
         {
-            let (name, size_bytes) = (name.clone(), largest.size_bytes);
+            let name = name.clone();
+            let size_bytes = largest.size_bytes;
             let mut account = self.take(&name);
             // A larger step keeps the number of these searches small.
             account.shrink_to(size_bytes * 7 / 8);
@@ -245,8 +261,13 @@ impl Reveals {
         }
     }
 
+    /// Removes the account whose last reveal is the oldest, and leaves a gap for it.
     fn drop_idlest(&mut self) {
-        let Some((name, _)) = self.accounts.iter().min_by_key(|(_, it)| it.total.last_unix_ms) else {
+        let Some((name, _)) = self
+            .accounts
+            .iter()
+            .min_by_key(|(_, measured)| measured.total.last_unix_ms)
+        else {
             return;
         };
         let total = self.take(&name.clone()).total();
@@ -257,12 +278,14 @@ impl Reveals {
         if !self.gaps.contains(&gap) {
             self.gaps.push(gap);
         }
-        let mut events = (0..self.gaps.len())
-            .filter(|it| matches!(self.gaps[*it].cause, GapCause::Unwritten | GapCause::Restored));
-        if events.clone().count() > MAX_GAPS
-            && let Some((oldest, next)) = events.next().zip(events.next())
+
+        // Only these two causes can occur again and again. Beyond the limit, the oldest such gap is merged away.
+        let mut repeatable = (0..self.gaps.len())
+            .filter(|&index| matches!(self.gaps[index].cause, GapCause::Unwritten | GapCause::Restored));
+        if repeatable.clone().count() > MAX_GAPS
+            && let Some((oldest, next)) = repeatable.next().zip(repeatable.next())
         {
-            // A restore has no end of its own.
+            // The gap of a restore has no end of its own, so the start of the next one bounds it.
             let until_unix_ms = self.gaps[oldest].until_unix_ms.max(self.gaps[next].from_unix_ms);
             let from_unix_ms = self.gaps.remove(oldest).from_unix_ms;
             self.widen_full_gap(from_unix_ms, until_unix_ms);
@@ -271,7 +294,7 @@ impl Reveals {
 
     /// One gap stands for everything that did not fit.
     fn widen_full_gap(&mut self, from_unix_ms: i64, until_unix_ms: i64) {
-        match self.gaps.iter_mut().find(|it| it.cause == GapCause::Full) {
+        match self.gaps.iter_mut().find(|gap| gap.cause == GapCause::Full) {
             Some(gap) => {
                 gap.from_unix_ms = gap.from_unix_ms.min(from_unix_ms);
                 gap.until_unix_ms = gap.until_unix_ms.max(until_unix_ms);
@@ -294,14 +317,14 @@ impl Reveals {
     }
 
     pub(crate) fn insert(&mut self, name: &str, account: RevealAccount) {
-        let measured = Measured {
+        let measured = MeasuredAccount {
             size_bytes: account.size_bytes(),
             total: account.total(),
             account: Arc::new(account),
         };
         self.size_bytes += measured.size_bytes;
         let replaced = self.accounts.insert(name.into(), measured);
-        self.size_bytes -= replaced.map_or(0, |it| it.size_bytes);
+        self.size_bytes -= replaced.map_or(0, |old| old.size_bytes);
     }
 }
 
@@ -328,7 +351,8 @@ mod tests {
             record.add_reveal(time, "ci", &reveal(revision, 1));
         }
         let found = account(&record, "ci").reveals.iter();
-        let found = Vec::from_iter(found.map(|(it, when)| (it.revision, when.count, when.last_unix_ms)));
+        let found =
+            Vec::from_iter(found.map(|(reveal, when)| (reveal.revision, when.count, when.last_unix_ms)));
         assert_eq!(found, [(5, 2, MERGE_MS), (6, 1, 2), (5, 1, MERGE_MS + 1)]);
     }
 

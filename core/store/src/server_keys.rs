@@ -16,8 +16,13 @@ use crate::write::{Origin, Writer};
 
 /// Returns the prefix of the server's namespace that contains the whole range, if there is one.
 pub(crate) fn prefix_of(keys: KeyRange<'_>) -> Option<&'static [u8]> {
-    let namespace = Namespace::of(keys.start()).filter(|row| row.writers == Writers::Server)?;
-    (!keys.contains(&prefix_range_end(namespace.prefix))).then_some(namespace.prefix)
+    let namespace = Namespace::of(keys.start()).filter(|namespace| namespace.writers == Writers::Server)?;
+    let reaches_beyond = keys.contains(&prefix_range_end(namespace.prefix));
+    if reaches_beyond {
+        None
+    } else {
+        Some(namespace.prefix)
+    }
 }
 
 /// Returns the level from which one of these namespaces belongs to the server.
@@ -51,31 +56,33 @@ impl State {
 
     /// Returns whether clients have keys that a rise of the feature level would delete.
     pub fn has_client_keys_in_server_namespaces(&self) -> bool {
-        NAMESPACES.iter().any(|row| {
-            let end = prefix_range_end(row.prefix);
-            row.writers == Writers::Server
-                && self.feature_level < level_of(row.prefix)
-                && self.live.records(KeyRange::new(row.prefix, &end)).len() > 0
+        NAMESPACES.iter().any(|namespace| {
+            let end = prefix_range_end(namespace.prefix);
+            namespace.writers == Writers::Server
+                && self.feature_level < level_of(namespace.prefix)
+                && self.live.records(KeyRange::new(namespace.prefix, &end)).len() > 0
         })
     }
 
     /// Deletes what clients wrote to the server's namespaces, so that nobody mistakes it for the server's. This
     /// precedes the rise of the level, so the history keeps these keys as it keeps ordinary ones.
     pub(crate) fn clear_server_keys(&mut self, level: FeatureLevel, time_unix_ms: i64) {
-        let is_new =
-            |row: &Namespace| self.feature_level < level_of(row.prefix) && level_of(row.prefix) <= level;
-        let mut found = Vec::new();
-        for row in NAMESPACES
+        let mut of_clients = Vec::new();
+        for &Namespace { prefix, .. } in NAMESPACES
             .iter()
-            .filter(|row| row.writers == Writers::Server && is_new(row))
+            .filter(|namespace| namespace.writers == Writers::Server)
         {
-            let end = prefix_range_end(row.prefix);
-            found.extend(self.live.records(KeyRange::new(row.prefix, &end)).cloned());
+            let is_taken_over = self.feature_level < level_of(prefix) && level_of(prefix) <= level;
+            if is_taken_over {
+                let end = prefix_range_end(prefix);
+                of_clients.extend(self.live.records(KeyRange::new(prefix, &end)).cloned());
+            }
         }
+
         let caller = &Caller {
             comment: Some("from this revision on, only the server writes these keys".to_owned()),
             ..Caller::internal()
         };
-        Writer::new(self, Origin { time_unix_ms, caller }).delete(found);
+        Writer::new(self, Origin { time_unix_ms, caller }).delete(of_clients);
     }
 }

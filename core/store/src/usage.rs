@@ -1,4 +1,4 @@
-//! Finds the keys that use most of the change log and of the old revisions.
+//! Finds the keys that use most of the change log and of the old revisions, so that a user learns what fills the store.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -17,19 +17,29 @@ impl State {
     /// Returns the readable keys with the most bytes in the change log, largest first. It visits the whole log.
     pub fn largest_in_change_log(&self, access: &Access<'_>) -> Vec<(&[u8], u64)> {
         let changes = self.all_logged_changes();
-        largest(changes.map(|it| (it.record.key(), it.cost_bytes())), access)
+        largest(
+            changes.map(|change| (change.record.key(), change.cost_bytes())),
+            access,
+        )
     }
 
     /// Like [`State::largest_in_change_log`], for the values that the newest 500,000 writes have replaced.
     pub fn largest_in_old_revisions(&self, access: &Access<'_>) -> Vec<(&[u8], u64)> {
         let newest = (self.log.first_seq()..self.log.next_seq()).rev();
-        let old = newest.take(MAX_RECORDS).filter_map(|it| self.log.replaced_by(it));
-        largest(old.map(|it| (it.key(), record_cost_bytes(it))), access)
+        let old = newest
+            .take(MAX_RECORDS)
+            .filter_map(|seq| self.log.replaced_by(seq));
+        largest(
+            old.map(|record| (record.key(), record_cost_bytes(record))),
+            access,
+        )
     }
 }
 
+/// Adds up the bytes of each key, and returns the largest sums among the keys that the caller may read.
 fn largest<'a>(records: impl Iterator<Item = (&'a [u8], u64)>, access: &Access<'_>) -> Vec<(&'a [u8], u64)> {
-    let (mut sums, mut hashed_bytes) = (HashMap::new(), 0);
+    let mut sums = HashMap::new();
+    let mut hashed_bytes = 0;
     for (key, bytes) in records {
         *sums.entry(key).or_insert(0) += bytes;
         hashed_bytes += key.len();
@@ -37,10 +47,11 @@ fn largest<'a>(records: impl Iterator<Item = (&'a [u8], u64)>, access: &Access<'
             break;
         }
     }
-    // Among many small keys, the largest is not the cause.
+
+    // Among many small keys, the largest is not the cause. So a key needs a thousandth of the total to be listed.
     let least_bytes = sums.values().sum::<u64>() / 1_000;
     let mut largest = Vec::new();
-    for (key, bytes) in sums.into_iter().filter(|it| it.1 >= least_bytes) {
+    for (key, bytes) in sums.into_iter().filter(|&(_, bytes)| bytes >= least_bytes) {
         let at = largest.partition_point(|&(other, size)| (Reverse(size), other) < (Reverse(bytes), key));
         if at < LISTED_KEYS && access.may_read(KeyRange::Single(key)) {
             largest.insert(at, (key, bytes));

@@ -1,7 +1,9 @@
-//! The roles to which a host narrows the unix users of a site.
+//! The roles to which a host narrows the unix users of a site, so that one application cannot read another's keys.
 //!
-//! Nobody adds or grants them. Every caller may narrow itself to one, and then has what both that role and its own
-//! roles allow. So a host needs no administrator for them, and they never outlast the host's own rights.
+//! Each declared environment, such as `shop/prod`, has two of them: one reads its variables, and one also writes them.
+//!
+//! Nobody adds or grants these roles. Every caller may narrow itself to one, and then has what both that role and its
+//! own roles allow. So a host needs no administrator for them, and they never outlast the host's own rights.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,16 +31,16 @@ pub struct SiteRole<'a> {
 impl SiteRole<'_> {
     /// Returns `None` for the name of any other role.
     pub fn parse(role: &str) -> Option<SiteRole<'_>> {
-        let written = role.strip_prefix(WRITER_PREFIX);
+        let of_writer = role.strip_prefix(WRITER_PREFIX);
         Some(SiteRole {
-            environment: written.or_else(|| role.strip_prefix(READER_PREFIX))?,
-            writes_variables: written.is_some(),
+            environment: of_writer.or_else(|| role.strip_prefix(READER_PREFIX))?,
+            writes_variables: of_writer.is_some(),
         })
     }
 
     /// Returns whether a list has such a role.
     pub fn is_among(roles: &[String]) -> bool {
-        roles.iter().any(|it| SiteRole::parse(it).is_some())
+        roles.iter().any(|role| SiteRole::parse(role).is_some())
     }
 }
 
@@ -70,35 +72,42 @@ impl Sites {
             reader: OnceLock::new(),
             writer: OnceLock::new(),
         };
-        Sites(environments.map(|it| (it.to_string(), site(it))).collect())
+        Sites(environments.map(|name| (name.to_string(), site(name))).collect())
     }
 
     pub fn role(&self, role: SiteRole<'_>) -> Option<&Role> {
         let site = self.0.get(role.environment)?;
-        let known = if role.writes_variables {
+        let cached = if role.writes_variables {
             &site.writer
         } else {
             &site.reader
         };
-        Some(known.get_or_init(|| {
-            let mut permissions = Vec::new();
-            for prefix in prefixes_of(&site.environment) {
-                let mut excluded = self.prefixes_inside(&prefix);
-                if prefix != site.environment.prefix() && self.0.contains_key(prefix.trim_matches('/')) {
-                    continue;
-                }
-                permissions.extend(permit(PermissionKind::Read, &prefix, excluded.clone()));
-                let variables = site.environment.folder();
-                if !role.writes_variables && variables.starts_with(&prefix) {
-                    excluded.push(variables);
-                }
-                permissions.extend(permit(PermissionKind::Write, &prefix, excluded));
-            }
-            Role::new(permissions)
-        }))
+        Some(cached.get_or_init(|| Role::new(self.permissions(&site.environment, role.writes_variables))))
     }
 
-    /// The prefix of `shop` contains those of `shop/staging`, which belong to another site.
+    fn permissions(&self, environment: &Name, writes_variables: bool) -> Vec<Permission> {
+        let mut permissions = Vec::new();
+        for prefix in prefixes_of(environment) {
+            // Another environment may be named like this one's prefix for state, which then belongs to that one.
+            let is_other_environment =
+                prefix != environment.prefix() && self.0.contains_key(prefix.trim_matches('/'));
+            if is_other_environment {
+                continue;
+            }
+
+            let mut excluded = self.prefixes_inside(&prefix);
+            permissions.extend(permit(PermissionKind::Read, &prefix, excluded.clone()));
+            let variables = environment.folder();
+            if !writes_variables && variables.starts_with(&prefix) {
+                excluded.push(variables);
+            }
+            permissions.extend(permit(PermissionKind::Write, &prefix, excluded));
+        }
+        permissions
+    }
+
+    /// Returns the prefixes of other sites within a prefix. That of `shop` contains those of `shop/staging`, for
+    /// example.
     fn prefixes_inside(&self, prefix: &str) -> Vec<String> {
         let start = prefix.trim_start_matches('/');
         self.0
@@ -109,37 +118,40 @@ impl Sites {
     }
 }
 
-/// Returns what the readers of some sites may do, and the use of further prefixes without a write to the variables of
-/// `all` environments.
+/// Returns the permissions of an application: those of the reading roles of its `own` environments, and the use of
+/// further `prefixes`. In these, it cannot write the variables of any of `all` environments.
 pub fn application_permissions(own: &[Name], prefixes: &[String], all: &[Name]) -> Vec<Permission> {
-    let (sites, mut permissions) = (Sites::new(all.iter()), Vec::new());
+    let sites = Sites::new(all.iter());
+    let mut permissions = Vec::new();
     for name in own {
-        let role = sites.role(SiteRole {
+        let reader = SiteRole {
             environment: name.as_str(),
             writes_variables: false,
-        });
-        permissions.extend(role.iter().flat_map(|it| it.permissions()).cloned());
+        };
+        if let Some(role) = sites.role(reader) {
+            permissions.extend_from_slice(role.permissions());
+        }
     }
+
     for prefix in prefixes {
         permissions.extend(permit(PermissionKind::Read, prefix, Vec::new()));
-        let folders = all.iter().map(Name::folder);
-        if !folders.clone().any(|it| prefix.starts_with(&it)) {
-            permissions.extend(permit(
-                PermissionKind::Write,
-                prefix,
-                folders.filter(|it| it.starts_with(prefix)).collect(),
-            ));
+        let variable_folders = all.iter().map(Name::folder);
+        let has_only_variables = variable_folders.clone().any(|folder| prefix.starts_with(&folder));
+        if !has_only_variables {
+            let excluded = variable_folders.filter(|folder| folder.starts_with(prefix));
+            permissions.extend(permit(PermissionKind::Write, prefix, excluded.collect()));
         }
     }
     permissions
 }
 
-/// The Composer package keeps its locks, cached values and maintenance mode under the second.
+/// Returns a site's two prefixes. The Composer package keeps locks, cached values and maintenance mode under the
+/// second.
 fn prefixes_of(environment: &Name) -> [String; 2] {
     [environment.prefix(), format!("/{environment}.state/")]
 }
 
-/// Returns the permissions on a prefix without some longer prefixes.
+/// Returns the permissions on a prefix without some longer prefixes: one for each range between those.
 fn permit(kind: PermissionKind, prefix: &str, mut excluded: Vec<String>) -> Vec<Permission> {
     excluded.sort_unstable();
     let mut key = Bytes::from(prefix.to_owned());

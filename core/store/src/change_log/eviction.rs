@@ -1,5 +1,9 @@
 //! Selects the changes that a full log evicts, from [`FeatureLevel::FairHistory`](crate::FeatureLevel) on.
 //!
+//! Evicting the oldest changes would let one busy key, or a flood of keys, erase everybody's history. So a selection
+//! first takes the old changes of keys with very large histories. If that is not enough, it spares the prefixes that
+//! use little room and the newest changes, and shortens the longest of the other histories.
+//!
 //! The selection depends only on the retained changes, so a put keeps no accounts. It visits the whole log, and
 //! therefore finds room for thousands of puts at once. Members must agree on it:
 //! a change to its order or its constants needs a new feature level.
@@ -23,7 +27,7 @@ const KEY_BYTES: u64 = MAX_CHANGE_LOG_BYTES / 8;
 const RECENT_BYTES: u64 = MAX_CHANGE_LOG_BYTES / 8;
 /// The room that is shared among prefixes, so that a flood of keys below one does not displace the others.
 const RESERVED_BYTES: u64 = MAX_CHANGE_LOG_BYTES / 2;
-/// Undoing a key's last change needs the one before it too.
+/// This many of a key's newest changes go last. Undoing its last change needs the one before it too.
 const LAST_CHANGES: u32 = 2;
 
 /// These bound the work of dividing the reserved room, whatever the keys are. A share below the minimum is divided
@@ -49,13 +53,13 @@ pub(crate) struct Selected {
 impl Selected {
     /// Selects at least one change of a log that exceeds its limit.
     pub(super) fn of(changes: &Map<Position, LoggedChange>, size_bytes: u64) -> Selected {
-        let selection = changes.iter().zip(select(changes, size_bytes));
-        Selected::new(
-            selection
-                .filter(|it| it.1)
-                .map(|((position, _), _)| *position)
-                .collect(),
-        )
+        let mut positions = Vec::new();
+        for ((position, _), is_evicted) in changes.iter().zip(select(changes, size_bytes)) {
+            if is_evicted {
+                positions.push(*position);
+            }
+        }
+        Selected::new(positions)
     }
 
     pub fn new(mut positions: Vec<Position>) -> Selected {
@@ -88,6 +92,7 @@ struct Candidate {
 }
 
 impl Candidate {
+    /// A lower rank is evicted earlier. The rank falls by one each time that `newer` doubles.
     fn rank(&self) -> usize {
         self.newer.leading_zeros() as usize
     }
@@ -100,6 +105,7 @@ struct Chain<'a> {
     count: u32,
     /// The number of changes above [`LARGE_CHANGE_BYTES`].
     large: u32,
+    /// Whether its prefix fits into its share of the reserved room.
     is_spared: bool,
 }
 
@@ -107,12 +113,16 @@ struct Chain<'a> {
 fn select(changes: &Map<Position, LoggedChange>, mut size_bytes: u64) -> Vec<bool> {
     let (all, mut chains) = candidates(changes);
     let mut evicted = vec![false; all.len()];
-    let is_excess = |it: &Candidate| u64::from(it.newer + it.bytes) > KEY_BYTES && it.newer >= LAST_CHANGES;
-    let mut excess = Vec::from_iter((0..all.len()).filter(|&at| is_excess(&all[at])));
-    excess.sort_by_key(|&at| Reverse(all[at].newer));
-    for at in excess {
-        let Candidate { chain, bytes, .. } = all[at];
-        evicted[at] = true;
+
+    // First go the oldest changes of the keys whose histories are too large by themselves.
+    let is_excess = |change: &Candidate| {
+        u64::from(change.newer + change.bytes) > KEY_BYTES && change.newer >= LAST_CHANGES
+    };
+    let mut excess = Vec::from_iter((0..all.len()).filter(|&index| is_excess(&all[index])));
+    excess.sort_by_key(|&index| Reverse(all[index].newer));
+    for index in excess {
+        let Candidate { chain, bytes, .. } = all[index];
+        evicted[index] = true;
         chains[chain as usize].bytes -= bytes;
         chains[chain as usize].large -= u32::from(bytes > LARGE_CHANGE_BYTES);
         size_bytes -= u64::from(bytes);
@@ -120,8 +130,17 @@ fn select(changes: &Map<Position, LoggedChange>, mut size_bytes: u64) -> Vec<boo
             return evicted;
         }
     }
+
+    spare_reserved_room(&mut chains);
+    evict_by_rank(&all, &chains, &mut evicted, size_bytes);
+    evicted
+}
+
+/// Divides [`RESERVED_BYTES`] among the prefixes of all keys, and marks the chains that fit.
+fn spare_reserved_room(chains: &mut [Chain<'_>]) {
     // Each split reads the keys again, which is much quicker if they lie side by side.
-    let (mut text, mut ends) = (Vec::new(), vec![0]);
+    let mut text = Vec::new();
+    let mut ends = vec![0];
     for chunk in chains.chunks(PREFETCH_WIDTH) {
         chunk.iter().for_each(|chain| chain.record.prefetch());
         for key in chunk.iter().map(|chain| chain.record.key()) {
@@ -129,22 +148,29 @@ fn select(changes: &Map<Position, LoggedChange>, mut size_bytes: u64) -> Vec<boo
             ends.push(text.len());
         }
     }
-    let keys = Vec::from_iter(ends.windows(2).map(|it| &text[it[0]..it[1]]));
-    let group = Vec::from_iter(0..chains.len());
-    spare_small_prefixes(&mut chains, &keys, &group, 0, RESERVED_BYTES, 0);
 
+    let keys = Vec::from_iter(ends.windows(2).map(|bounds| &text[bounds[0]..bounds[1]]));
+    let group = Vec::from_iter(0..chains.len());
+    spare_small_prefixes(chains, &keys, &group, 0, RESERVED_BYTES, 0);
+}
+
+/// Evicts changes that are neither recent nor spared, until a log of `size_bytes` is small enough.
+fn evict_by_rank(all: &[Candidate], chains: &[Chain<'_>], evicted: &mut [bool], mut size_bytes: u64) {
     let mut recent_bytes = 0;
-    let recent = all.iter().rev().take_while(|it| {
-        recent_bytes += u64::from(it.bytes);
+    let recent = all.iter().rev().take_while(|change| {
+        recent_bytes += u64::from(change.bytes);
         recent_bytes <= RECENT_BYTES
     });
+    let older = &all[..all.len() - recent.count()];
+
     // Long histories shrink first, and the oldest changes go first within a rank.
     let mut by_rank = vec![Vec::new(); u32::BITS as usize + 1];
-    for (at, change) in all[..all.len() - recent.count()].iter().enumerate() {
+    for (at, change) in older.iter().enumerate() {
         if !evicted[at] && !chains[change.chain as usize].is_spared {
             by_rank[change.rank()].push(at as u32);
         }
     }
+
     let mut needed_rank = 0;
     for at in by_rank.into_iter().flatten() {
         let change = &all[at as usize];
@@ -161,14 +187,16 @@ fn select(changes: &Map<Position, LoggedChange>, mut size_bytes: u64) -> Vec<boo
         evicted[at as usize] = true;
         size_bytes -= u64::from(change.bytes);
     }
-    evicted
 }
 
 /// Returns the changes in their order, and their chains. It reads no record.
 fn candidates(changes: &Map<Position, LoggedChange>) -> (Vec<Candidate>, Vec<Chain<'_>>) {
-    let (mut all, mut chains) = (Vec::with_capacity(changes.len()), Vec::new());
+    let mut all = Vec::with_capacity(changes.len());
+    let mut chains = Vec::new();
     let oldest = changes.iter().next().map(|(position, _)| *position);
-    // The chain that continues at each position. The order of this map is never used.
+
+    // Each change names its key's previous one. This has the chain that continues at each such position. The order of
+    // the map is never used.
     let mut expected = HashMap::<Position, u32, FixedState>::default();
     for (position, change) in changes.iter().rev() {
         let index = expected.remove(position).unwrap_or_else(|| {
@@ -184,7 +212,9 @@ fn candidates(changes: &Map<Position, LoggedChange>) -> (Vec<Candidate>, Vec<Cha
         if Some(change.previous) >= oldest {
             expected.insert(change.previous, index);
         }
-        let (chain, bytes) = (&mut chains[index as usize], change.cost_bytes);
+
+        let chain = &mut chains[index as usize];
+        let bytes = change.cost_bytes;
         all.push(Candidate {
             chain: index,
             bytes,
@@ -212,17 +242,19 @@ fn spare_small_prefixes(
     mut room: u64,
     depth: usize,
 ) {
+    // Skip the bytes that all keys of the group have in common.
     let first = &keys[group[0]][offset..];
     let mut common = &first[..first.len().min(MAX_SKIPPED_BYTES)];
     for &at in group {
         let pairs = common.iter().zip(&keys[at][offset..]);
-        common = &common[..pairs.take_while(|(a, b)| a == b).count()];
+        common = &common[..pairs.take_while(|(one, other)| one == other).count()];
         if common.is_empty() {
             break;
         }
     }
     let offset = offset + common.len();
-    // The last part is for the key that ends here.
+
+    // There is a part for each value of the next byte, and a last one for the key that ends here.
     let mut parts = vec![(0, Vec::new()); 257];
     for &at in group {
         let (bytes, part) = &mut parts[keys[at].get(offset).map_or(256, |&byte| byte.into())];
@@ -230,6 +262,8 @@ fn spare_small_prefixes(
         part.push(at);
     }
     parts.retain(|(bytes, _)| *bytes > 0);
+
+    // The smallest parts come first, so that the larger ones get the room that those leave.
     parts.sort_by_key(|(bytes, _)| *bytes);
     for (done, (bytes, part)) in parts.iter().enumerate() {
         let share = room / (parts.len() - done) as u64;

@@ -1,11 +1,13 @@
-//! Encodes and decodes the record of reveals. The parent module documents the format.
+//! Encodes and decodes the record of who has revealed which secrets, for commands and snapshots.
+//!
+//! The parent module documents the format.
 
 use super::input::{DecodeError, Input};
 use super::{put_bytes, put_count, put_i64};
 use crate::reveals::{GapCause, Occurrences, Reveal, RevealAccount, RevealGap, RevealReport};
 
 #[derive(Clone, Copy)]
-enum Kind {
+enum ReportKind {
     Start = 0,
     Reveal = 1,
     Gap = 2,
@@ -13,14 +15,14 @@ enum Kind {
 
 pub(super) fn put_report(report: &RevealReport, out: &mut Vec<u8>) {
     match report {
-        RevealReport::Start => out.push(Kind::Start as u8),
+        RevealReport::Start => out.push(ReportKind::Start as u8),
         RevealReport::Reveal { account, reveal } => {
-            out.push(Kind::Reveal as u8);
+            out.push(ReportKind::Reveal as u8);
             put_bytes(out, account.as_bytes());
             put_reveal(reveal, out);
         }
         RevealReport::Gap(gap) => {
-            out.push(Kind::Gap as u8);
+            out.push(ReportKind::Gap as u8);
             put_gap(gap, out);
         }
     }
@@ -58,23 +60,22 @@ fn put_occurrences(when: Occurrences, out: &mut Vec<u8>) {
 
 impl Input<'_> {
     pub(super) fn reveal_report(&mut self) -> Result<RevealReport, DecodeError> {
-        Ok(
-            match self.one_of("report of reveals", &[Kind::Start, Kind::Reveal, Kind::Gap])? {
-                Kind::Start => RevealReport::Start,
-                Kind::Reveal => RevealReport::Reveal {
-                    account: self.string()?,
-                    reveal: self.reveal()?,
-                },
-                Kind::Gap => RevealReport::Gap(self.reveal_gap()?),
+        let kinds = [ReportKind::Start, ReportKind::Reveal, ReportKind::Gap];
+        Ok(match self.one_of("report of reveals", &kinds)? {
+            ReportKind::Start => RevealReport::Start,
+            ReportKind::Reveal => RevealReport::Reveal {
+                account: self.string()?,
+                reveal: self.reveal()?,
             },
-        )
+            ReportKind::Gap => RevealReport::Gap(self.reveal_gap()?),
+        })
     }
 
     pub(super) fn reveal_account(&mut self) -> Result<RevealAccount, DecodeError> {
         Ok(RevealAccount {
             dropped: self.occurrences()?,
             reveals: self
-                .list(|it| Ok((it.reveal()?.into(), it.occurrences()?)))?
+                .list(|input| Ok((input.reveal()?.into(), input.occurrences()?)))?
                 .into(),
         })
     }

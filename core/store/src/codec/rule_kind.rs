@@ -1,4 +1,7 @@
 //! The kinds of [`RuleItem`](super::RuleItem), and the feature level that a program needs to decode each.
+//!
+//! Such an item is a part of a snapshot besides its keys and leases, for example a schema or a user. The number of its
+//! kind is stored, and so never changes.
 
 #![deny(clippy::wildcard_enum_match_arm)]
 
@@ -74,7 +77,7 @@ impl RuleKind {
 /// because a restore and a jump of the clock change the state without a command.
 pub fn snapshot_level(state: &State) -> FeatureLevel {
     let lag = (state.change_log.time.lag_ms != 0).then_some(RuleKind::Lag);
-    let ancestor = state.ancestors().first().map(|_| RuleKind::Ancestor);
+    let ancestor = (!state.ancestors().is_empty()).then_some(RuleKind::Ancestor);
     let rules = lag.into_iter().chain(ancestor).map(RuleKind::level);
     let alarms = state
         .alarms()

@@ -126,7 +126,9 @@ fn a_reloaded_store_evicts_the_same_changes_and_reads_never_guess() {
     let mut stores = [Store::new(), Store::new()];
     for step in 0..1_500 {
         let limit = [3, 400][below(2)];
-        let (key, size_bytes, deletes) = (format!("/{}/", below(limit)), below(300_000), below(8) == 0);
+        let key = format!("/{}/", below(limit));
+        let size_bytes = below(300_000);
+        let deletes = below(8) == 0;
         for store in &mut stores {
             match step {
                 300 => apply(store, Command::EnableFairHistory),
@@ -140,8 +142,13 @@ fn a_reloaded_store_evicts_the_same_changes_and_reads_never_guess() {
         }
     }
     let [whole, reloaded] = stores.each_ref().map(Store::state);
-    let revisions =
-        |state: &State| Vec::from_iter(state.all_logged_changes().map(|it| it.record.mod_revision()));
+    let revisions = |state: &State| {
+        Vec::from_iter(
+            state
+                .all_logged_changes()
+                .map(|change| change.record.mod_revision()),
+        )
+    };
     assert_eq!(revisions(&whole), revisions(&reloaded));
     assert!(whole.retention().eq(reloaded.retention()));
     let keys = Vec::from_iter((0..400).map(|number| format!("/{number}/")));
@@ -199,7 +206,8 @@ fn an_import_into_many_tenants_spares_their_settings_and_blames_none() {
         (0..9_000).for_each(|number| put(store, &format!("/tenants/{}/items/{number}", number % 200), 4_000));
     });
     assert!((0..200).all(|number| kept(&store, &fee(number)) == 3));
-    let (state, caller) = (store.state(), Caller::default());
+    let state = store.state();
+    let caller = Caller::default();
     assert!(
         state
             .largest_in_change_log(&state.auth().access(&caller).unwrap())

@@ -178,7 +178,8 @@ fn approvals_count_with_the_roles_and_rules_at_the_time_of_applying() {
     refused(zk.apply(approved(delete_keys("/p/", "/p0"))));
     zk.admin(approved(put("/p/a", 0)));
 
-    let (name, role) = ("deputy".into(), "leads".into());
+    let name = "deputy".into();
+    let role = "leads".into();
     zk.admin(Command::Auth(AuthCommand::UserRevokeRole { name, role }));
     refused(zk.apply(approved(delete_keys("/p/a", ""))));
     let emergency = publish(delete_keys("/p/a", ""), &[], true);

@@ -13,7 +13,8 @@ use crate::properties::{config, generate};
 
 /// Returns a store at level 4 whose caller has these permissions.
 fn with_permissions(permissions: impl IntoIterator<Item = Permission>) -> Fixture {
-    let (mut zk, role) = (Fixture::new(), || "shop".to_owned());
+    let mut zk = Fixture::new();
+    let role = || "shop".to_owned();
     zk.admin(Command::Auth(AuthCommand::RoleAdd { role: role() }));
     for permission in permissions {
         let role = role();
@@ -28,13 +29,15 @@ fn with_permissions(permissions: impl IntoIterator<Item = Permission>) -> Fixtur
 }
 
 fn on_shop(kind: PermissionKind) -> Fixture {
-    let (key, range_end) = ("/shop/".into(), "/shop0".into());
+    let key = "/shop/".into();
+    let range_end = "/shop0".into();
     with_permissions([Permission { kind, key, range_end }])
 }
 
 fn may_read(store: &Store, caller: &Caller, key: &[u8]) -> bool {
     let state = store.state();
-    let (access, key) = (state.auth().access(caller).unwrap(), KeyRange::Single(key));
+    let access = state.auth().access(caller).unwrap();
+    let key = KeyRange::Single(key);
     assert_eq!(
         access
             .readable()
