@@ -57,11 +57,13 @@ pub(crate) struct Health {
     space: LogSpace,
     repair: Repair,
     applied: watch::Receiver<u64>,
+    /// Work that waits for this long is a stall.
     limit: Duration,
     /// Oldest first. It is empty while there is no leader.
     samples: Mutex<VecDeque<Sample>>,
     /// Whether the last sample showed a stall. It keeps locks off the path of a write.
     was_stalled: AtomicBool,
+    /// Whether somebody has asked for the member's progress, so that the disk is probed at the next sample.
     wants_probe: AtomicBool,
 }
 
@@ -91,14 +93,21 @@ impl Health {
         let leads = metrics.current_leader == Some(metrics.id);
         Sample {
             committed: metrics.cluster_committed.map_or(0, |log_id| log_id.index),
-            proposed: metrics.last_log_index.filter(|_| leads).unwrap_or(0),
+            proposed: if leads {
+                metrics.last_log_index.unwrap_or(0)
+            } else {
+                0
+            },
         }
     }
 
     /// Returns the sample that is as old as the limit.
     fn overdue(&self) -> Option<Sample> {
         let samples = self.samples.lock().ignore_poison();
-        samples.front().copied().filter(|_| samples.len() > SAMPLES)
+        if samples.len() <= SAMPLES {
+            return None;
+        }
+        samples.front().copied()
     }
 
     fn has_applied(&self, sample: Sample) -> bool {
@@ -172,7 +181,8 @@ impl Health {
 
     /// Takes the samples, and ends this member's leadership if the others would do better. Runs as a task.
     pub(crate) async fn run(self: Arc<Self>, lead: Coordinator) {
-        let (mut before, mut repeats) = (None, 0);
+        let mut previous_stall = None;
+        let mut repeats = 0;
         loop {
             tokio::time::sleep(self.limit / SAMPLES as u32).await;
             if self.wants_probe.swap(false, Relaxed) {
@@ -181,17 +191,23 @@ impl Health {
             self.record_sample();
             let stall = self.stall();
             self.was_stalled.store(stall.is_some(), Relaxed);
-            if std::mem::replace(&mut before, stall) != stall {
+
+            if stall != previous_stall {
+                previous_stall = stall;
                 repeats = 0;
                 match stall {
                     Some(stall) => tracing::warn!("this member is stalled: {stall}"),
                     None => tracing::info!("this member is no longer stalled"),
                 }
             }
+
             lead.hand_over_if_unreachable().await;
             repeats += 1;
+            // A leader gives up only if the same stall has lasted for another half of the limit.
+            if repeats < SAMPLES / 2 {
+                continue;
+            }
             match stall {
-                _ if repeats < SAMPLES / 2 => {}
                 // Only a commit without this member proves that the others' disks work.
                 Some(Stall::Disk) if !self.space.log.is_durable(self.sample().committed) => {
                     lead.hand_over().await

@@ -67,7 +67,8 @@ impl Repair {
     /// Continues the repair that has begun, if there is one.
     pub(crate) fn resume(log: &mut Log, data_dir: &Path) -> io::Result<Repair> {
         let disk = log.settings.disk.clone();
-        let (mut files, mut required) = (Vec::new(), None);
+        let mut files = Vec::new();
+        let mut required = None;
         for name in disk.list(data_dir)? {
             if let Some(Ok(term)) = name.strip_prefix(REPAIR).map(str::parse) {
                 enter_term(log, term)?;
@@ -97,6 +98,7 @@ impl Repair {
             "this member may have lost an acknowledged write to log damage; it does not vote until a leader has \
              repaired its log or all other members have responded"
         );
+
         loop {
             let view = raft.with_raft_state(|state| {
                 let membership = state.membership_state.effective().membership();
@@ -108,7 +110,8 @@ impl Repair {
             if self.allows(last) {
                 break;
             }
-            // A pre-vote changes nothing, and its response names the end of the log.
+
+            // Ask the other voters where their logs end. A pre-vote changes nothing, and its response names that end.
             let request = VoteRequest::new(Vote::new(0, peers.own_id()), None);
             let mut ends = Vec::new();
             for id in membership.voter_ids().filter(|id| *id != peers.own_id()) {
@@ -116,12 +119,17 @@ impl Repair {
                 let response = failover::pre_vote(&peers, &peer, &request, interval).await;
                 ends.push(response.map(|response| response.last_log_id));
             }
+
+            // Once all have responded, it is enough to reach the newest of their logs.
             if ends.iter().all(Option::is_some) {
+                let newest_end = ends.into_iter().flatten().flatten().max();
                 let mut required = self.required.lock().ignore_poison();
-                *required = (*required).min(ends.into_iter().flatten().flatten().max());
+                *required = (*required).min(newest_end);
             }
             tokio::time::sleep(interval).await;
         }
+
+        // The repaired entries must be on the disk before the restriction ends.
         if log.submit_and_wait(Vec::new()).await.is_err() {
             return;
         }

@@ -31,8 +31,20 @@ const ASKED_AT_ONCE: usize = 1_024;
 /// The pause between two copies is one second for each such number of leases.
 const COPIED_PER_SECOND: usize = 10_000;
 
-/// The remaining seconds of a lease, and when they were reported.
-type Answer = (i64, u32, Instant);
+/// The remaining seconds of a lease, and when the leader has reported them.
+#[derive(Clone, Copy)]
+struct TimeLeft {
+    lease: i64,
+    secs: u32,
+    reported: Instant,
+}
+
+impl TimeLeft {
+    /// Returns the lease with the time at which it ends.
+    fn deadline(self) -> (i64, Instant) {
+        (self.lease, self.reported + Duration::from_secs(self.secs.into()))
+    }
+}
 
 /// Copies the deadlines until the task is aborted. `files` provides the member's disk.
 pub(crate) async fn run(
@@ -42,19 +54,26 @@ pub(crate) async fn run(
     files: SnapshotDir,
     data_dir: PathBuf,
 ) {
-    let mut count = 0;
+    let mut previous_count = 0;
     loop {
-        tokio::time::sleep(Duration::from_secs(1 + (count / COPIED_PER_SECOND) as u64)).await;
+        tokio::time::sleep(Duration::from_secs(
+            1 + (previous_count / COPIED_PER_SECOND) as u64,
+        ))
+        .await;
         let Some(answers) = ask(&published, &requests).await else {
             continue;
         };
         // A store without expiring keys does not touch the disk.
-        if std::mem::replace(&mut count, answers.len()) == 0 && answers.is_empty() {
+        if previous_count == 0 && answers.is_empty() {
             continue;
         }
-        let (lessor, files, data_dir) = (lessor.clone(), files.clone(), data_dir.clone());
+        previous_count = answers.len();
+
+        let lessor = lessor.clone();
+        let files = files.clone();
+        let data_dir = data_dir.clone();
         let keep = move || {
-            lessor.keep_copies(answers.iter().copied().map(deadline).collect());
+            lessor.keep_copies(answers.iter().copied().map(TimeLeft::deadline).collect());
             write(files.disk(), &data_dir, &answers)
         };
         if let Ok(Err(error)) = platform::blocking(keep).await {
@@ -64,8 +83,9 @@ pub(crate) async fn run(
 }
 
 /// Asks the leader about all leases of expiring keys. It waits while there is no leader.
-async fn ask(published: &Published, requests: &LeaseRequests) -> Option<Vec<Answer>> {
-    let (mut answers, mut after) = (Vec::new(), 0);
+async fn ask(published: &Published, requests: &LeaseRequests) -> Option<Vec<TimeLeft>> {
+    let mut answers = Vec::new();
+    let mut after = 0;
     loop {
         // A state is not kept while waiting, because it holds the records that a compaction discards.
         let ids: Vec<i64> = published.state().key_leases(after).take(ASKED_AT_ONCE).collect();
@@ -77,24 +97,26 @@ async fn ask(published: &Published, requests: &LeaseRequests) -> Option<Vec<Answ
         let times = asked.await.ok()?.ok()?;
         let now = Instant::now();
         // A lease that has ended has the time -1.
-        let answer = |(id, secs)| Some((id, u32::try_from(secs).ok()?, now));
+        let answer = |(lease, secs)| {
+            Some(TimeLeft {
+                lease,
+                secs: u32::try_from(secs).ok()?,
+                reported: now,
+            })
+        };
         answers.extend(ids.into_iter().zip(times).filter_map(answer));
     }
 }
 
-fn deadline((id, secs, from): Answer) -> (i64, Instant) {
-    (id, from + Duration::from_secs(secs.into()))
-}
-
-fn write(disk: &dyn Disk, data_dir: &Path, answers: &[Answer]) -> io::Result<()> {
+fn write(disk: &dyn Disk, data_dir: &Path, answers: &[TimeLeft]) -> io::Result<()> {
     let path = data_dir.join(DEADLINES);
     if answers.is_empty() {
         return disk.remove_if_exists(&path);
     }
     let mut out = HEADER.to_vec();
-    for &(id, secs, _) in answers {
+    for &TimeLeft { lease, secs, .. } in answers {
         let start = out.len();
-        out.put_i64_le(id);
+        out.put_i64_le(lease);
         out.put_u32_le(secs);
         let crc = crc32c::crc32c(&out[start..]);
         out.put_u32_le(crc);
@@ -111,8 +133,13 @@ pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> HashMap<i64, Instant> {
     let now = Instant::now();
     let decode = |mut record: &[u8]| {
         let crc = crc32c::crc32c(&record[..RECORD_BYTES - 4]);
-        let answer = (record.get_i64_le(), record.get_u32_le(), now);
-        (record.get_u32_le() == crc).then(|| deadline(answer))
+        let time_left = TimeLeft {
+            lease: record.get_i64_le(),
+            secs: record.get_u32_le(),
+            reported: now,
+        };
+        let is_intact = record.get_u32_le() == crc;
+        is_intact.then(|| time_left.deadline())
     };
     // The end of the file may be left from a longer copy, so the first record of a lease wins.
     records
@@ -139,10 +166,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_shorter_copy_and_a_damaged_record_leave_the_others_correct() {
         let dir = tempfile::tempdir().unwrap();
-        let (dir, now) = (dir.path(), Instant::now());
+        let dir = dir.path();
+        let reported = Instant::now();
+        let left = |lease, secs| TimeLeft {
+            lease,
+            secs,
+            reported,
+        };
         assert_eq!(remaining(dir), []);
-        write(&RealDisk, dir, &[(1, 10, now), (2, 20, now), (3, 30, now)]).unwrap();
-        write(&RealDisk, dir, &[(2, 15, now), (3, 25, now)]).unwrap();
+        write(&RealDisk, dir, &[left(1, 10), left(2, 20), left(3, 30)]).unwrap();
+        write(&RealDisk, dir, &[left(2, 15), left(3, 25)]).unwrap();
         assert_eq!(remaining(dir), [(2, 15), (3, 25)]);
 
         let mut bytes = std::fs::read(dir.join(DEADLINES)).unwrap();

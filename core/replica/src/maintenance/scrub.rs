@@ -1,5 +1,7 @@
 //! Replaces all files that a member wrote before a redaction.
 //!
+//! A redaction removes old values from the store, but the member's log and snapshots still have them on disk.
+//!
 //! The state names the last redaction, and the file `scrubbed` the last one whose files are gone. So a member also does
 //! this after a crash, and after it has received the redaction within a snapshot.
 
@@ -25,7 +27,7 @@ pub(super) struct Scrub {
 }
 
 impl Shared {
-    /// An unreadable file only repeats the work.
+    /// Returns the revision of the last redaction whose files are gone. An unreadable file only repeats the work.
     pub(super) fn read_scrubbed(&self) -> Option<i64> {
         let file = self.snapshots.disk().open(&self.data_dir.join(SCRUBBED)).ok()?;
         Some(i64::from_le_bytes(read_file(&*file).ok()?.try_into().ok()?))
@@ -48,10 +50,13 @@ impl Maintenance {
     pub(super) async fn scrub_if_due(&self, raft: &Raft, pending: &mut Option<Scrub>) {
         let shared = &self.shared;
         let last = shared.published.state().last_redaction();
-        let Some(revision) = last.filter(|_| last != *shared.scrubbed.borrow()) else {
+        let Some(revision) = last else { return };
+        if last == *shared.scrubbed.borrow() {
             return;
-        };
-        pending.take_if(|it| it.revision != revision);
+        }
+
+        // A newer redaction replaces the pending one.
+        pending.take_if(|scrub| scrub.revision != revision);
         let scrub = pending.get_or_insert_with(|| Scrub {
             revision,
             segment: shared.log.writer().index().lock().newest_file(),
@@ -72,31 +77,43 @@ impl Maintenance {
         }
     }
 
+    /// Writes a new snapshot, and removes the log before it. Returns `None` if any step fails or takes too long.
     async fn scrub(&self, raft: &Raft, scrub: &Scrub) -> Option<()> {
-        let (shared, writer) = (&self.shared, self.shared.log.writer());
-        shared.check_space().fits_snapshot().then_some(())?;
+        let shared = &self.shared;
+        let writer = shared.log.writer();
+        if !shared.check_space().fits_snapshot() {
+            return None;
+        }
+
         soon(|| writer.leave_segment(scrub.segment)).await?;
         // A segment is removed only if the snapshot covers all its entries.
         let next = writer.index().lock().next();
         soon(|| shared.published.position().index() + 1 >= next).await?;
 
-        let (position, (done, finished)) = (shared.published.position(), oneshot::channel());
+        let position = shared.published.position();
+        let (done, finished) = oneshot::channel();
         let index = position.index();
         self.send(Job::ReplaceFiles { position, done });
-        finished.await.ok()?.then_some(())?;
+        let are_replaced = finished.await.ok()?;
+        if !are_replaced {
+            return None;
+        }
+
+        // Raft purges its log only up to a snapshot that it knows.
         raft.trigger().snapshot().await.ok()?;
         raft_has(raft, |metrics| is_from(&metrics.snapshot, index)).await;
         self.purge(raft, true).await;
         let segment = shared.data_dir.join(WAL).join(segment_name(scrub.segment));
         soon(|| self.disk().is_missing(&segment)).await?;
 
-        let (shared, bytes) = (shared.clone(), scrub.revision.to_le_bytes());
+        let shared = shared.clone();
+        let bytes = scrub.revision.to_le_bytes();
         let note = move || write_file_atomically(shared.snapshots.disk(), &shared.data_dir, SCRUBBED, &bytes);
         platform::blocking(note).await.ok()?.ok()
     }
 }
 
-/// Waits only briefly, because all other maintenance waits too.
+/// Waits for a condition, but only briefly, because all other maintenance waits too. Returns `None` if it is not met.
 async fn soon(condition: impl Fn() -> bool) -> Option<()> {
     let met = async {
         while !condition() {

@@ -13,7 +13,8 @@ use crate::wal::log::Log;
 
 fn for_each_entry(log: &Log, after: &Position, mut visit: impl FnMut(Entry)) -> Result<(), OpenError> {
     let failed = || OpenError::io("read the log in", &log.settings.dir);
-    let (mut next, end) = (next_index(after.log_id), next_index(log.state.last));
+    let mut next = next_index(after.log_id);
+    let end = next_index(log.state.last);
     while next < end {
         for raw in log.index.read_some(next, end, u64::MAX).map_err(failed())? {
             visit(decode_entry(raw).map_err(failed())?);
@@ -39,6 +40,7 @@ pub(super) fn apply_rest(log: &Log, position: &Position, store: &mut Store) -> R
     for_each_entry(log, position, |entry| {
         for batch in batches(&entry) {
             let time_unix_ms = batch.0.time_unix_ms;
+            // A batch without commands only advances the time.
             if batch.0.summary.commands == 0 {
                 store.pass_time(time_unix_ms);
             }

@@ -11,11 +11,11 @@ use tonic::server::NamedService;
 use tower::util::BoxCloneService;
 use tower::{Service, ServiceExt};
 
-type Boxed = BoxCloneService<Request<Body>, Response<Body>, Infallible>;
+type BoxedService = BoxCloneService<Request<Body>, Response<Body>, Infallible>;
 
 /// The services of a listener, by their names.
 #[derive(Clone, Default)]
-pub(crate) struct Routes(Vec<(&'static str, Boxed)>);
+pub(crate) struct Routes(Vec<(&'static str, BoxedService)>);
 
 impl Routes {
     pub(crate) fn with<S, B>(mut self, service: S) -> Routes
@@ -42,6 +42,7 @@ impl Service<Request<Body>> for Routes {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
+        // The path of a gRPC call is `/SERVICE/METHOD`.
         let name = request.uri().path().split('/').nth(1);
         match self.0.iter_mut().find(|(known, _)| Some(*known) == name) {
             Some((_, service)) => service.call(request),

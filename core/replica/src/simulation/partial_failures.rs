@@ -53,7 +53,8 @@ fn a_leader_that_cannot_replicate_steps_down() {
         wait(world, 6_000);
         assert_eq!(health(world, leader).1, Some(Stall::Replication));
         wait(world, 8_000);
-        let (term, before) = (highest_term(world), revision(world, follower));
+        let term = highest_term(world);
+        let before = revision(world, follower);
         wait(world, 30_000);
         assert_ne!(roles(world)[0], leader);
         assert_eq!(highest_term(world), term);
@@ -76,7 +77,8 @@ fn a_leader_that_no_follower_can_call_hands_over() {
     scenario(|world| {
         let [leader, one, other] = roles(world);
         block(world, |_, to| to == leader);
-        let (term, before) = (highest_term(world), revision(world, one));
+        let term = highest_term(world);
+        let before = revision(world, one);
         wait(world, 8_000);
         write(world, one);
         assert_eq!([one, other].map(|host| health(world, host)), [(true, None); 2]);

@@ -127,10 +127,12 @@ impl WebHost {
     }
 
     fn ask(&self, world: &World) {
-        let (response, asked_ms) = (self.response.clone(), boot_ms());
+        let response = self.response.clone();
+        let asked_ms = boot_ms();
         world.request(|member| async move {
             if member.read_barrier().await.is_ok() {
-                let (cluster_id, state) = (member.cluster_id(), member.state());
+                let cluster_id = member.cluster_id();
+                let state = member.state();
                 *response.lock().unwrap() = Some(Confirmed {
                     cluster_id,
                     state,
@@ -141,7 +143,8 @@ impl WebHost {
     }
 
     fn publish(&mut self, new: Confirmed) {
-        let (cluster_id, revision) = (new.cluster_id, new.state.revision());
+        let cluster_id = new.cluster_id;
+        let revision = new.state.revision();
         let old = self.shown.as_ref().filter(|old| old.cluster_id == cluster_id);
         if old.is_some_and(|old| old.state.revision() > revision || old.asked_ms > new.asked_ms) {
             return;
@@ -186,13 +189,13 @@ fn entry(record: &Record) -> Entry<'_> {
 }
 
 fn change(record: &Record) -> Change<'_> {
-    match record.is_tombstone() {
-        true => Change::Delete {
+    if record.is_tombstone() {
+        return Change::Delete {
             key: record.key(),
             mod_revision: record.mod_revision(),
-        },
-        false => Change::Put(entry(record)),
+        };
     }
+    Change::Put(entry(record))
 }
 
 /// Checks that a request has read the stored values, with all or none of each release's candidates.
@@ -203,12 +206,14 @@ fn check(
     read: &Values,
     seen: &mut Seen,
 ) -> Result<(), String> {
-    let (stored, age_ms) = (with_prefix(&shown.state, PREFIX), boot_ms() - shown.asked_ms);
+    let stored = with_prefix(&shown.state, PREFIX);
+    let age_ms = boot_ms() - shown.asked_ms;
     let mut expected = Values::from_iter(
         stored
             .iter()
             .map(|record| (record.key_bytes(), record.value_bytes())),
     );
+
     for record in with_prefix(&shown.state, RELEASE_PREFIX) {
         let Running { id, cluster_id, .. } = Running::decode(record.value()).unwrap();
         let changes = candidates(&shown.state, id);
@@ -230,6 +235,7 @@ fn check(
             _ => seen.stable += 1,
         }
     }
+
     match expected
         .keys()
         .chain(read.keys())

@@ -57,7 +57,8 @@ fn strike_at_every_move(world: &mut World, strike: impl Fn(&mut World, usize)) -
         if !run_until(world, &format!("{wanted:?}"), |world| is_under_way(world, wanted)) {
             break;
         }
-        let (struck, leader) = (checks::release_steps(), world.leader().unwrap());
+        let struck = checks::release_steps();
+        let leader = world.leader().unwrap();
         world.web_hosts[1].cut_off_until_ms = world.now_ms + 2 * LASTS_MS;
         strike(world, leader);
         world.run(world.now_ms + LASTS_MS);

@@ -65,7 +65,8 @@ fn step(state: &State, id: u64, record: Vec<u8>, value: Option<TxnOp>) -> Comman
 }
 
 async fn schedule(member: Member, id: u64, grace_ms: u64) {
-    let (state, at) = (member.state(), cfgstore_os::now_unix_ms() as i64 + AHEAD_MS);
+    let state = member.state();
+    let at = cfgstore_os::now_unix_ms() as i64 + AHEAD_MS;
     if record(&state, id).is_none() {
         let time = [
             at.to_le_bytes(),
@@ -84,7 +85,8 @@ async fn look(member: Member, id: u64) {
     if member.read_barrier().await.is_err() {
         return;
     }
-    let (state, now) = (member.state(), cfgstore_os::now_unix_ms() as i64);
+    let state = member.state();
+    let now = cfgstore_os::now_unix_ms() as i64;
     let command = match time_of(&state, id).map(|time| time.moment(member.cluster_id(), now)) {
         None | Some(Moment::Early) => return,
         Some(Moment::Late | Moment::Restored) => step(&state, id, MISSED.into(), None),

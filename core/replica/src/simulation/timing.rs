@@ -198,7 +198,8 @@ fn a_snapshot_crosses_a_low_bandwidth_link_in_one_attempt() {
 fn a_snapshot_that_is_damaged_when_it_is_needed_is_replaced() {
     in_one_term(short_log, |world, [leader, away, _]| {
         leave_behind(world, away, leader);
-        let (disk, dir) = (world.hosts[leader].disk.clone(), Path::new("/simulated/snapshot"));
+        let disk = world.hosts[leader].disk.clone();
+        let dir = Path::new("/simulated/snapshot");
         let mut snapshots = disk.list(dir).unwrap();
         snapshots.retain(|name| name.ends_with(".snap"));
         assert!(snapshots.len() >= 2, "{snapshots:?}");

@@ -91,7 +91,8 @@ async fn a_member_that_catches_up_from_a_snapshot_refuses_clients_too() {
     };
     let (mut cluster, _disks) = Cluster::on_disks(small).await;
     let leader = cluster.leader().await;
-    let (away, leader) = ((leader + 1) % 3, cluster.member(leader).clone());
+    let away = (leader + 1) % 3;
+    let leader = cluster.member(leader).clone();
     for (_, member) in cluster.running() {
         member.ready().await;
     }

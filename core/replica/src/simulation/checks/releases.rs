@@ -79,10 +79,8 @@ impl History {
             if key.starts_with(CANARY_PREFIX) {
                 let Candidate { release, value } =
                     Candidate::decode(stored).expect("a candidate can be read");
-                let (key, value) = (
-                    key.slice(CANARY_PREFIX.len()..),
-                    value.map(Bytes::copy_from_slice),
-                );
+                let key = key.slice(CANARY_PREFIX.len()..);
+                let value = value.map(Bytes::copy_from_slice);
                 running.entry(release).or_default().candidates.insert(key, value);
             } else {
                 let step = Running::decode(stored).expect("a step can be read");
@@ -154,7 +152,8 @@ impl Checks {
             }
         }
         for (id, release) in before.iter().chain(running) {
-            let (mut changes, has_ended) = (release.candidates.iter(), !running.contains_key(id));
+            let mut changes = release.candidates.iter();
+            let has_ended = !running.contains_key(id);
             if has_ended && says_published {
                 self.counts.releases_published += 1;
                 if release.step != LAST_STEP || !changes.all(|(key, value)| written.get(key) == Some(value)) {
