@@ -1,4 +1,7 @@
-//! A write, and the decrypted and parsed form in which the rules see it.
+//! The input of the rules that warn about a write.
+//!
+//! A caller describes what it is about to store as a [`Write`]. A `Change` adds the key's present value, and has both
+//! values decrypted and parsed. A rule that looks inside documents walks over the changed parts, each a `Field`.
 
 use std::collections::HashMap;
 
@@ -9,9 +12,10 @@ use cfgstore_client::seal::{Keyring, is_envelope};
 use cfgstore_client::variables::DOTENV_KEY;
 use cfgstore_documents::{Value, join_path};
 
+use crate::likely_secrets::{is_place_for_secrets, name_of_items, name_of_member};
 use crate::warning::{Kind, Warning, shown};
 
-/// Below a long name, a path for every field would take quadratic time.
+/// Fields below a longer path are not visited. Each has a copy of the path, which would take quadratic time.
 const MAX_PATH_BYTES: usize = 512;
 
 /// The write of one key.
@@ -46,9 +50,10 @@ impl Write {
 
     /// Returns the writes that a dry run has planned for an environment.
     pub fn of_variables(environment: &Name, results: &[VariableResult]) -> Vec<Write> {
-        let writes = results.iter().filter(|it| is_written(it)).map(|it| Write {
-            key: environment.key(&it.name).into(),
-            value: (it.kind() != ResultKind::Deleted).then(|| it.stored.clone()),
+        let written = results.iter().filter(|result| is_written(result));
+        let writes = written.map(|result| Write {
+            key: environment.key(&result.name).into(),
+            value: (result.kind() != ResultKind::Deleted).then(|| result.stored.clone()),
             is_variable: true,
             ..Write::default()
         });
@@ -64,18 +69,24 @@ pub fn is_written(result: &VariableResult) -> bool {
     )
 }
 
+/// A write together with the value that it replaces.
 pub(crate) struct Change<'a> {
     pub write: &'a Write,
+    /// The key as text.
     pub name: String,
+    /// The value before the write, as the store holds it.
     pub stored: Option<&'a Bytes>,
+    /// Whether the old or the new value is sealed (encrypted).
     pub is_secret: bool,
     /// Whether the key is where secrets belong, sealed or not.
     pub is_place_for_secrets: bool,
-    /// The plaintexts. One is `None` if it does not exist, or cannot be decrypted.
+    /// The old plaintext. It is `None` if the value does not exist, or cannot be decrypted.
     pub before: Option<Bytes>,
+    /// The new plaintext, with `None` in the same cases.
     pub after: Option<Bytes>,
-    /// The same as documents.
+    /// `before`, parsed as a document.
     pub old: Option<Value>,
+    /// `after`, parsed as a document.
     pub new: Option<Value>,
 }
 
@@ -88,8 +99,8 @@ impl<'a> Change<'a> {
             write,
             name: shown(&write.key),
             stored,
-            is_place_for_secrets: crate::likely_secrets::is_place_for_secrets(&shown(&write.key), keyring),
-            is_secret: values.into_iter().flatten().any(|it| is_envelope(it)),
+            is_place_for_secrets: is_place_for_secrets(&shown(&write.key), keyring),
+            is_secret: values.into_iter().flatten().any(|value| is_envelope(value)),
             old: before.as_deref().and_then(document),
             new: after.as_deref().and_then(document),
             before,
@@ -97,49 +108,47 @@ impl<'a> Change<'a> {
         }
     }
 
+    /// Creates a warning about the written key.
     pub fn warning(&self, kind: Kind, cause: impl AsRef<str>) -> Warning {
         Warning::new(kind, &self.write.key, cause)
     }
 
-    /// Names a path, unless that would reveal a part of a secret.
-    pub fn place(&self, path: &str) -> String {
-        match self.is_secret {
-            true => format!("a sealed value in {}", self.name),
-            false => path.to_owned(),
-        }
-    }
-
+    /// Returns whether the old or the new value is a feature flag.
     pub fn is_flag(&self) -> bool {
-        (self.before.iter().chain(&self.after))
-            .any(|value| cfgstore_promotion::is_flag(&self.write.key, value))
+        let mut plaintexts = self.before.iter().chain(&self.after);
+        plaintexts.any(|value| cfgstore_promotion::is_flag(&self.write.key, value))
     }
 
+    /// Returns whether the key is named like a document of variables, such as `/shop/env`.
     pub fn has_variables(&self) -> bool {
         self.write.key.rsplit(|&byte| byte == b'/').next() == Some(DOTENV_KEY)
     }
 
     /// Visits the new value and each of its parts, from the outside in, unless they are unchanged.
     pub fn visit(&self, mut visitor: impl FnMut(&Field<'_>)) {
-        if let Some(new) = self.new.as_ref().filter(|_| self.new != self.old) {
-            let (path, name, old) = (self.name.clone(), &self.name, self.old.as_ref());
-            Field {
-                path,
-                name,
-                depth: 0,
-                old,
-                new,
-            }
-            .visit(&mut visitor);
+        let Some(new) = &self.new else { return };
+        if self.new == self.old {
+            return;
         }
+
+        let root = Field {
+            path: self.name.clone(),
+            name: &self.name,
+            depth: 0,
+            old: self.old.as_ref(),
+            new,
+        };
+        root.visit(&mut visitor);
     }
 }
 
-/// A part of the new value.
+/// A changed part of the new value, or the whole of it.
 pub(crate) struct Field<'a> {
-    /// It begins with the key.
+    /// The key, followed by the path within the document, as in `/shop/db.port`.
     pub path: String,
-    /// The name that says what it holds.
+    /// The name that says what the field holds. It may be that of a parent, as for the items of a list.
     pub name: &'a str,
+    /// This is 0 for the whole value, and 1 for its members.
     pub depth: usize,
     pub old: Option<&'a Value>,
     pub new: &'a Value,
@@ -148,42 +157,38 @@ pub(crate) struct Field<'a> {
 impl Field<'_> {
     fn visit(&self, visitor: &mut dyn FnMut(&Field<'_>)) {
         visitor(self);
+
         let mut descend = |segment: &str, name, old, new| {
             if old != Some(new) && self.path.len() <= MAX_PATH_BYTES {
-                let (path, depth) = (join_path(&self.path, segment), self.depth + 1);
-                Field {
-                    path,
+                let child = Field {
+                    path: join_path(&self.path, segment),
                     name,
-                    depth,
+                    depth: self.depth + 1,
                     old,
                     new,
-                }
-                .visit(visitor);
+                };
+                child.visit(visitor);
             }
         };
         match self.new {
-            Value::Object(new) => {
-                let old = members(self.old);
-                for member @ (name, value) in new {
-                    descend(
-                        name,
-                        crate::likely_secrets::telling_name(self.name, new, member),
-                        old.get(name.as_str()).copied(),
-                        value,
-                    );
+            Value::Object(new_members) => {
+                let old_members = members(self.old);
+                for member @ (segment, value) in new_members {
+                    let name = name_of_member(self.name, new_members, member);
+                    descend(segment, name, old_members.get(segment.as_str()).copied(), value);
                 }
             }
-            Value::Array(new) => {
+            Value::Array(new_items) => {
                 // After an insertion or a removal, the items no longer correspond.
-                let old = match self.old {
-                    Some(Value::Array(old)) if old.len() == new.len() => &old[..],
+                let old_items = match self.old {
+                    Some(Value::Array(old_items)) if old_items.len() == new_items.len() => &old_items[..],
                     _ => &[],
                 };
-                for (index, value) in new.iter().enumerate() {
+                for (index, value) in new_items.iter().enumerate() {
                     descend(
                         &index.to_string(),
-                        crate::likely_secrets::name_of_items(self.name),
-                        old.get(index),
+                        name_of_items(self.name),
+                        old_items.get(index),
                         value,
                     );
                 }
@@ -193,21 +198,26 @@ impl Field<'_> {
     }
 }
 
+/// Returns the members of an object by name. Any other value has none.
 pub(crate) fn members(value: Option<&Value>) -> HashMap<&str, &Value> {
     match value {
-        Some(Value::Object(members)) => members.iter().map(|(name, it)| (name.as_str(), it)).collect(),
+        Some(Value::Object(members)) => members
+            .iter()
+            .map(|(name, member)| (name.as_str(), member))
+            .collect(),
         _ => HashMap::new(),
     }
 }
 
+/// Decrypts a value if it is sealed. Returns `None` if there is no keyring that can.
 pub(crate) fn plaintext(key: &[u8], value: &Bytes, keyring: Option<&Keyring>) -> Option<Bytes> {
-    match is_envelope(value) {
-        true => keyring?.open(key, value).ok().map(Bytes::from),
-        false => Some(value.clone()),
+    if !is_envelope(value) {
+        return Some(value.clone());
     }
+    keyring?.open(key, value).ok().map(Bytes::from)
 }
 
-/// Readers get binary data as a string.
+/// Parses a value as readers get it. To them, binary data is a string.
 pub(crate) fn document(value: &[u8]) -> Option<Value> {
     Value::of_stored(String::from_utf8_lossy(value).as_bytes()).ok()
 }

@@ -1,4 +1,7 @@
-//! Hides the secrets that are stored without encryption, in variables and in documents.
+//! Hides the secrets that are stored without encryption, before the console shows a value.
+//!
+//! A part of a value is hidden for one of two reasons. Either its name or form suggests a secret, or another version
+//! of the value is sealed (encrypted) at the same place, which [`SealedParts`] records.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +10,7 @@ use cfgstore_client::seal::is_envelope;
 use cfgstore_documents::Value;
 
 use crate::change::{document, members};
-use crate::likely_secrets::{hide, is_place_for_secrets, mark};
+use crate::likely_secrets::{hide_in_document, is_place_for_secrets, mark};
 use crate::secret_variables::is_secret_variable;
 use crate::warning::shown;
 
@@ -19,7 +22,9 @@ pub fn is_exposed_variable(name: &str, stored: &Stored) -> bool {
 /// The places at which some version of a value is encrypted. Plaintext at such a place may be the same secret.
 #[derive(Default)]
 pub struct SealedParts {
+    /// Whether the value is sealed as a whole.
     is_whole: bool,
+    /// The members of an object that are sealed, or have sealed parts.
     members: BTreeMap<String, SealedParts>,
 }
 
@@ -27,44 +32,57 @@ impl SealedParts {
     /// Adds the sealed parts of a stored value.
     pub fn add(&mut self, value: &[u8]) {
         self.is_whole |= is_envelope(value);
-        if !self.is_whole && String::from_utf8_lossy(value).contains("$sealed") {
-            document(value)
-                .iter()
-                .filter_map(SealedParts::of)
-                .for_each(|it| self.merge(&it));
+        if self.is_whole || !String::from_utf8_lossy(value).contains("$sealed") {
+            return;
+        }
+        if let Some(parts) = document(value).as_ref().and_then(SealedParts::of) {
+            self.merge(&parts);
         }
     }
 
     /// Adds the sealed parts of other versions.
     pub fn merge(&mut self, other: &SealedParts) {
         self.is_whole |= other.is_whole;
-        for (name, it) in &other.members {
-            self.members.entry(name.clone()).or_default().merge(it);
+        for (name, parts) in &other.members {
+            self.members.entry(name.clone()).or_default().merge(parts);
         }
     }
 
-    fn of(part: &Value) -> Option<SealedParts> {
+    /// Returns `None` if nothing in the value is sealed.
+    fn of(value: &Value) -> Option<SealedParts> {
         // The items of two lists need not correspond, so one sealed item covers all.
-        let is_whole = part.is_sealed()
-            || matches!(part, Value::Array(items) if items.iter().any(|it| Self::of(it).is_some()));
-        let members = members(Some(part)).into_iter();
-        let members =
-            BTreeMap::from_iter(members.filter_map(|(name, it)| Some((name.to_owned(), Self::of(it)?))));
-        (is_whole || !members.is_empty()).then_some(SealedParts { is_whole, members })
+        let is_whole = value.is_sealed()
+            || matches!(value, Value::Array(items) if items.iter().any(|item| Self::of(item).is_some()));
+        let members: BTreeMap<_, _> = members(Some(value))
+            .into_iter()
+            .filter_map(|(name, member)| Some((name.to_owned(), Self::of(member)?)))
+            .collect();
+
+        if !is_whole && members.is_empty() {
+            return None;
+        }
+        Some(SealedParts { is_whole, members })
     }
 
-    /// `hidden` has the structure of `new`.
-    fn hide_members(&self, hidden: &mut Value, new: &Value, old: Option<&Value>) {
-        let (Value::Object(hidden), Value::Object(new)) = (hidden, new) else {
+    /// Puts a mark into `masked` wherever `new` has plaintext at a sealed place. `masked` has the structure of `new`.
+    fn hide_members(&self, masked: &mut Value, new: &Value, old: Option<&Value>) {
+        let (Value::Object(masked_members), Value::Object(new_members)) = (masked, new) else {
             return;
         };
-        let old = members(old);
-        for ((name, hidden), (_, new)) in hidden.iter_mut().zip(new) {
-            let old = old.get(name.as_str()).copied();
-            match self.members.get(name).filter(|_| !new.is_sealed()) {
-                Some(part) if part.is_whole => *hidden = mark(old.is_some_and(|it| it != new)),
-                Some(part) => part.hide_members(hidden, new, old),
-                None => {}
+        let old_members = members(old);
+
+        for ((name, masked), (_, new)) in masked_members.iter_mut().zip(new_members) {
+            let Some(sealed) = self.members.get(name) else {
+                continue;
+            };
+            if new.is_sealed() {
+                continue;
+            }
+            let old = old_members.get(name.as_str()).copied();
+            if sealed.is_whole {
+                *masked = mark(old.is_some_and(|old| old != new));
+            } else {
+                sealed.hide_members(masked, new, old);
             }
         }
     }
@@ -78,36 +96,47 @@ pub fn hide_likely_secrets(
     old: Option<&[u8]>,
     sealed: &SealedParts,
 ) -> Option<Value> {
-    let whole = || mark(old.is_some_and(|it| it != value));
+    let mark_for_whole = || mark(old.is_some_and(|old| old != value));
+
+    // In an environment, the declaration is never secret, and a variable is hidden as a whole or not at all.
     if let Some((_, name)) = Name::of_key(key) {
         if name.is_empty() && Declaration::parse(value).is_some() {
             return None;
-        } else if let Ok(stored) = Stored::parse(value) {
-            let has_text = !stored.is_secret() && !stored.is_empty();
-            return (sealed.is_whole && has_text || is_exposed_variable(&shown(name), &stored)).then(whole);
+        }
+        if let Ok(variable) = Stored::parse(value) {
+            let has_plaintext = !variable.is_secret() && !variable.is_empty();
+            let must_hide =
+                (sealed.is_whole && has_plaintext) || is_exposed_variable(&shown(name), &variable);
+            return must_hide.then(mark_for_whole);
         }
     }
-    // A flag must keep its state and its rule, wherever it is.
+
+    let Some(new_document) = document(value) else {
+        return Some(mark_for_whole());
+    };
+    if new_document.is_sealed() {
+        return None;
+    }
+    // A feature flag must keep its state and its rule, wherever it is.
     let is_flag = cfgstore_promotion::is_flag(key, value);
-    match document(value) {
-        Some(new) if new.is_sealed() => None,
-        Some(new) if !sealed.is_whole || is_flag => {
-            let (name, before) = (shown(key), old.and_then(document));
-            let mut hidden = hide(
-                &name,
-                &new,
-                before.as_ref(),
-                is_place_for_secrets(&name, None) && !is_flag,
-            );
-            sealed.hide_members(&mut hidden, &new, before.as_ref());
-            // Decoding loses quotes and invalid bytes, so only the stored bytes tell whether those have changed.
-            let has_fields = new.is_nested()
-                && old
-                    .into_iter()
-                    .chain([value])
-                    .all(|it| std::str::from_utf8(it).is_ok());
-            (hidden != new).then(|| if has_fields { hidden } else { whole() })
-        }
-        _ => Some(whole()),
+    if sealed.is_whole && !is_flag {
+        return Some(mark_for_whole());
+    }
+
+    let name = shown(key);
+    let old_document = old.and_then(document);
+    let hides_all = is_place_for_secrets(&name, None) && !is_flag;
+    let mut masked = hide_in_document(&name, &new_document, old_document.as_ref(), hides_all);
+    sealed.hide_members(&mut masked, &new_document, old_document.as_ref());
+    if masked == new_document {
+        return None;
+    }
+
+    // Decoding loses quotes and invalid bytes, so only the stored bytes tell whether those have changed.
+    let is_utf8 = |bytes: &[u8]| std::str::from_utf8(bytes).is_ok();
+    if new_document.is_nested() && old.is_none_or(is_utf8) && is_utf8(value) {
+        Some(masked)
+    } else {
+        Some(mark_for_whole())
     }
 }

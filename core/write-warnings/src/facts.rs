@@ -1,4 +1,7 @@
-//! What the check needs to know of the store, and the reads that find it out.
+//! Reads what the rules must know of the store before they can warn about a write.
+//!
+//! The rules themselves perform no I/O. [`Facts::read`] fetches the written keys, the related keys and the schemas for
+//! them, in few requests, and leaves out whatever the writer may not read.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -19,13 +22,14 @@ use crate::laravel;
 use crate::undone::Edit;
 use crate::variables::document_above;
 
-/// Up to this many keys are read one by one, and that many at a time.
-const FEW: usize = 16;
-/// One range reads more keys, unless this many others lie between them.
+/// Up to this many keys are read one by one. This is also the number of reads that run at the same time.
+const MAX_SINGLE_READS: usize = 16;
+/// A larger number of keys is read as one range, unless more than this many other keys lie between them.
 const MAX_OTHER_KEYS: usize = 1000;
+/// For a written document `/a`, at most this many keys such as `/a.b` are listed.
 const MAX_DOTTED_KEYS: i64 = 100;
 
-/// The reads of a writer. One that the writer may not make, or that the server lacks, gives `None`.
+/// The store as the writer sees it. A read that the writer may not make, or that the server lacks, gives `None`.
 pub trait Store {
     /// Why the store could not be reached.
     type Error;
@@ -62,116 +66,70 @@ pub struct Facts {
 impl Facts {
     /// Reads the keys at a revision, or the present ones for 0.
     pub async fn read<S: Store>(store: &S, writes: &[Write], revision: i64) -> Result<Facts, S::Error> {
-        let single = |key: &[u8]| RangeRequest {
-            key: Bytes::copy_from_slice(key),
-            revision,
-            ..RangeRequest::default()
-        };
-        // The slash follows the dot in ASCII.
-        let end = |key: &[u8]| Bytes::from([key, b"/"].concat());
-        // A permitted write must not leave a refusal in the audit log.
+        // A permitted write must not leave a refusal in the audit log, so forbidden reads are not even tried.
         let identity = store.identity().await?;
-        let may_read = |read: &RangeRequest| may_read(identity.as_ref(), read);
-        let (mut facts, mut requests) = (Facts::default(), Vec::new());
-        // The two sides of a move may lie far apart.
+        let mut facts = Facts::default();
+        let mut requests = Vec::new();
+
+        // Puts and deletions are read apart, because the two sides of a move may lie far from each other.
         for is_put in [true, false] {
-            let part = Vec::from_iter(writes.iter().filter(|it| it.value.is_some() == is_put));
-            let mut keys = BTreeSet::from_iter(part.iter().map(|it| &it.key[..]));
-            keys.extend(
-                part.iter()
-                    .filter(|_| is_put)
-                    .flat_map(|it| documents(&it.key))
-                    .map(|it| it.0),
+            let group = Vec::from_iter(writes.iter().filter(|write| write.value.is_some() == is_put));
+            let mut keys = BTreeSet::from_iter(group.iter().map(|write| &write.key[..]));
+            if is_put {
+                for write in &group {
+                    keys.extend(documents(&write.key).map(|(document, _)| document));
+                }
+            }
+
+            if let Some(response) = read_as_one_range(store, identity.as_ref(), &keys, revision).await? {
+                facts.add(response);
+                continue;
+            }
+            requests.extend(keys.into_iter().map(|key| request_for_key(key, revision)));
+            requests.extend(
+                group
+                    .iter()
+                    .filter_map(|write| request_for_dotted_keys(write, revision)),
             );
-            if let (Some(first), Some(last), true) = (keys.first(), keys.last(), keys.len() > FEW) {
-                let limit = (keys.len() + MAX_OTHER_KEYS) as i64;
-                let span = RangeRequest {
-                    range_end: end(last),
-                    limit,
-                    ..single(first)
-                };
-                let count = RangeRequest {
-                    count_only: true,
-                    ..span.clone()
-                };
-                if may_read(&span)
-                    && store.range(count).await?.is_some_and(|it| it.count <= limit)
-                    && let Some(found) = store.range(span).await?
-                {
-                    facts.add(found);
-                    continue;
-                }
-            }
-            requests.extend(keys.into_iter().map(single));
-            for Write { key, value, .. } in part {
-                if let Some([b'{' | b'[', ..]) = value.as_deref().map(<[u8]>::trim_ascii_start) {
-                    let start = single(&[key, &b"."[..]].concat());
-                    requests.push(RangeRequest {
-                        range_end: end(key),
-                        keys_only: true,
-                        limit: MAX_DOTTED_KEYS,
-                        ..start
-                    });
-                }
+        }
+        requests.extend(requests_for_variables(writes, revision));
+
+        requests.retain(|request| may_read(identity.as_ref(), request));
+        // A key may be both listed and read. The listings come first, so that the entry with the value replaces theirs.
+        requests.sort_by_key(|request| !request.keys_only);
+        for batch in requests.chunks(MAX_SINGLE_READS) {
+            let reads = Vec::from_iter(batch.iter().map(|request| store.range(request.clone())));
+            for response in try_join_all(reads).await?.into_iter().flatten() {
+                facts.add(response);
             }
         }
-        let folders = BTreeSet::from_iter(
-            writes
-                .iter()
-                .filter_map(|it| {
-                    Name::of_key(&it.key)
-                        .map(|it| it.0)
-                        .or_else(|| successor(&it.key))
-                        .or_else(|| environment_to_read(it))
-                })
-                .map(|it| it.folder()),
-        );
-        requests.extend(folders.iter().map(|it| single(it.as_bytes())));
-        requests.extend(
-            BTreeSet::from_iter(writes.iter().filter_map(document_above))
+
+        if writes.iter().any(|write| facts.needs_schemas(write)) {
+            let bindings = store.schemas().await?.unwrap_or_default();
+            facts.schemas = bindings
                 .into_iter()
-                .map(single),
-        );
-        requests.extend(
-            writes
-                .iter()
-                .flat_map(laravel::needed_keys)
-                .map(|it| single(it.as_bytes())),
-        );
-        requests.retain(may_read);
-        // A key with its value must replace the same key without.
-        requests.sort_by_key(|it| !it.keys_only);
-        for some in requests.chunks(FEW) {
-            let reads = Vec::from_iter(some.iter().map(|it| store.range(it.clone())));
-            try_join_all(reads)
-                .await?
-                .into_iter()
-                .flatten()
-                .for_each(|it| facts.add(it));
-        }
-        let may_get_float = |it: &Write| {
-            facts.stored.contains_key(&it.key) && it.value.as_ref().is_some_and(|it| it.contains(&b'.'))
-        };
-        if writes
-            .iter()
-            .any(|it| may_get_float(it) || documents(&it.key).next().is_some())
-        {
-            let all = store.schemas().await?.unwrap_or_default().into_iter();
-            facts.schemas = all
-                .filter_map(|(pattern, it)| Some((Pattern::parse(&pattern).ok()?, it)))
+                .filter_map(|(pattern, schema)| Some((Pattern::parse(&pattern).ok()?, schema)))
                 .collect();
         }
         Ok(facts)
     }
 
-    fn add(&mut self, found: RangeResponse) {
-        self.stored
-            .extend(found.kvs.into_iter().map(|kv| (kv.key.clone(), kv)));
+    /// Schemas matter only if a stored value may become a float, or if the key may be a path in another key.
+    fn needs_schemas(&self, write: &Write) -> bool {
+        let may_get_float = self.stored.contains_key(&write.key)
+            && write.value.as_ref().is_some_and(|value| value.contains(&b'.'));
+        may_get_float || documents(&write.key).next().is_some()
     }
 
+    fn add(&mut self, response: RangeResponse) {
+        self.stored
+            .extend(response.kvs.into_iter().map(|kv| (kv.key.clone(), kv)));
+    }
+
+    /// Returns whether the environment exists. Its declaration is the value of its folder.
     pub(crate) fn is_declared(&self, environment: &Name) -> bool {
         self.value(environment.folder().as_bytes())
-            .is_some_and(|it| Declaration::parse(it).is_some())
+            .is_some_and(|value| Declaration::parse(value).is_some())
     }
 
     pub(crate) fn value(&self, key: &[u8]) -> Option<&Bytes> {
@@ -179,18 +137,118 @@ impl Facts {
     }
 }
 
-/// Returns whether the rights cover a read. Unknown rights do.
-pub fn may_read(identity: Option<&IdentityResponse>, read: &RangeRequest) -> bool {
-    identity.filter(|it| !it.root).is_none_or(|it| {
-        it.readable.iter().any(|range| match &range.range_end[..] {
-            [] => read.key == range.key && read.range_end.is_empty(),
-            [0] => read.key >= range.key,
-            end => read.key >= range.key && read.key[..] < *end && read.range_end[..] <= *end,
-        })
+/// Reads many keys with a single request. Returns `None` if they are few, or if the range is too large or forbidden.
+async fn read_as_one_range<S: Store>(
+    store: &S,
+    identity: Option<&IdentityResponse>,
+    keys: &BTreeSet<&[u8]>,
+    revision: i64,
+) -> Result<Option<RangeResponse>, S::Error> {
+    let (Some(first), Some(last)) = (keys.first(), keys.last()) else {
+        return Ok(None);
+    };
+    if keys.len() <= MAX_SINGLE_READS {
+        return Ok(None);
+    }
+
+    let limit = (keys.len() + MAX_OTHER_KEYS) as i64;
+    let span = RangeRequest {
+        range_end: end_of_dotted_keys(last),
+        limit,
+        ..request_for_key(first, revision)
+    };
+    if !may_read(identity, &span) {
+        return Ok(None);
+    }
+
+    let count = RangeRequest {
+        count_only: true,
+        ..span.clone()
+    };
+    let is_small = store
+        .range(count)
+        .await?
+        .is_some_and(|response| response.count <= limit);
+    if !is_small {
+        return Ok(None);
+    }
+    store.range(span).await
+}
+
+fn request_for_key(key: &[u8], revision: i64) -> RangeRequest {
+    RangeRequest {
+        key: Bytes::copy_from_slice(key),
+        revision,
+        ..RangeRequest::default()
+    }
+}
+
+/// If a document is written to `/a`, lists the keys such as `/a.b`, which would hide its paths from readers.
+fn request_for_dotted_keys(write: &Write, revision: i64) -> Option<RangeRequest> {
+    if !matches!(write.value.as_deref()?.trim_ascii_start(), [b'{' | b'[', ..]) {
+        return None;
+    }
+    let start = [&write.key, &b"."[..]].concat();
+    Some(RangeRequest {
+        range_end: end_of_dotted_keys(&write.key),
+        keys_only: true,
+        limit: MAX_DOTTED_KEYS,
+        ..request_for_key(&start, revision)
     })
 }
 
-/// Returns the keys beside `name` in which it may be a path, each with that path, the longest first.
+/// Returns the first key after all that continue `key` with a dot. The slash follows the dot in ASCII.
+fn end_of_dotted_keys(key: &[u8]) -> Bytes {
+    Bytes::from([key, b"/"].concat())
+}
+
+/// Returns the reads for the rules about variables: the declarations of environments, the documents of variables
+/// above the written keys, and Laravel's related variables.
+fn requests_for_variables(writes: &[Write], revision: i64) -> Vec<RangeRequest> {
+    let environments = writes.iter().filter_map(related_environment);
+    let folders = BTreeSet::from_iter(environments.map(|environment| environment.folder()));
+    let documents_above = BTreeSet::from_iter(writes.iter().filter_map(document_above));
+    let laravel_keys = writes.iter().flat_map(laravel::needed_keys);
+
+    let mut requests = Vec::new();
+    requests.extend(
+        folders
+            .iter()
+            .map(|folder| request_for_key(folder.as_bytes(), revision)),
+    );
+    requests.extend(
+        documents_above
+            .into_iter()
+            .map(|key| request_for_key(key, revision)),
+    );
+    requests.extend(laravel_keys.map(|key| request_for_key(key.as_bytes(), revision)));
+    requests
+}
+
+/// Returns the environment that a key belongs to, that would supersede it, or that the user may have meant with it.
+fn related_environment(write: &Write) -> Option<Name> {
+    if let Some((environment, _)) = Name::of_key(&write.key) {
+        return Some(environment);
+    }
+    successor(&write.key).or_else(|| environment_to_read(write))
+}
+
+/// Returns whether a user's rights cover a read. If the rights are unknown, the read counts as allowed.
+pub fn may_read(identity: Option<&IdentityResponse>, read: &RangeRequest) -> bool {
+    let Some(identity) = identity else { return true };
+    if identity.root {
+        return true;
+    }
+    identity.readable.iter().any(|range| match &range.range_end[..] {
+        // As in etcd, an empty end stands for a single key, and a zero byte for no upper bound.
+        [] => read.key == range.key && read.range_end.is_empty(),
+        [0] => read.key >= range.key,
+        end => read.key >= range.key && read.key[..] < *end && read.range_end[..] <= *end,
+    })
+}
+
+/// Returns the keys beside `name` in which it may be a path, each with that path, the longest key first.
+/// For `/a.b.c`, these are `/a.b` with `c`, and `/a` with `b.c`.
 pub fn documents(name: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     path::documents(name).take_while(|(key, path)| !path.contains(&b'/') && !key.ends_with(b"/"))
 }

@@ -1,44 +1,41 @@
-//! Flags that are invalid, or reach other users than their author expects.
+//! Finds writes that make a feature flag invalid, or let it reach other users than its author expects.
 
 use cfgstore_flags::{Flag, audience_warning};
 
 use crate::change::Change;
-use crate::warning::{Kind, Warning};
 
-/// Replaces a warning that may quote a sealed rule or its users.
-pub const SEALED_RULE: &str = "the sealed rule may not reach the users that you expect";
+/// What is wrong with a flag. Each variant has the explanation of `cfgstore_flags`, which may quote the rule.
+pub(crate) enum FlagFinding {
+    /// The new value is no valid flag.
+    Invalid(String),
+    /// The rule is valid, but probably does not do what its author expects.
+    DoubtfulRule(String),
+    /// The flag gains or loses more users than its edit suggests.
+    ChangedAudience(String),
+}
 
-pub(crate) fn check(change: &Change<'_>) -> Vec<Warning> {
-    let Some(after) = change.after.as_ref().filter(|_| change.is_flag()) else {
+pub(crate) fn check(change: &Change<'_>) -> Vec<FlagFinding> {
+    let Some(after) = &change.after else {
         return Vec::new();
     };
-    let (name, before) = (&change.name, change.before.as_deref().unwrap_or_default());
-    let doubts = |definition| {
+    if !change.is_flag() {
+        return Vec::new();
+    }
+    let before = change.before.as_deref().unwrap_or_default();
+
+    let doubts_about = |definition| {
         let flag = Flag::compile(&change.write.key, definition)?;
         flag.check().map(|()| flag.warnings(&serde_json::Value::Null))
     };
-    let new = match doubts(after) {
-        Ok(new) => new,
-        Err(invalid) => {
-            let why = if change.is_secret {
-                String::new()
-            } else {
-                format!(": {invalid}")
-            };
-            let cause = format!("the new value of {name} is not a valid flag{why}");
-            return vec![change.warning(Kind::InvalidFlag, cause)];
-        }
+    let new_doubts = match doubts_about(after) {
+        Ok(doubts) => doubts,
+        Err(invalid) => return vec![FlagFinding::Invalid(invalid.to_string())],
     };
-    let warning = |kind, cause: &String| match change.is_secret {
-        true => change
-            .warning(kind, format!("{name}: {SEALED_RULE}"))
-            .with_hint("check it with `cfgctl flag eval`"),
-        false => change.warning(kind, format!("{name}: {cause}")),
-    };
-    let audience = audience_warning(before, after).map(|cause| warning(Kind::FlagAudience, &cause));
-    let old = doubts(before).unwrap_or_default();
-    new.difference(&old)
-        .map(|cause| warning(Kind::FlagRule, cause))
-        .chain(audience)
-        .collect()
+
+    // A doubt that the stored rule raises as well is not the fault of this write.
+    let old_doubts = doubts_about(before).unwrap_or_default();
+    let added_doubts = new_doubts.difference(&old_doubts).cloned();
+    let mut findings = Vec::from_iter(added_doubts.map(FlagFinding::DoubtfulRule));
+    findings.extend(audience_warning(before, after).map(FlagFinding::ChangedAudience));
+    findings
 }

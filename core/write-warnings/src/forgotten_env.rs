@@ -1,24 +1,42 @@
 //! Finds `cfgctl set shop/prod NAME=value` where `cfgctl env set` was meant.
+//!
+//! Without the word `env`, the command succeeds too. But it stores the text `NAME=value` in a key `shop/prod`, so the
+//! application's variable stays as it was, and a secret may land in the history unencrypted.
 
 use cfgstore_client::environment::{Name, check_name};
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::shell_word;
 use cfgstore_documents::Value;
 
 use crate::change::{Change, Write, document};
 use crate::facts::Facts;
-use crate::warning::{Kind, Warning};
+
+/// A write that was probably meant for a variable of an environment.
+pub(crate) struct ForgottenEnv {
+    pub environment: Name,
+    /// The first variable in the text.
+    pub variable: String,
+    /// Whether the text is a whole dotenv file.
+    pub is_file: bool,
+    pub undo: Undo,
+}
+
+/// How the user can take the write back, without destroying a value that the key had before.
+pub(crate) enum Undo {
+    DiscardProposal,
+    RollBack { revision: i64 },
+    DeleteKey,
+}
 
 /// A text that looks like an argument of `env set`, or like the file of `env import`.
-struct Variables<'a> {
+struct Assignments<'a> {
     first_name: &'a str,
-    /// Without a value, `env set` would ask for one.
+    /// Whether a value follows the name. Without one, `env set` would ask for it.
     has_value: bool,
     /// Whether further lines have variables too.
     is_file: bool,
 }
 
-/// Returns the environment that the user may have meant with the key of a text.
+/// If the user has named a key for a text, returns the environment that they may have meant with that key.
 fn meant_environment(write: &Write) -> Option<Name> {
     let is_document = matches!(write.value.as_deref()?.trim_ascii_start(), [b'{' | b'[', ..]);
     if is_document || write.argument.is_none() || write.is_from_store || write.is_variable {
@@ -29,61 +47,46 @@ fn meant_environment(write: &Write) -> Option<Name> {
     folder.strip_suffix("/env").unwrap_or(key).parse().ok()
 }
 
-/// Like [`meant_environment`], unless the value rules a warning out. An ordinary write then needs no further read.
+/// Returns the environment whose declaration [`check`] must know. It is `None` if the value rules a warning out, so
+/// that an ordinary write needs no further read.
 pub(crate) fn environment_to_read(write: &Write) -> Option<Name> {
     let environment = meant_environment(write)?;
     let value = write.value.as_deref()?;
-    if !is_envelope(value) {
-        variables_in(document(value).as_ref())?;
+    if !is_envelope(value) && assignments_in(document(value).as_ref()).is_none() {
+        return None;
     }
     Some(environment)
 }
 
-pub(crate) fn check(change: &Change<'_>, facts: &Facts) -> Option<Warning> {
+pub(crate) fn check(change: &Change<'_>, facts: &Facts) -> Option<ForgottenEnv> {
     let environment = meant_environment(change.write)?;
-    let variables = variables_in(change.new.as_ref())?;
-    if !facts.is_declared(&environment) && !variables.suggest_new_environment(&change.name) {
+    let assignments = assignments_in(change.new.as_ref())?;
+    if !facts.is_declared(&environment) && !assignments.suggest_new_environment(&change.name) {
         return None;
     }
 
-    let cause = format!(
-        "this changes no variable of the environment {environment}, because it stores the text{} in the key {}",
-        if change.is_secret { "" } else { " unencrypted" },
-        change.name
-    );
-    let command = if variables.is_file {
-        format!("cfgctl env import {environment} FILE")
-    } else if change.is_secret {
-        format!("cfgctl env set {environment} NAME")
-    } else {
-        format!("cfgctl env set {environment} {}", variables.first_name)
-    };
-    let hint = format!(
-        "if you meant a variable, run `{command}`, and {}",
-        removal(change, facts)
-    );
-    Some(change.warning(Kind::ForgottenEnv, cause).with_hint(hint))
+    Some(ForgottenEnv {
+        environment,
+        variable: assignments.first_name.to_owned(),
+        is_file: assignments.is_file,
+        undo: how_to_undo(change, facts),
+    })
 }
 
-/// Says how to undo the write, without destroying a value that the key had before.
-fn removal(change: &Change<'_>, facts: &Facts) -> String {
+fn how_to_undo(change: &Change<'_>, facts: &Facts) -> Undo {
     if facts.is_change_set {
-        return "drop this proposal with `cfgctl change discard ID`".to_owned();
+        return Undo::DiscardProposal;
     }
-    let key = shell_word(&change.name);
-    let undo = match facts.stored.get(&change.write.key) {
-        Some(old) if variables_in(change.old.as_ref()).is_none() => {
-            format!(
-                "restore the key with `cfgctl rollback {key} --to {}`",
-                old.mod_revision
-            )
-        }
-        _ => format!("remove the stray key with `cfgctl del {key}`"),
-    };
-    format!("{undo}. After that, `cfgctl redact {key}` removes a secret from the history")
+    match facts.stored.get(&change.write.key) {
+        // An old value that is the same mistake is not worth restoring.
+        Some(old) if assignments_in(change.old.as_ref()).is_none() => Undo::RollBack {
+            revision: old.mod_revision,
+        },
+        _ => Undo::DeleteKey,
+    }
 }
 
-fn variables_in(value: Option<&Value>) -> Option<Variables<'_>> {
+fn assignments_in(value: Option<&Value>) -> Option<Assignments<'_>> {
     let Value::String(text) = value? else {
         return None;
     };
@@ -95,22 +98,23 @@ fn variables_in(value: Option<&Value>) -> Option<Variables<'_>> {
     let first = first.strip_prefix("export ").unwrap_or(first);
 
     let (name, has_value) = match first.split_once('=') {
-        // Base64 ends with its padding.
+        // Equals signs at the very end are the padding of Base64.
         Some((_, rest)) if rest.starts_with('=') && rest.bytes().all(|byte| byte == b'=') => return None,
         Some((name, _)) => (name, true),
         None if first == text && is_upper_case(first) => (first, false),
         None => return None,
     };
-    Some(Variables {
+    Some(Assignments {
         first_name: check_name(name.as_bytes()).ok()?,
         has_value,
         is_file: lines.any(|line| line.contains('=')),
     })
 }
 
-impl Variables<'_> {
-    /// `env set` also creates an environment. But `host=db port=5432` and `CN=admin` are ordinary values, and a key
-    /// that begins with a slash may hold a whole dotenv file on purpose.
+impl Assignments<'_> {
+    /// Decides the case in which the environment does not exist, for `env set` would also create it. The test is
+    /// narrow: `host=db port=5432` and `CN=admin` are ordinary values, and a key that begins with a slash may hold a
+    /// whole dotenv file on purpose.
     fn suggest_new_environment(&self, key: &str) -> bool {
         if !self.has_value || !is_upper_case(self.first_name) {
             return false;

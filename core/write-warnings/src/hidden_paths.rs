@@ -1,57 +1,78 @@
-//! Keys that have the name of a path in another key. Readers look a name up as a key first.
+//! Finds keys that have the name of a path in another key.
+//!
+//! A reader of `/db.port` gets the member `port` of the document `/db`, unless a key `/db.port` exists. Such a key
+//! therefore hides the member, and a write of either side can bring that about.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use cfgstore_client::paths::json;
 use cfgstore_client::seal::Keyring;
 
 use crate::change::{Write, plaintext};
 use crate::facts::{Facts, documents};
-use crate::warning::{Kind, Warning, shown};
 
-pub(crate) fn check(writes: &[Write], facts: &Facts, keyring: Option<&Keyring>) -> Vec<Warning> {
+/// A key such as `/db.port`, which hides the path `port` in the document `/db`.
+pub(crate) struct HiddenPath {
+    pub key: Bytes,
+    pub document: Bytes,
+    pub path: Bytes,
+    pub clash: Clash,
+}
+
+/// How a key and a document get in each other's way.
+pub(crate) enum Clash {
+    /// The key exists already, and the written document has a value at the path.
+    WrittenDocumentHasPath,
+    /// The key is written, and the document has a value at the path.
+    DocumentHasPath,
+    /// The key is written, and the document cannot be decrypted.
+    DocumentIsSealed,
+    /// The key is written. The document lacks the path so far, but has a schema that does not cover the key.
+    KeyEscapesSchema,
+}
+
+pub(crate) fn check(writes: &[Write], facts: &Facts, keyring: Option<&Keyring>) -> Vec<HiddenPath> {
+    // These are the known keys after the writes. A deleted key has `None`.
     let mut values = BTreeMap::from_iter(facts.stored.iter().map(|(key, kv)| (key, Some(&kv.value))));
-    values.extend(writes.iter().map(|it| (&it.key, it.value.as_ref())));
-    let written = BTreeSet::from_iter(writes.iter().map(|it| &it.key));
-    let warning = |key: &bytes::Bytes| {
+    values.extend(writes.iter().map(|write| (&write.key, write.value.as_ref())));
+    let written = BTreeSet::from_iter(writes.iter().map(|write| &write.key));
+
+    let path_hidden_by = |key: &Bytes| {
         let (document, value, path) = documents(key).find_map(|(document, path)| {
             let document = key.slice_ref(document);
-            let value = (*values.get(&document)?)?;
+            let value = values.get(&document).copied().flatten()?;
             Some((document, value, path))
         })?;
-        let is_new = written.contains(key);
-        if !is_new && !written.contains(&document) {
+        let is_key_written = written.contains(key);
+        if !is_key_written && !written.contains(&document) {
             return None;
         }
+
         let has_path = plaintext(&document, value, keyring).map(|value| json::find(&value, path).is_some());
-        let [name, outer, path] = [key, &document, path].map(shown);
-        let has = match has_path {
-            Some(true) if !is_new => {
-                let cause =
-                    format!("the key {name} hides the value at {path} in {outer} from readers of that path");
-                return Some(Warning::new(Kind::HiddenPath, &document, cause).with_hint("delete that key"));
-            }
-            _ if !is_new => return None,
-            Some(true) => "also has",
-            None => "is sealed, and may have",
-            _ if facts
-                .schemas
-                .iter()
-                .any(|(it, _)| it.matches(&document) && !it.matches(key)) =>
-            {
-                "may get"
-            }
-            _ => return None,
+        let clash = match has_path {
+            Some(true) if !is_key_written => Clash::WrittenDocumentHasPath,
+            _ if !is_key_written => return None,
+            Some(true) => Clash::DocumentHasPath,
+            None => Clash::DocumentIsSealed,
+            Some(false) if escapes_schema(key, &document, facts) => Clash::KeyEscapesSchema,
+            Some(false) => return None,
         };
-        let cause = format!(
-            "the key {outer} {has} a value at {path}. The key {name} hides it from readers of that path, but not of \
-             the whole document, and escapes its schema"
-        );
-        Some(Warning::new(Kind::HiddenPath, key, cause).with_hint("use `cfgctl set` instead of that key"))
+        Some(HiddenPath {
+            key: key.clone(),
+            document,
+            path: Bytes::copy_from_slice(path),
+            clash,
+        })
     };
-    values
+
+    let existing = values.iter().filter(|(_, value)| value.is_some());
+    existing.filter_map(|(key, _)| path_hidden_by(key)).collect()
+}
+
+fn escapes_schema(key: &[u8], document: &[u8], facts: &Facts) -> bool {
+    facts
+        .schemas
         .iter()
-        .filter(|(_, value)| value.is_some())
-        .filter_map(|(key, _)| warning(key))
-        .collect()
+        .any(|(pattern, _)| pattern.matches(document) && !pattern.matches(key))
 }

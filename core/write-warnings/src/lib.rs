@@ -3,6 +3,8 @@
 //! [`check`] performs no I/O. [`Facts::read`] collects what it needs from a [`Store`], with the writer's rights. Values
 //! arrive as the store holds them, and only `check` decrypts them. A warning reveals nothing of a sealed value, not even
 //! the names of its fields.
+//!
+//! Most modules are one rule, or a few related ones. They return findings, which `wording` turns into a [`Warning`].
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]
@@ -26,9 +28,11 @@ mod types;
 mod undone;
 mod variables;
 mod warning;
+mod wording;
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use cfgstore_client::environment::Name;
 use cfgstore_client::paths::prefix::{is_open_ended, promotion_names};
 use cfgstore_client::seal::Keyring;
@@ -37,7 +41,6 @@ use change::Change;
 pub use change::{Write, is_written};
 pub use exposed::{SealedParts, hide_likely_secrets, is_exposed_variable};
 pub use facts::{Facts, Store, documents, may_read};
-pub use flags::SEALED_RULE;
 pub use likely_secrets::{HIDDEN, mark, without_likely_secrets};
 pub use older_readers::{is_at_least, is_recent, older_readers};
 pub use secret_variables::is_secret_variable;
@@ -47,6 +50,8 @@ pub use timeline::{over_time, utc};
 pub use typed::Typed;
 pub use undone::Edit;
 pub use warning::{Kind, Warning};
+pub use wording::SEALED_RULE;
+use wording::describe;
 
 /// An import may repeat one mistake in thousands of keys.
 const MAX_WARNINGS_PER_KIND: usize = 50;
@@ -54,64 +59,80 @@ const MAX_WARNINGS_PER_KIND: usize = 50;
 /// Returns the warnings about writes that are made together.
 pub fn check(writes: &[Write], facts: &Facts, keyring: Option<&Keyring>) -> Vec<Warning> {
     // The server checks an environment's variables, and refuses most of what would be a warning here.
-    let is_variable =
-        |it: &Write| it.is_variable || Name::of_key(&it.key).is_some_and(|it| facts.is_declared(&it.0));
-    let (declared, writes): &(Vec<_>, Vec<_>) = &writes.iter().cloned().partition(is_variable);
+    let is_variable = |write: &Write| {
+        write.is_variable
+            || Name::of_key(&write.key).is_some_and(|(environment, _)| facts.is_declared(&environment))
+    };
+    let (variable_writes, key_writes): (Vec<_>, Vec<_>) = writes.iter().cloned().partition(is_variable);
     let mut warnings = Vec::new();
-    for write in declared {
+
+    for write in &variable_writes {
         let change = &Change::new(write, facts.value(&write.key), None);
-        warnings.extend(types::declared_variable(change));
-        warnings.extend(laravel::check(change, declared, facts));
-        warnings.extend(secrets::hidden_from_review(change).filter(|_| facts.is_change_set));
+        warnings.extend(describe(change, types::declared_variable(change)));
+        warnings.extend(describe(change, laravel::check(change, &variable_writes, facts)));
+        if facts.is_change_set {
+            warnings.extend(describe(change, secrets::hidden_from_review(change)));
+        }
     }
-    for write in writes {
+
+    for write in &key_writes {
         let change = &Change::new(write, facts.value(&write.key), keyring);
-        warnings.extend(forgotten_env::check(change, facts));
-        warnings.extend(secrets::check(change, keyring));
-        warnings.extend(flags::check(change));
-        warnings.extend(misplaced_promotion_list(change));
-        warnings.extend(types::check(change, facts));
-        warnings.extend(variables::check(change));
-        warnings.extend(variables::beside_document(change, facts));
-        warnings.extend(variables::superseded(change, facts));
-        warnings.extend(undone::check(change, facts.edits.get(&write.key), keyring));
+        warnings.extend(describe(change, forgotten_env::check(change, facts)));
+        warnings.extend(describe(change, secrets::check(change, keyring)));
+        warnings.extend(describe(change, flags::check(change)));
+        if is_misplaced_promotion_list(change) {
+            warnings.push(wording::misplaced_promotion_list(change));
+        }
+        warnings.extend(describe(change, types::check(change, facts)));
+        warnings.extend(describe(change, variables::check(change)));
+        warnings.extend(describe(change, variables::beside_document(change, facts)));
+        warnings.extend(describe(change, variables::superseded(change, facts)));
+        if let Some(edits) = facts.edits.get(&write.key) {
+            warnings.extend(describe(change, undone::check(change, edits, keyring)));
+        }
     }
-    warnings.extend(dropped_leases(writes, facts));
-    warnings.extend(hidden_paths::check(writes, facts, keyring));
-    warnings.extend(scheduled::check(facts, keyring));
+
+    // These rules look at all writes together.
+    warnings.extend(wording::dropped_leases(&keys_losing_lease(&key_writes, facts)));
+    let hidden_paths = hidden_paths::check(&key_writes, facts, keyring);
+    warnings.extend(hidden_paths.iter().map(wording::hidden_path));
+    let scheduled = scheduled::check(facts).into_iter();
+    warnings.extend(scheduled.map(|finding| wording::scheduled(finding, keyring)));
+
     warnings.dedup();
-    bounded(warnings)
+    limit_each_kind(warnings)
 }
 
-fn misplaced_promotion_list(change: &Change<'_>) -> Option<Warning> {
-    let key = &change.name;
-    promotion_names(change.write.value.as_ref().filter(|_| is_open_ended(key))?)?;
-    let cause = format!("promotions ignore the list in {key}, because that key is no prefix");
-    Some(
-        change
-            .warning(Kind::MisplacedPromotionList, cause)
-            .with_hint(format!("store it as {key}/")),
-    )
+/// A list of the names that promotions leave out counts only as the value of a prefix, such as `/shop/prod/`.
+fn is_misplaced_promotion_list(change: &Change<'_>) -> bool {
+    let Some(value) = &change.write.value else {
+        return false;
+    };
+    is_open_ended(&change.name) && promotion_names(value).is_some()
 }
 
-fn dropped_leases(writes: &[Write], facts: &Facts) -> Option<Warning> {
+/// Returns the keys that expire with a lease now, and that the writes make permanent.
+fn keys_losing_lease<'a>(writes: &'a [Write], facts: &Facts) -> Vec<&'a Bytes> {
     let is_leased = |write: &&Write| facts.stored.get(&write.key).is_some_and(|kv| kv.lease != 0);
-    let permanent = writes.iter().filter(|it| it.value.is_some() && !it.expires);
-    let keys = Vec::from_iter(permanent.filter(is_leased).map(|it| &it.key));
-    let names = cfgstore_common::listed(keys.iter().map(|key| warning::shown(key)));
-    let cause = format!("this makes keys with a lease permanent: {names}");
-    Some(Warning::new(Kind::DroppedLease, keys.first()?, cause))
+    let permanent = writes
+        .iter()
+        .filter(|write| write.value.is_some() && !write.expires);
+    permanent.filter(is_leased).map(|write| &write.key).collect()
 }
 
-fn bounded(mut warnings: Vec<Warning>) -> Vec<Warning> {
+/// Drops the warnings beyond [`MAX_WARNINGS_PER_KIND`]. The last one that stays of a kind says how many are gone.
+fn limit_each_kind(mut warnings: Vec<Warning>) -> Vec<Warning> {
     let mut counts = BTreeMap::new();
     warnings.retain(|warning| {
         let count = counts.entry(warning.kind).or_insert(0);
         *count += 1;
         *count <= MAX_WARNINGS_PER_KIND
     });
-    for (kind, count) in counts.into_iter().filter(|it| it.1 > MAX_WARNINGS_PER_KIND) {
-        if let Some(last) = warnings.iter_mut().rfind(|it| it.kind == kind) {
+
+    for (kind, count) in counts {
+        if count > MAX_WARNINGS_PER_KIND
+            && let Some(last) = warnings.iter_mut().rfind(|warning| warning.kind == kind)
+        {
             last.cause += &format!(" (and {} more like this)", count - MAX_WARNINGS_PER_KIND);
         }
     }

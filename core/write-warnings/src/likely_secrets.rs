@@ -1,4 +1,7 @@
-//! Recognises passwords and the like by their names and forms.
+//! Recognises passwords and the like by their names and forms, and replaces them with a mark.
+//!
+//! Nobody has declared these values as secrets, so this is a guess. It serves the warning about secrets in plaintext,
+//! and keeps them out of printed differences. A list of words is one string with spaces, which [`is_in`] searches.
 
 use bytes::Bytes;
 use cfgstore_client::KeyDifference;
@@ -8,27 +11,34 @@ use cfgstore_documents::Value;
 
 use crate::change::{document, members};
 use crate::exposed::is_exposed_variable;
+use crate::facts::documents;
 use crate::warning::shown;
 
-/// Stands for a secret.
+/// Output has this text in place of a secret.
 pub const HIDDEN: &str = "<hidden>";
-/// These also count at the end of a word, as in `PGPASSWORD`.
-const ENDINGS: &str =
+/// Words that name a secret, also at the end of a longer word, as in `PGPASSWORD`.
+const SECRET_ENDINGS: &str =
     "password passwd passphrase secret token credential apikey accesskey secretkey privatekey dbpass";
+/// Only about this many characters at the end of a name are examined.
 const MAX_NAME_CHARS: usize = 100;
-const WORDS: &str = "pass pwd pw salt pepper authorization";
-/// These say which of several secrets is meant, as in `DB_PASSWORD_OLD`.
+/// Words that name a secret only if they stand alone.
+const SECRET_WORDS: &str = "pass pwd pw salt pepper authorization";
+/// Words that only say which of several secrets is meant, as in `DB_PASSWORD_OLD`.
 const QUALIFIERS: &str = "prod production live stage staging dev development test local default current new old previous read write";
+/// Words that make a following "key" a secret, as in `API_KEY`.
 const SECRET_KEYS: &str = "api access app auth encryption license licence master private secret signing";
-pub(crate) const OTHER_KEYS: &str =
+/// Words that make a following "key" harmless, as in `CACHE_KEY`.
+pub(crate) const HARMLESS_KEYS: &str =
     "cache foreign partition primary public publishable routing site sort targeting";
-const MARKS: &[&str] = &[
+/// A value that contains one of these is a private key or the URL of a webhook.
+const SECRET_FRAGMENTS: &[&str] = &[
     "private key-----",
     "private key block-----",
     "://hooks.",
     "/api/webhooks/",
 ];
-const STARTS: &[&str] = &[
+/// The beginnings of well-known kinds of tokens.
+const TOKEN_PREFIXES: &[&str] = &[
     "bearer ",
     "sk_live_",
     "sk_test_",
@@ -41,43 +51,54 @@ const STARTS: &[&str] = &[
 ];
 
 /// Returns whether a value that is no list or object looks like a secret.
-pub(crate) fn is_likely(name: &str, value: &Value) -> bool {
+pub(crate) fn is_likely_secret(name: &str, value: &Value) -> bool {
     match value {
         Value::String(text) => {
-            // The name of a key or of a path includes its parent's.
-            let is_member = name.rsplit_once(['.', '/']).is_some_and(|it| is_collection(it.0));
-            has_secret_name(if is_member { "secret" } else { name }, text) || contains_secret(text)
+            // The name of a key or of a path includes its parent's, as in `api_keys.maps`.
+            let is_in_collection = name
+                .rsplit_once(['.', '/'])
+                .is_some_and(|(parent, _)| is_collection_of_secrets(parent));
+            let name = if is_in_collection { "secret" } else { name };
+            has_secret_name(name, text) || contains_secret(text)
         }
-        // A shorter one is rather a limit.
+        // A number with fewer digits is more likely a limit than a secret.
         Value::Number(_) => value.to_json().len() >= 6 && has_secret_name(name, &value.to_json()),
         _ => false,
     }
 }
 
-/// Returns the name that says what a member of the object `parent` holds.
-pub(crate) fn telling_name<'a>(
+/// Returns the name that says what a member holds. It is one of the `members` of an object that is named `parent`.
+pub(crate) fn name_of_member<'a>(
     parent: &'a str,
     members: &'a [(String, Value)],
     (name, value): &'a (String, Value),
 ) -> &'a str {
-    let label = |(name, value): &'a (String, Value)| match value {
+    let as_label = |(name, value): &'a (String, Value)| match value {
         Value::String(label) if name == "name" || name == "key" => Some(label.as_str()),
         _ => None,
     };
     match value {
-        Value::String(_) if is_collection(parent) => "secret",
+        // As in `{"api_keys": {"maps": …}}`.
+        Value::String(_) if is_collection_of_secrets(parent) => "secret",
+        // As in `{"password": {"prod": …}}`.
         _ if is_in(QUALIFIERS, name) => parent,
-        _ if name == "value" => members.iter().find_map(label).unwrap_or(name),
+        // As in `{"name": "DB_PASSWORD", "value": …}`.
+        _ if name == "value" => members.iter().find_map(as_label).unwrap_or(name),
         _ => name,
     }
 }
 
 /// Returns the name that says what the items of a list hold.
 pub(crate) fn name_of_items(list: &str) -> &str {
-    if is_collection(list) { "secret" } else { list }
+    if is_collection_of_secrets(list) {
+        "secret"
+    } else {
+        list
+    }
 }
 
-fn is_collection(name: &str) -> bool {
+/// Recognises names such as `passwords`, `api_keys` and `github-oauth`.
+fn is_collection_of_secrets(name: &str) -> bool {
     match &words(name)[..] {
         [.., kind, last] if last == "keys" || last == "oauth" => {
             is_in(SECRET_KEYS, kind) || kind.starts_with("git")
@@ -87,126 +108,161 @@ fn is_collection(name: &str) -> bool {
     }
 }
 
+/// Returns whether a list with spaces between its words has a word, in any case.
 pub(crate) fn is_in(list: &str, word: &str) -> bool {
-    list.split(' ').any(|it| it.eq_ignore_ascii_case(word))
+    list.split(' ').any(|listed| listed.eq_ignore_ascii_case(word))
 }
 
 pub(crate) fn is_secret_word(word: &str) -> bool {
-    is_in(WORDS, word) || ENDINGS.split(' ').any(|it| word.ends_with(it))
+    is_in(SECRET_WORDS, word) || SECRET_ENDINGS.split(' ').any(|ending| word.ends_with(ending))
 }
 
+/// Returns whether a name marks its text as a secret. Under an ambiguous name, the text must also look random.
 pub(crate) fn has_secret_name(name: &str, text: &str) -> bool {
     let text = text.trim();
-    if text.is_empty()
+    let is_placeholder = text.is_empty()
         || is_in("null true false none", text)
         || text.starts_with("${")
         || text.starts_with("//")
-        || text.starts_with("%env(")
-    {
+        || text.starts_with("%env(");
+    if is_placeholder {
         return false;
     }
+
     let is_random = text.len() >= 10
-        && text.contains(|it: char| it.is_ascii_digit())
+        && text.contains(|character: char| character.is_ascii_digit())
         && text.contains(char::is_alphabetic)
         && !(text.contains(' ') || text.contains("://") || text.starts_with('/'));
+    let names_secrets = |word: &String| is_secret_word(word) || is_secret_word(word.trim_end_matches('s'));
     match &words(name)[..] {
         [.., last] if is_secret_word(last) => true,
         [.., kind, last] if last == "key" && is_in(SECRET_KEYS, kind) => true,
-        [.., kind, last] if last == "key" && is_in(OTHER_KEYS, kind) => false,
+        [.., kind, last] if last == "key" && is_in(HARMLESS_KEYS, kind) => false,
         [.., last] if is_in("key keys auth", last) => is_random,
-        all => {
-            is_random
-                && all
-                    .iter()
-                    .any(|it| is_secret_word(it) || is_secret_word(it.trim_end_matches('s')))
-        }
+        all_words => is_random && all_words.iter().any(names_secrets),
     }
 }
 
-/// Splits a name in any of the usual spellings into lower-case words, without digits.
+/// Splits a name in any of the usual spellings into lower-case words, without digits and qualifiers.
 pub(crate) fn words(name: &str) -> Vec<String> {
-    let (mut spaced, mut previous) = (String::new(), ' ');
-    // The end says the most, and each item of a list is examined under the list's name.
-    let start = name.char_indices().nth_back(MAX_NAME_CHARS).map_or(0, |it| it.0);
-    for next in name[start..].chars() {
-        spaced.extend((previous.is_lowercase() && next.is_uppercase()).then_some(' '));
-        spaced.push(if next.is_alphabetic() {
-            next.to_ascii_lowercase()
+    // A long name is cut, because each item of a list is examined under the list's name. The end says the most.
+    let start = name
+        .char_indices()
+        .nth_back(MAX_NAME_CHARS)
+        .map_or(0, |(index, _)| index);
+
+    let mut spaced = String::new();
+    let mut previous = ' ';
+    for character in name[start..].chars() {
+        if previous.is_lowercase() && character.is_uppercase() {
+            spaced.push(' ');
+        }
+        if character.is_alphabetic() {
+            spaced.push(character.to_ascii_lowercase());
         } else {
-            ' '
-        });
-        previous = next;
+            spaced.push(' ');
+        }
+        previous = character;
     }
+
     spaced
         .split_whitespace()
-        .filter(|it| !is_in(QUALIFIERS, it))
+        .filter(|word| !is_in(QUALIFIERS, word))
         .map(str::to_owned)
         .collect()
 }
 
-/// Finds a URL with a login, a well-known token, or an assignment as in a query, a DSN or a whole file.
+/// Returns whether a text has a secret in it, whatever its name: a login, a well-known token, or an assignment.
 pub(crate) fn contains_secret(text: &str) -> bool {
+    // A string may hold JSON in its turn.
     if text.starts_with(['{', '['])
         && let Some(inner) = document(text.as_bytes()).filter(Value::is_nested)
     {
-        return hide("", &inner, None, false) != inner;
+        return hide_in_document("", &inner, None, false) != inner;
     }
-    let has_login = |rest: &str| {
-        let login = rest.split(' ').next().and_then(|it| it.rsplit_once('@'));
-        login.is_some_and(|(login, _)| match login.split_once(':') {
-            // A port and a path may also precede the @.
-            Some((user, password)) => {
-                !user.contains('/')
-                    && !password.is_empty()
-                    && password
-                        .split_once('/')
-                        .is_none_or(|it| it.0.parse::<u16>().is_err())
-            }
-            None => login.len() >= 16 && !login.contains(['/', '?']),
-        })
-    };
-    let parts = text.split(['\n', '&', '?', ';', ',']);
-    let mut assignments = parts.flat_map(|part| {
-        // A colon also occurs in sentences.
-        let labelled = part
-            .split_once(':')
-            .filter(|it| !it.0.trim().contains(' ') && !it.1.trim().contains(' '));
-        part.split(' ')
-            .chain([part])
-            .filter_map(|it| it.split_once('='))
-            .chain(labelled)
-    });
+
     let lower = text.to_ascii_lowercase();
-    text.split("://").skip(1).any(has_login)
-        // Go's DSNs have no scheme: `user:password@tcp(host)/database`, or `user:password@/database`.
-        || text.rsplit_once('@').is_some_and(|(login, address)| login.contains(':') && !login.contains("://") && (address.starts_with('/') || address.contains(")/")) && has_login(text))
-        // Redis takes a password without a user.
-        || lower.starts_with("redis") && lower.contains("://") && lower.contains('@')
-        || MARKS.iter().any(|it| lower.contains(it))
-        || STARTS.iter().any(|it| lower.starts_with(it))
-        || assignments.any(|(name, value)| has_secret_name(name, value))
+    // Redis takes a password without a user.
+    let is_redis_login = lower.starts_with("redis") && lower.contains("://") && lower.contains('@');
+    text.split("://").skip(1).any(starts_with_login)
+        || is_go_dsn_with_login(text)
+        || is_redis_login
+        || SECRET_FRAGMENTS.iter().any(|fragment| lower.contains(fragment))
+        || TOKEN_PREFIXES.iter().any(|prefix| lower.starts_with(prefix))
+        || has_secret_assignment(text)
+}
+
+/// Returns whether the part of a URL after its scheme begins with `user:password@`, or with a long token and `@`.
+fn starts_with_login(address: &str) -> bool {
+    let Some((login, _)) = address.split(' ').next().and_then(|word| word.rsplit_once('@')) else {
+        return false;
+    };
+    let Some((user, password)) = login.split_once(':') else {
+        return login.len() >= 16 && !login.contains(['/', '?']);
+    };
+
+    // A port and a path may also precede the @, as in `host:8080/@name`.
+    let is_port_and_path = password
+        .split_once('/')
+        .is_some_and(|(port, _)| port.parse::<u16>().is_ok());
+    !user.contains('/') && !password.is_empty() && !is_port_and_path
+}
+
+/// Go's DSNs have no scheme: `user:password@tcp(host)/database`, or `user:password@/database`.
+fn is_go_dsn_with_login(text: &str) -> bool {
+    let Some((login, address)) = text.rsplit_once('@') else {
+        return false;
+    };
+    let names_database = address.starts_with('/') || address.contains(")/");
+    login.contains(':') && !login.contains("://") && names_database && starts_with_login(text)
+}
+
+/// Finds `password=value` or `password: value`, as in a query, a DSN or a whole file.
+fn has_secret_assignment(text: &str) -> bool {
+    let is_one_word = |side: &str| !side.trim().contains(' ');
+    text.split(['\n', '&', '?', ';', ',']).any(|part| {
+        let with_equals_sign = part
+            .split(' ')
+            .chain([part])
+            .filter_map(|piece| piece.split_once('='));
+        // A colon also occurs in sentences, so it counts only between two single words.
+        let with_colon = part
+            .split_once(':')
+            .filter(|(name, value)| is_one_word(name) && is_one_word(value));
+        with_equals_sign
+            .chain(with_colon)
+            .any(|(name, value)| has_secret_name(name, value))
+    })
 }
 
 /// Returns whether a key is in a folder for secrets, or the keyring covers it or its counterpart in another environment.
 pub(crate) fn is_place_for_secrets(key: &str, keyring: Option<&Keyring>) -> bool {
-    let is_counterpart = |key: &str, pattern: &str| {
-        let parts = Vec::from_iter(pattern.trim_end_matches(['*', '/']).split('/'));
-        let equal = Vec::from_iter(parts.iter().zip(key.split('/')).map(|(one, other)| *one == other));
-        equal.get(parts.len() - 1) == Some(&true) && equal.iter().filter(|it| !**it).count() == 1
-    };
+    let mut segments = key.split(['/', '.']);
+    if segments.any(|segment| matches!(segment, "secret" | "secrets" | "credentials")) {
+        return true;
+    }
+
+    let Some(keyring) = keyring else { return false };
     let is_covered = |key: &[u8]| {
-        keyring.is_some_and(|ring| {
-            ring.covers(key)
-                || ring
-                    .patterns()
-                    .iter()
-                    .any(|it| is_counterpart(&shown(key), it.as_str()))
-        })
+        keyring.covers(key)
+            || keyring
+                .patterns()
+                .iter()
+                .any(|pattern| is_counterpart(&shown(key), pattern.as_str()))
     };
-    key.split(['/', '.'])
-        .any(|it| matches!(it, "secret" | "secrets" | "credentials"))
-        || is_covered(key.as_bytes())
-        || crate::facts::documents(key.as_bytes()).any(|it| is_covered(it.0))
+    // The name may also be a path in a covered document.
+    is_covered(key.as_bytes()) || documents(key.as_bytes()).any(|(document, _)| is_covered(document))
+}
+
+/// Returns whether a key differs from a pattern in exactly one segment, which is not the pattern's last.
+/// For example, `/shop/staging/db` is a counterpart of `/shop/prod/db`.
+fn is_counterpart(key: &str, pattern: &str) -> bool {
+    let pattern_segments = Vec::from_iter(pattern.trim_end_matches(['*', '/']).split('/'));
+    let pairs = pattern_segments.iter().zip(key.split('/'));
+    let agreements = Vec::from_iter(pairs.map(|(of_pattern, of_key)| *of_pattern == of_key));
+
+    let last_agrees = agreements.get(pattern_segments.len() - 1) == Some(&true);
+    last_agrees && agreements.iter().filter(|&&agrees| !agrees).count() == 1
 }
 
 /// Returns a difference as a writer may print it into a log. Its key follows `prefix`, and may end in a path.
@@ -216,35 +272,42 @@ pub fn without_likely_secrets(
     keyring: Option<&Keyring>,
 ) -> KeyDifference {
     let name = shown(&[prefix, &difference.key].concat());
-    let hides_all = is_place_for_secrets(&name, keyring);
-    let parse = |value: &Option<Bytes>| {
-        value
-            .as_deref()
-            .filter(|it| !is_envelope(it))
-            .and_then(document)
-            .filter(|it| !it.is_sealed())
-    };
-    let (old, new) = (parse(&difference.before), parse(&difference.after));
-    let variable = Name::of_key(name.as_bytes()).map(|it| shown(it.1));
+    let is_secret_place = is_place_for_secrets(&name, keyring);
+    let variable = Name::of_key(name.as_bytes()).map(|(_, variable)| shown(variable));
     let is_exposed = |value: &Bytes| {
-        variable
-            .as_ref()
-            .is_some_and(|name| Stored::parse(value).is_ok_and(|it| is_exposed_variable(name, &it)))
+        let Some(variable) = &variable else { return false };
+        Stored::parse(value).is_ok_and(|stored| is_exposed_variable(variable, &stored))
     };
-    // A value without secrets keeps its bytes.
-    let side = |stored: &Option<Bytes>, value: &Option<Value>, old| {
-        let hides_all = hides_all || stored.as_ref().is_some_and(is_exposed);
-        let hidden = value.as_ref().map(|it| hide(&name, it, old, hides_all));
-        match hidden.filter(|it| Some(it) != value.as_ref()) {
-            Some(hidden) => Some(hidden.to_json().into()),
-            None => stored.clone(),
+
+    // A sealed value, and a value without secrets, keep their bytes.
+    let masked_side = |stored: &Option<Bytes>, parsed: Option<&Value>, earlier: Option<&Value>| {
+        let Some(parsed) = parsed else {
+            return stored.clone();
+        };
+        let hides_all = is_secret_place || stored.as_ref().is_some_and(is_exposed);
+        let masked = hide_in_document(&name, parsed, earlier, hides_all);
+        if masked == *parsed {
+            stored.clone()
+        } else {
+            Some(masked.to_json().into())
         }
     };
+
+    let old = difference.before.as_deref().and_then(unsealed_document);
+    let new = difference.after.as_deref().and_then(unsealed_document);
     KeyDifference {
-        before: side(&difference.before, &old, None),
-        after: side(&difference.after, &new, old.as_ref()),
+        before: masked_side(&difference.before, old.as_ref(), None),
+        after: masked_side(&difference.after, new.as_ref(), old.as_ref()),
         ..difference.clone()
     }
+}
+
+/// Parses a value, unless it is encrypted.
+fn unsealed_document(value: &[u8]) -> Option<Value> {
+    if is_envelope(value) {
+        return None;
+    }
+    document(value).filter(|parsed| !parsed.is_sealed())
 }
 
 /// Returns what stands for a secret, and says whether it has changed.
@@ -252,38 +315,30 @@ pub fn mark(is_changed: bool) -> Value {
     Value::String(if is_changed { "<hidden, changed>" } else { HIDDEN }.to_owned())
 }
 
-pub(crate) fn hide(name: &str, value: &Value, old: Option<&Value>, hides_all: bool) -> Value {
+/// Copies a document with a [`mark`] in place of each likely secret, or of every scalar if it `hides_all`.
+pub(crate) fn hide_in_document(name: &str, value: &Value, old: Option<&Value>, hides_all: bool) -> Value {
     match value {
-        Value::Object(new) => {
-            let old = members(old);
-            let member = |member @ (own, it): &(String, Value)| {
-                (
-                    own.clone(),
-                    hide(
-                        telling_name(name, new, member),
-                        it,
-                        old.get(own.as_str()).copied(),
-                        hides_all,
-                    ),
-                )
+        Value::Object(new_members) => {
+            let old_members = members(old);
+            let hide_member = |member @ (key, new): &(String, Value)| {
+                let name = name_of_member(name, new_members, member);
+                let old = old_members.get(key.as_str()).copied();
+                (key.clone(), hide_in_document(name, new, old, hides_all))
             };
-            Value::Object(new.iter().map(member).collect())
+            Value::Object(new_members.iter().map(hide_member).collect())
         }
-        Value::Array(new) => {
-            let old = if let Some(Value::Array(old)) = old {
-                &old[..]
-            } else {
-                &[]
+        Value::Array(new_items) => {
+            let old_items = match old {
+                Some(Value::Array(items)) => &items[..],
+                _ => &[],
             };
-            Value::Array(
-                (0..)
-                    .zip(new)
-                    .map(|(at, it): (usize, _)| hide(name_of_items(name), it, old.get(at), hides_all))
-                    .collect(),
-            )
+            let hide_item = |(index, new): (usize, &Value)| {
+                hide_in_document(name_of_items(name), new, old_items.get(index), hides_all)
+            };
+            Value::Array(new_items.iter().enumerate().map(hide_item).collect())
         }
-        _ if !hides_all && !is_likely(name, value) => value.clone(),
-        _ => mark(old.is_some_and(|old| old != value)),
+        _ if hides_all || is_likely_secret(name, value) => mark(old.is_some_and(|old| old != value)),
+        _ => value.clone(),
     }
 }
 
@@ -305,7 +360,7 @@ mod tests {
             "mysql://app:a/hunter@db/shop",
         ] {
             assert!(
-                !hide("k", &document(value.as_bytes()).unwrap(), None, false)
+                !hide_in_document("k", &document(value.as_bytes()).unwrap(), None, false)
                     .to_json()
                     .contains("hunter"),
                 "{value}"
@@ -322,9 +377,9 @@ mod tests {
             PASSWORD_MIN_LENGTH=12 TOKEN_URL=https://a.test/oauth2/token max_tokens=100000 bypass=yes passwords=users \
             DB_PASSWORD_FILE=/run/secrets/db1 repository=ssh://git@a.test/shop from=shop@a.test url=https://a.test:8/@b";
         for (cases, expected) in [(secrets, true), (others, false)] {
-            for (name, text) in cases.split(' ').map(|it| it.split_once('=').unwrap()) {
+            for (name, text) in cases.split(' ').map(|case| case.split_once('=').unwrap()) {
                 assert_eq!(
-                    is_likely(name, &document(text.as_bytes()).unwrap()),
+                    is_likely_secret(name, &document(text.as_bytes()).unwrap()),
                     expected,
                     "{name}={text}"
                 );

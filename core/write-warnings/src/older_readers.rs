@@ -1,4 +1,7 @@
-//! Hosts that are too old for an environment.
+//! Checks whether the hosts of a cluster are recent enough for a new environment.
+//!
+//! Environments exist since version 0.4. Older versions take their variables for ordinary keys, so a program that reads
+//! the whole prefix can fail on an encrypted variable.
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::fleet::Host;
@@ -10,26 +13,28 @@ pub fn is_recent(version: &str) -> bool {
     is_at_least(version, [0, 4])
 }
 
-/// Compares a version with the major and minor number of a release.
+/// Returns whether a version is the release with this major and minor number, or a later one.
 pub fn is_at_least(version: &str, release: [u32; 2]) -> bool {
     version
         .split('.')
-        .map_while(|it| it.parse::<u32>().ok())
+        .map_while(|number| number.parse::<u32>().ok())
         .ge(release)
 }
 
-/// Versions before 0.4 take variables for ordinary keys, so a read of their whole prefix can fail on a secret. Refuses a
-/// new environment beside such a host, and otherwise warns, because hosts do not report their extensions.
+/// Refuses a new environment if a running host is too old for it. Otherwise it still returns a warning, because hosts
+/// report only the version of their agent, and not those of the extensions that programs have loaded.
 pub fn older_readers(environment: &Name, mut hosts: Vec<Host>) -> Result<String, Message> {
     let prefix = environment.prefix();
     let risk =
         format!("programs that read all of {prefix} with a version before 0.4 may fail on its variables");
-    hosts.retain(|it| !it.is_stopped && !it.is_silent() && !is_recent(&it.version));
-    match listed(hosts.into_iter().map(|it| it.name)) {
-        old if old.is_empty() => Ok(format!(
-            "{risk}; restart any that have run since before the upgrade"
-        )),
-        old => Err(cause!("{environment} is not created, because {risk}")
-            .hint(format!("choose an unused name, or upgrade {old}"))),
+
+    hosts.retain(|host| !host.is_stopped && !host.is_silent() && !is_recent(&host.version));
+    let old_hosts = listed(hosts.into_iter().map(|host| host.name));
+    if !old_hosts.is_empty() {
+        let refusal = cause!("{environment} is not created, because {risk}");
+        return Err(refusal.hint(format!("choose an unused name, or upgrade {old_hosts}")));
     }
+    Ok(format!(
+        "{risk}; restart any that have run since before the upgrade"
+    ))
 }

@@ -1,101 +1,99 @@
-//! Writes of a key for which a change is scheduled, and copies of temporary values.
+//! Finds writes that interfere with a scheduled change set.
+//!
+//! A change set is a stored proposal, which may have a start and an end. A write in the meantime can make its start
+//! fail, or outlast its end. The server predicts each key's values as a [`Timeline`], which this rule examines.
 
-use cfgstore_client::seal::Keyring;
+use bytes::Bytes;
 use cfgstore_client::{Timeline, TimelineOutcome, TimelineStep, TimelineStepKind};
 use cfgstore_promotion::is_off;
 
 use crate::facts::Facts;
-use crate::timeline::{lines, utc};
-use crate::warning::{Kind, Warning, shown};
 
-pub(crate) fn check(facts: &Facts, keyring: Option<&Keyring>) -> Vec<Warning> {
-    let mut warnings = Vec::new();
-    for (id, key) in &facts.temporary {
-        let cause = format!(
-            "this copies {} as change set {id} has set it for a while, and the copy has no end",
-            shown(key)
-        );
-        warnings.push(Warning::new(Kind::Scheduled, key, cause));
+pub(crate) enum ScheduleFinding<'a> {
+    /// The write makes a permanent copy of a value that a change set has set for a while.
+    CopiesTemporaryValue { change_set: i64, key: &'a Bytes },
+    /// A change set is going to start or end on the written key.
+    NextStep {
+        key: &'a Bytes,
+        step: &'a TimelineStep,
+        effect: StepEffect,
+    },
+    /// The values that the key will have. If the write `is_made` already, they begin with the value before it.
+    ValuesOverTime { timeline: Timeline, is_made: bool },
+}
+
+/// What the next step of a change set means for the writer.
+pub(crate) enum StepEffect {
+    /// The write turns a feature flag off, and the start turns it on again.
+    TurnsFlagOn,
+    /// The start is merged field by field, so it fails only if the write changes the same field.
+    FailsOnSameField,
+    /// The start is not merged, so any write makes it fail.
+    FailsOnAnyWrite,
+    /// The end restores the earlier value, except in the fields that have been edited since.
+    RestoresUneditedFields,
+}
+
+pub(crate) fn check(facts: &Facts) -> Vec<ScheduleFinding<'_>> {
+    let mut findings = Vec::new();
+    for (change_set, key) in &facts.temporary {
+        findings.push(ScheduleFinding::CopiesTemporaryValue {
+            change_set: *change_set,
+            key,
+        });
     }
-    for timeline @ Timeline { steps, .. } in &facts.timelines {
-        // One sentence for each change set is enough.
-        let is_next =
-            |step: &&TimelineStep| steps.iter().find(|it| it.change_set == step.change_set) == Some(step);
-        warnings.extend(
-            steps
-                .iter()
-                .filter(is_next)
-                .filter_map(|step| warning(timeline, step)),
-        );
-        if !timeline.lacks_values && steps.iter().any(|it| it.change_set != 0) {
-            warnings.push(values(timeline.clone(), facts, keyring));
+
+    for timeline @ Timeline { key, steps, .. } in &facts.timelines {
+        for step in steps {
+            // One warning for each change set is enough.
+            let first_of_change_set = steps.iter().find(|other| other.change_set == step.change_set);
+            if first_of_change_set == Some(step)
+                && let Some(effect) = effect_of(step, timeline)
+            {
+                findings.push(ScheduleFinding::NextStep { key, step, effect });
+            }
+        }
+
+        let has_change_set = steps.iter().any(|step| step.change_set != 0);
+        if !timeline.lacks_values && has_change_set {
+            findings.push(values_over_time(timeline.clone(), facts));
         }
     }
-    warnings
+    findings
 }
 
-fn values(mut timeline: Timeline, facts: &Facts, keyring: Option<&Keyring>) -> Warning {
-    let mut first_label = "now";
-    // The write has been made already.
-    if timeline.steps[0].kind() != TimelineStepKind::Write {
-        let value = std::mem::replace(&mut timeline.now, facts.value(&timeline.key).cloned());
-        timeline.steps.insert(
-            0,
-            TimelineStep {
-                value,
-                ..TimelineStep::default()
-            },
-        );
-        first_label = "before";
+fn values_over_time(mut timeline: Timeline, facts: &Facts) -> ScheduleFinding<'static> {
+    // If the write has been made already, the timeline begins with its result. That becomes the first step instead.
+    let is_made = timeline.steps[0].kind() != TimelineStepKind::Write;
+    if is_made {
+        let before_write = facts.value(&timeline.key).cloned();
+        let written = std::mem::replace(&mut timeline.now, before_write);
+        let write = TimelineStep {
+            value: written,
+            ..TimelineStep::default()
+        };
+        timeline.steps.insert(0, write);
     }
-    Warning {
-        kind: Kind::ValuesOverTime,
-        cause: lines(&timeline, None, first_label, keyring, false).join("\n"),
-        key: timeline.key,
-        hint: None,
-    }
+    ScheduleFinding::ValuesOverTime { timeline, is_made }
 }
 
-fn warning(Timeline { key, now, steps, .. }: &Timeline, step: &TimelineStep) -> Option<Warning> {
-    let written = steps
+/// Returns `None` for the step that is the write itself.
+fn effect_of(step: &TimelineStep, timeline: &Timeline) -> Option<StepEffect> {
+    let write = timeline
+        .steps
         .iter()
-        .find(|it| it.kind() == TimelineStepKind::Write)
-        .map_or(now, |it| &it.value);
-    let turns_on = is_off(key, written)
+        .find(|other| other.kind() == TimelineStepKind::Write);
+    let written = write.map_or(&timeline.now, |write| &write.value);
+    let turns_flag_on = is_off(&timeline.key, written)
         && step.value.is_some()
-        && !is_off(key, &step.value)
+        && !is_off(&timeline.key, &step.value)
         && step.outcome() != TimelineOutcome::Conflict;
-    let (kind, verb, effect) = match step.kind() {
-        TimelineStepKind::Write => return None,
-        TimelineStepKind::Start if step.merges && turns_on => (
-            Kind::Scheduled,
-            "change",
-            "the flag is then on again, unless you unschedule it",
-        ),
-        TimelineStepKind::Start if step.merges => {
-            (Kind::Scheduled, "change", "it fails if you change the same field")
-        }
-        TimelineStepKind::Start => (
-            Kind::BreaksSchedule,
-            "change",
-            "any write of that key makes it fail",
-        ),
-        TimelineStepKind::End => (
-            Kind::Scheduled,
-            "restore",
-            "your value stays if you change the same field",
-        ),
-    };
-    let (id, name, time) = (step.change_set, shown(key), utc(step.at_unix_ms));
-    let warning = Warning::new(
-        kind,
-        key,
-        format!("change set {id} is scheduled to {verb} {name} at {time}; {effect}"),
-    );
-    Some(match step.outcome() {
-        TimelineOutcome::KeepsEdit => warning.with_hint(format!(
-            "if yours is to end too, restore the temporary value and amend change set {id}"
-        )),
-        _ => warning,
-    })
+
+    match step.kind() {
+        TimelineStepKind::Write => None,
+        TimelineStepKind::Start if step.merges && turns_flag_on => Some(StepEffect::TurnsFlagOn),
+        TimelineStepKind::Start if step.merges => Some(StepEffect::FailsOnSameField),
+        TimelineStepKind::Start => Some(StepEffect::FailsOnAnyWrite),
+        TimelineStepKind::End => Some(StepEffect::RestoresUneditedFields),
+    }
 }

@@ -4,12 +4,13 @@
 
 use cfgstore_client::environment::{Part, Text};
 
-use crate::likely_secrets::{OTHER_KEYS, contains_secret, has_secret_name, is_in, is_secret_word, words};
+use crate::likely_secrets::{HARMLESS_KEYS, contains_secret, has_secret_name, is_in, is_secret_word, words};
 
-/// Stands for a reference. `likely_secrets` takes no value that begins like this for a secret.
+/// Replaces a reference such as `${DB_PASSWORD}`. `likely_secrets` takes no value that begins like this for a secret.
 const REFERENCE: &str = "${}";
-/// These suggest a credential anywhere in a name.
+/// These words suggest a credential anywhere in a name.
 const SUSPECTS: &str = "webhook hook psk pin passcode passwort pswd cred hmac mnemonic bearer";
+/// These words suggest a credential only at the end of a name.
 const LAST_SUSPECTS: &str =
     "auth jwt license licence signature seed nonce hash sid pat sk private api cert certificate";
 /// A name that ends in one of these describes a credential, as `PASSWORD_MIN_LENGTH` does.
@@ -17,65 +18,81 @@ const PROPERTIES: &str = "algo algorithm attribute broker cipher claim class con
     email enabled endpoint expiration expire expiry field file format header host length lifetime method mode model name \
     path policy port prefix provider queue region scope size storage store table timeout ttl type uri url user username \
     validity version";
-/// The values of these look random, and are no secrets.
+/// A name that ends in one of these has a value that may look random, but is no secret.
 const IDENTIFIERS: &str = "arn bucket commit dir domain host hostname prefix release revision sha version";
-/// In other URLs, a user without a password is rather a token.
+/// With these schemes, `name@host` has an ordinary user. With others, a user without a password is probably a token.
 const SCHEMES_WITH_USERS: &str = "ssh sftp ftp git mysql mariadb pgsql postgres postgresql";
 
 /// Returns whether an environment encrypts a variable by default. An empty password counts, and a reference to one does not.
 pub fn is_secret_variable(name: &str, text: &Text) -> bool {
-    let own = String::from_iter(text.parts().iter().map(|part| match part {
-        Part::Reference { default, .. } if default.is_empty() => REFERENCE,
-        Part::Literal(text) | Part::Reference { default: text, .. } => text,
-    }));
+    let own_text = without_references(text);
+    // Between references, a colon or the scheme of an `Authorization` header reveals nothing, and neither does no text.
     let only_refers =
-        text.as_literal().is_none() && is_in(" : bearer basic", own.replace(REFERENCE, "").trim());
-    if only_refers || is_in("true false yes no on off 0 1", &own) {
+        text.as_literal().is_none() && is_in(" : bearer basic", own_text.replace(REFERENCE, "").trim());
+    if only_refers || is_in("true false yes no on off 0 1", &own_text) {
         return false;
     }
-    let (own, words) = (without_referenced_logins(&own), words(name));
-    let is_identifier = words.last().is_some_and(|it| is_in(IDENTIFIERS, it));
+
+    let own_text = without_referenced_logins(&own_text);
+    let words = words(name);
+    let name_ends_in = |list| words.last().is_some_and(|last| is_in(list, last));
+
+    // With a stand-in for the value, the name alone decides, so that an empty password counts too.
     has_secret_name(name, "text")
-        || has_suspect_name(&words, &own)
-        || contains_secret(&own)
-        || has_auth_parameter(&own)
-        || has_login(&own, words.last().is_some_and(|it| is_in("dsn url", it)))
-        || !is_identifier
-            && own
-                .split(|it: char| !it.is_ascii_alphanumeric() && !"+-_".contains(it))
-                .any(is_random)
+        || has_suspect_name(&words, &own_text)
+        || contains_secret(&own_text)
+        || has_auth_parameter(&own_text)
+        || has_login(&own_text, name_ends_in("dsn url"))
+        || (!name_ends_in(IDENTIFIERS) && has_random_word(&own_text))
 }
 
+/// Returns the text that a variable holds itself. A reference becomes its default, or [`REFERENCE`] if it has none.
+fn without_references(text: &Text) -> String {
+    String::from_iter(text.parts().iter().map(|part| match part {
+        Part::Reference { default, .. } if default.is_empty() => REFERENCE,
+        Part::Literal(text) | Part::Reference { default: text, .. } => text,
+    }))
+}
+
+/// Returns whether the words of a name suggest a credential. The last word decides how much the others count.
 fn has_suspect_name(words: &[String], text: &str) -> bool {
     let Some(last) = words.last() else { return false };
-    let has = |list| words.iter().any(|it| is_in(list, it));
+    let has_word_from = |list| words.iter().any(|word| is_in(list, word));
     let is_suspect = |word: &str| {
+        let ends_like_password = ["pass", "pw", "pwd", "salt"]
+            .iter()
+            .any(|ending| word.ends_with(ending));
         is_secret_word(word)
             || is_in(SUSPECTS, word)
-            || word.ends_with("key") && !has(OTHER_KEYS)
-            || ["pass", "pw", "pwd", "salt"].iter().any(|it| word.ends_with(it)) && word != "bypass"
+            || (word.ends_with("key") && !has_word_from(HARMLESS_KEYS))
+            || (ends_like_password && word != "bypass")
     };
+    let is_suspect_or_plural =
+        |word: &String| is_suspect(word) || word.strip_suffix('s').is_some_and(is_suspect);
+    let is_short_number = text.len() < 7 && text.parse::<i32>().is_ok();
+
     match last.as_str() {
-        "url" | "uri" | "endpoint" => has("webhook hook slack discord"),
+        "url" | "uri" | "endpoint" => has_word_from("webhook hook slack discord"),
+        // A DSN that has a value is judged by that value.
         "dsn" => text.is_empty(),
         _ if is_in(PROPERTIES, last) => false,
-        _ if text.len() < 7 && text.parse::<i32>().is_ok() => is_suspect(last),
-        _ => {
-            is_in(LAST_SUSPECTS, last) && !text.contains("://")
-                || words
-                    .iter()
-                    .any(|it| is_suspect(it) || it.strip_suffix('s').is_some_and(is_suspect))
-        }
+        _ if is_short_number => is_suspect(last),
+        _ if is_in(LAST_SUSPECTS, last) && !text.contains("://") => true,
+        _ => words.iter().any(is_suspect_or_plural),
     }
 }
 
+/// Removes each login whose secret is a reference, as in `mysql://app:${DB_PASSWORD}@db`.
 fn without_referenced_logins(text: &str) -> String {
-    let parts = text.split("://").map(|part| match part.split_once("${}@") {
-        Some((user, rest))
-            if user.is_empty() || user.find(':') == Some(user.len() - 1) && !is_random(user) =>
-        {
-            rest
+    let is_harmless = |user: &str| {
+        if user.is_empty() {
+            return true;
         }
+        let ends_at_first_colon = user.find(':') == Some(user.len() - 1);
+        ends_at_first_colon && !is_random(user)
+    };
+    let parts = text.split("://").map(|part| match part.split_once("${}@") {
+        Some((user, address)) if is_harmless(user) => address,
         _ => part,
     });
     Vec::from_iter(parts).join("://")
@@ -83,35 +100,51 @@ fn without_referenced_logins(text: &str) -> String {
 
 /// Finds Redis's `?auth=password` and `&auth[]=password`.
 fn has_auth_parameter(text: &str) -> bool {
-    let mut parameters = text.split(['?', '&']).skip(1).filter_map(|it| it.split_once('='));
+    let mut parameters = text
+        .split(['?', '&'])
+        .skip(1)
+        .filter_map(|parameter| parameter.split_once('='));
     parameters.any(|(name, value)| {
         name.split(['[', '%']).next() == Some("auth") && has_secret_name("password", value)
     })
 }
 
 /// Finds `sendgrid://KEY@default`, `user:password@host` without a scheme, and Redis's `host:port:database:password`.
-fn has_login(text: &str, is_address: bool) -> bool {
-    let Some((start, _)) = text.split_once('@') else {
-        let fields = Vec::from_iter(text.split(',').next().unwrap_or_default().split(':'));
-        return matches!(fields[..], [_, port, _, last] if port.parse::<u16>().is_ok() && !is_in(" ${}", last));
+fn has_login(text: &str, is_named_as_address: bool) -> bool {
+    let Some((before_at, _)) = text.split_once('@') else {
+        return has_redis_password_field(text);
     };
-    match start.split_once("://") {
-        Some((scheme, login)) => !login.contains(['/', '?']) && !is_in(SCHEMES_WITH_USERS, scheme),
-        None => {
-            (is_address || start.contains(':'))
-                && start != "git"
-                && !start.contains(' ')
-                && !start.starts_with("mailto:")
-        }
+    if let Some((scheme, login)) = before_at.split_once("://") {
+        return !login.contains(['/', '?']) && !is_in(SCHEMES_WITH_USERS, scheme);
     }
+
+    let is_other_use_of_at =
+        before_at == "git" || before_at.contains(' ') || before_at.starts_with("mailto:");
+    (is_named_as_address || before_at.contains(':')) && !is_other_use_of_at
+}
+
+/// Finds `host:port:database:password` as the first server of a list. The password is neither empty nor a reference.
+fn has_redis_password_field(text: &str) -> bool {
+    let first_server = text.split(',').next().unwrap_or_default();
+    match Vec::from_iter(first_server.split(':'))[..] {
+        [_host, port, _database, password] => {
+            port.parse::<u16>().is_ok() && !password.is_empty() && password != REFERENCE
+        }
+        _ => false,
+    }
+}
+
+fn has_random_word(text: &str) -> bool {
+    let is_separator = |character: char| !character.is_ascii_alphanumeric() && !"+-_".contains(character);
+    text.split(is_separator).any(is_random)
 }
 
 /// Generated text changes between digits, capitals and small letters far more often than words do.
 fn is_random(word: &str) -> bool {
     let changes = word.as_bytes().windows(2).filter(|pair| {
-        pair.iter().all(u8::is_ascii_alphanumeric)
-            && (pair[0].is_ascii_digit() != pair[1].is_ascii_digit()
-                || pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase())
+        let changes_digit = pair[0].is_ascii_digit() != pair[1].is_ascii_digit();
+        let changes_case = pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase();
+        pair.iter().all(u8::is_ascii_alphanumeric) && (changes_digit || changes_case)
     });
     word.len() >= 16 && changes.count() >= 5
 }

@@ -1,7 +1,10 @@
-//! Two environments of one Laravel application must not keep their data in the same place.
+//! Warns if two environments of one Laravel application keep their data in the same place.
+//!
+//! A staging environment that was copied from production may still use its database, or take the jobs from its Redis.
+//! `places` works out where an environment's data is, and this module compares the results.
 //!
 //! The rule assumes Laravel's stock configuration. It decrypts nothing, and its warnings have no values. They are only
-//! advice, so they are no [`Warning`](crate::Warning), which can stop a write.
+//! advice, so they are plain strings instead of a [`Warning`](crate::Warning), which can stop a write.
 
 mod places;
 
@@ -12,97 +15,115 @@ use cfgstore_client::environments::Variables;
 use cfgstore_common::listed;
 use cfgstore_promotion::{Budget, Plan, Side};
 
-use places::{ADDRESSES, Data, needed, places};
+use crate::wording;
+use places::{ADDRESSES, needed_variables, places};
+pub(crate) use places::{DataKind, Overlap};
 
-/// Each is tried alone, and references can make them many.
+/// At most this many promoted variables are examined. Each is tried alone, and references can make them many.
 const MAX_CARRIED: usize = 50;
 
 /// Returns whether these are two environments of one application, as `shop/prod` and `shop/staging` are.
 pub fn are_siblings(one: &Name, other: &Name) -> bool {
-    let [first, second] = [one, other].map(|it| it.as_str().rsplit_once('/').map(|it| it.0));
-    one != other && first.is_some() && first == second
+    let [application, other_application] =
+        [one, other].map(|name| name.as_str().rsplit_once('/').map(|(application, _)| application));
+    one != other && application.is_some() && application == other_application
 }
 
 /// Warns of what an environment shares with another. Two secrets are equal only if their stored forms are.
 pub fn shared_data((name, own): (&Name, &Variables), (other, theirs): (&Name, &Variables)) -> Vec<String> {
-    let (mut warnings, theirs) = (Vec::new(), places(other, theirs));
-    let mut has_redis = false;
+    let their_places = places(other, theirs);
+    let mut warnings = Vec::new();
+    let mut has_warned_of_redis = false;
+
     for place in places(name, own) {
-        let Some(condition) = theirs.iter().find_map(|it| place.overlap(it)) else {
+        let Some(overlap) = their_places
+            .iter()
+            .find_map(|their_place| place.overlap(their_place))
+        else {
             continue;
         };
-        let (what, remedy) = match place.data {
-            Data::Database => ("a database", "its own DB_DATABASE, or its own database URL"),
-            _ if has_redis => continue,
-            Data::Redis => (
-                "a Redis and its prefix, so each can take the other's jobs and sessions",
-                "its own REDIS_PREFIX, and with Horizon its own HORIZON_PREFIX",
-            ),
-            Data::Cache => (
-                "a Redis and its prefix, so each gets the other's cache and locks",
-                "its own REDIS_PREFIX",
-            ),
-            Data::Horizon => (
-                "a Redis and Horizon's prefix",
-                "its own HORIZON_PREFIX if you use Horizon",
-            ),
-        };
-        has_redis |= place.data != Data::Database;
-        warnings.push(format!(
-            "{condition}{name} and {other} share {what}; give the newer environment {remedy}"
-        ));
+        // Everything but the database is in Redis, for which one warning is enough.
+        if place.data != DataKind::Database {
+            if has_warned_of_redis {
+                continue;
+            }
+            has_warned_of_redis = true;
+        }
+        warnings.push(wording::shared_place(name, other, place.data, overlap));
     }
     warnings
 }
 
-/// Warns of the changes with which a promotion points its target to other data.
+/// The new value of a variable. `None` deletes it.
+type VariableChange = (String, Option<Stored>);
+
+/// Warns of the changes with which a promotion points its target to other data. A promotion copies changes from the
+/// `source`, such as staging, to the `target`, such as production.
 pub fn carried_data(plan: &Plan, source: &Side, target: &Side, budget: Budget) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (environment, changes) in changes_by_environment(plan, target, budget) {
+        let before = variables_of(target, &environment);
+        let after = with_changes(&before, changes);
+
+        let carried = listed(variables_that_move_data(&environment, &before, &after));
+        if !carried.is_empty() {
+            warnings.push(wording::promoted_addresses(&carried, &environment));
+        } else if let Some(sibling) = environment_in_source(&environment, source, target) {
+            // No address changes, but a new driver may begin to use settings that were equal all along.
+            let theirs = variables_of(source, &sibling);
+            let shared_before = shared_data((&environment, &before), (&sibling, &theirs));
+            let shared_after = shared_data((&environment, &after), (&sibling, &theirs));
+            let added = shared_after
+                .iter()
+                .filter(|warning| !shared_before.contains(warning));
+            warnings.extend(added.map(|warning| format!("after the promotion, {warning}")));
+        }
+    }
+    warnings
+}
+
+/// Returns the variables that a promotion changes, for each environment of its target.
+fn changes_by_environment(plan: &Plan, target: &Side, budget: Budget) -> BTreeMap<Name, Vec<VariableChange>> {
     let mut changes = BTreeMap::<_, Vec<_>>::new();
-    for key in plan.changed() {
-        if let Some((environment, name)) = target.variable(&key.key)
-            && let Ok(value) = key.merged(budget)
+    for planned in plan.changed() {
+        if let Some((environment, name)) = target.variable(&planned.key)
+            && let Ok(merged) = planned.merged(budget)
         {
             let name = String::from_utf8_lossy(name).into_owned();
-            let value = value.and_then(|it| Stored::parse(&it).ok());
+            let value = merged.and_then(|value| Stored::parse(&value).ok());
             changes.entry(environment).or_default().push((name, value));
         }
     }
-    let mut warnings = Vec::new();
-    for (environment, changes) in changes {
-        let before = variables(target, &environment);
-        let after = changed(&before, changes);
-        let carried = listed(moving(&environment, &before, &after));
-        if !carried.is_empty() {
-            warnings.push(format!(
-                "promoting {carried} changes the database, Redis or prefix that {environment} uses; leave out what \
-                 must differ between environments"
-            ));
-        } else if let Some(rest) = environment.folder().as_bytes().strip_prefix(&target.prefix[..])
-            && let Some((other, _)) = source.variable(&[&source.prefix[..], rest].concat())
-        {
-            // A new driver begins to use settings that were equal all along.
-            let theirs = variables(source, &other);
-            let [old, new] = [&before, &after].map(|it| shared_data((&environment, it), (&other, &theirs)));
-            let added = new.iter().filter(|it| !old.contains(it));
-            warnings.extend(added.map(|it| format!("after the promotion, {it}")));
-        }
-    }
-    warnings
+    changes
 }
 
-/// Returns the changed variables without which the data would be somewhere else.
-fn moving(environment: &Name, before: &Variables, after: &Variables) -> Vec<String> {
-    let (mut candidates, result) = (needed(ADDRESSES, before), places(environment, after));
-    candidates.extend(needed(ADDRESSES, after));
+/// Returns the environment that has the same place below the source's prefix as `environment` has below the target's.
+fn environment_in_source(environment: &Name, source: &Side, target: &Side) -> Option<Name> {
+    let folder = environment.folder();
+    let relative = folder.as_bytes().strip_prefix(&target.prefix[..])?;
+    let (sibling, _) = source.variable(&[&source.prefix[..], relative].concat())?;
+    Some(sibling)
+}
+
+/// Returns the changed variables without whose change the data would be somewhere else.
+fn variables_that_move_data(environment: &Name, before: &Variables, after: &Variables) -> Vec<String> {
+    let mut candidates = needed_variables(ADDRESSES, before);
+    candidates.extend(needed_variables(ADDRESSES, after));
     candidates.retain(|name, _| before.get(name) != after.get(name));
-    let moves = |name: &String| {
-        let without = changed(after, vec![(name.clone(), before.get(name).cloned())]);
-        places(environment, &without) != result
+
+    let places_after = places(environment, after);
+    let moves_data = |name: &String| {
+        let reverted = with_changes(after, vec![(name.clone(), before.get(name).cloned())]);
+        places(environment, &reverted) != places_after
     };
-    candidates.into_keys().take(MAX_CARRIED).filter(moves).collect()
+    candidates
+        .into_keys()
+        .take(MAX_CARRIED)
+        .filter(moves_data)
+        .collect()
 }
 
-fn changed(variables: &Variables, changes: Vec<(String, Option<Stored>)>) -> Variables {
+fn with_changes(variables: &Variables, changes: Vec<VariableChange>) -> Variables {
     let mut variables = variables.clone();
     for (name, value) in changes {
         match value {
@@ -113,11 +134,11 @@ fn changed(variables: &Variables, changes: Vec<(String, Option<Stored>)>) -> Var
     variables
 }
 
-fn variables(side: &Side, environment: &Name) -> Variables {
+fn variables_of(side: &Side, environment: &Name) -> Variables {
     let folder = environment.folder();
-    let all = side.entries.iter().filter_map(|it| {
-        let name = str::from_utf8(it.key.strip_prefix(folder.as_bytes())?).ok()?;
-        Some((name.to_owned(), Stored::parse(&it.value).ok()?))
+    let variables = side.entries.iter().filter_map(|entry| {
+        let name = str::from_utf8(entry.key.strip_prefix(folder.as_bytes())?).ok()?;
+        Some((name.to_owned(), Stored::parse(&entry.value).ok()?))
     });
-    all.collect()
+    variables.collect()
 }

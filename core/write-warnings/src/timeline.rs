@@ -1,28 +1,30 @@
 //! Puts a key's values over time into words.
+//!
+//! A [`Timeline`] has a key's present value, and its value after each coming step: a write, or the start or end of a
+//! scheduled change set. Each value becomes one line, in which secrets are hidden and long documents are shortened.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use cfgstore_client::paths::json;
 use cfgstore_client::seal::{Keyring, is_envelope};
-use cfgstore_client::{
-    KeyDifference, Timeline, TimelineOutcome as Outcome, TimelineStep, TimelineStepKind as Kind,
-};
+use cfgstore_client::{KeyDifference, Timeline, TimelineOutcome, TimelineStep, TimelineStepKind};
 use cfgstore_common::printable;
 use cfgstore_documents::{Value, diff};
 use cfgstore_flags::FlagChange;
 use chrono::{DateTime, SecondsFormat};
 
+use crate::change::plaintext;
 use crate::likely_secrets::without_likely_secrets;
 use crate::warning::shown;
 
 /// Of a longer document, only the paths that vary are shown.
 const MAX_WHOLE_BYTES: usize = 200;
-/// Each path searches every version.
+/// If more paths vary, the documents are shown whole, because each path costs a search in every version.
 const MAX_PATHS: usize = 100;
 
-/// Returns a heading, a line for the present value, and one for each step. They hide secrets, unless it `reveals` them.
-/// Of a long document, they have the paths that vary, or that differ from the `proposed` value.
+/// Returns a heading, a line for the present value, and one for each step. Secrets are hidden, unless `reveals` is set.
+/// Of a long document, the lines have the paths that vary, or that differ from the `proposed` value.
 pub fn over_time(
     timeline: &Timeline,
     proposed: Option<&[u8]>,
@@ -32,47 +34,43 @@ pub fn over_time(
     lines(timeline, proposed, "now", keyring, reveals)
 }
 
+/// Like [`over_time`], with another label for the first value.
 pub(crate) fn lines(
-    Timeline {
-        key,
-        now,
-        steps,
-        is_cut,
-        ..
-    }: &Timeline,
+    timeline: &Timeline,
     proposed: Option<&[u8]>,
     first_label: &str,
     keyring: Option<&Keyring>,
     reveals: bool,
 ) -> Vec<String> {
-    let visible = |value: &Option<Bytes>| {
-        let change = KeyDifference {
+    let Timeline { key, now, steps, .. } = timeline;
+    let visible_form = |value: &Option<Bytes>| {
+        if reveals {
+            let value = value.as_ref()?;
+            return plaintext(key, value, keyring).or_else(|| Some(value.clone()));
+        }
+        let difference = KeyDifference {
             key: key.clone(),
             before: now.clone(),
             after: value.clone(),
             unopened: None,
         };
-        match reveals {
-            true => crate::change::plaintext(key, value.as_ref()?, keyring).or(change.after),
-            false => without_likely_secrets(b"", &change, keyring).after,
-        }
+        without_likely_secrets(b"", &difference, keyring).after
     };
-    let versions = Vec::from_iter(
-        [now]
-            .into_iter()
-            .chain(steps.iter().map(|it| &it.value))
-            .map(visible),
-    );
-    let labels = [first_label.to_owned()]
-        .into_iter()
-        .chain(steps.iter().map(label));
+
+    let mut labels = vec![first_label.to_owned()];
+    let mut versions = vec![visible_form(now)];
+    for step in steps {
+        labels.push(label(step));
+        versions.push(visible_form(&step.value));
+    }
+
     let mut lines = vec![format!("{} over time:", printable(&shown(key)))];
-    lines.extend(
-        labels
-            .zip(texts(key, &versions, proposed))
-            .map(|(label, text)| format!("    {label}: {}", printable(&text))),
-    );
-    lines.extend(is_cut.then(|| "    later steps are left out".to_owned()));
+    for (label, text) in labels.iter().zip(texts(key, &versions, proposed)) {
+        lines.push(format!("    {label}: {}", printable(&text)));
+    }
+    if timeline.is_cut {
+        lines.push("    later steps are left out".to_owned());
+    }
     lines
 }
 
@@ -85,83 +83,110 @@ pub fn utc(unix_ms: i64) -> String {
 }
 
 fn label(step: &TimelineStep) -> String {
-    let (id, time) = (step.change_set, utc(step.at_unix_ms));
+    let id = step.change_set;
+    let time = utc(step.at_unix_ms);
     let event = match step.kind() {
-        Kind::Write => "after this change".to_owned(),
-        Kind::Start => format!("{time}, change set {id} starts"),
-        Kind::End => format!("{time}, change set {id} ends"),
+        TimelineStepKind::Write => "after this change".to_owned(),
+        TimelineStepKind::Start => format!("{time}, change set {id} starts"),
+        TimelineStepKind::End => format!("{time}, change set {id} ends"),
     };
-    event
-        + match step.outcome() {
-            Outcome::Applies => "",
-            Outcome::Conflict => " (fails with a conflict)",
-            Outcome::HeldBack => " (held back until this value is approved)",
-            Outcome::NeedsApproval => " (once it is approved)",
-            Outcome::Waits => " (waits for a running release)",
-            Outcome::KeepsEdit => " (an edited field stays)",
-            Outcome::StaysOff => " (the flag stays off)",
-        }
+    let remark = match step.outcome() {
+        TimelineOutcome::Applies => "",
+        TimelineOutcome::Conflict => " (fails with a conflict)",
+        TimelineOutcome::HeldBack => " (held back until this value is approved)",
+        TimelineOutcome::NeedsApproval => " (once it is approved)",
+        TimelineOutcome::Waits => " (waits for a running release)",
+        TimelineOutcome::KeepsEdit => " (an edited field stays)",
+        TimelineOutcome::StaysOff => " (the flag stays off)",
+    };
+    event + remark
 }
 
+/// Returns a text for each version. The first version is the present one, with which the others are compared.
 fn texts(key: &[u8], versions: &[Option<Bytes>], proposed: Option<&[u8]>) -> Vec<String> {
-    let mut documents = Vec::from_iter(versions.iter().map(|it| Value::of_stored(it.as_ref()?).ok()));
-    documents.extend(proposed.map(|it| Value::of_stored(it).ok()));
-    let is_sealed = |at: usize| {
-        versions[at].as_deref().is_some_and(is_envelope)
-            && documents[at].as_ref().is_some_and(Value::is_sealed)
+    let mut documents = Vec::from_iter(
+        versions
+            .iter()
+            .map(|version| Value::of_stored(version.as_ref()?).ok()),
+    );
+    documents.extend(proposed.map(|value| Value::of_stored(value).ok()));
+
+    let is_sealed = |index: usize| {
+        versions[index].as_deref().is_some_and(is_envelope)
+            && documents[index].as_ref().is_some_and(Value::is_sealed)
     };
-    let (is_secret, paths) = ((0..versions.len()).any(is_sealed), varying_paths(&documents));
-    let is_long = versions.iter().flatten().any(|it| it.len() > MAX_WHOLE_BYTES);
-    let text = |at: usize| {
-        let Some(value) = &versions[at] else {
+    // If one version is sealed, the plaintext of another may be the same secret.
+    let is_secret = (0..versions.len()).any(is_sealed);
+    let is_long = versions
+        .iter()
+        .flatten()
+        .any(|value| value.len() > MAX_WHOLE_BYTES);
+    let shown_paths = if is_long { varying_paths(&documents) } else { None };
+
+    let text_of_version = |index: usize| {
+        let Some(value) = &versions[index] else {
             return "(absent)".to_owned();
         };
+        let is_as_now = versions[index] == versions[0];
         if is_secret {
-            let form = if is_sealed(at) {
+            let form = if is_sealed(index) {
                 "sealed"
             } else {
                 "plaintext, hidden"
             };
-            let relation = if at == 0 {
+            let relation = if index == 0 {
                 ""
-            } else if versions[at] == versions[0] {
+            } else if is_as_now {
                 ", as now"
             } else {
                 ", another value"
             };
             return format!("({form}{relation})");
         }
-        let mut text = documents[at]
-            .as_ref()
-            .map_or_else(|| String::from_utf8_lossy(value).into_owned(), Value::to_json);
-        if let Some(paths) = paths.as_ref().filter(|_| is_long) {
-            let field = |path: &String| {
-                format!(
-                    "{path}: {}, ",
-                    json::find(text.as_bytes(), path.as_bytes())
-                        .map_or("(absent)".into(), String::from_utf8_lossy)
-                )
-            };
-            text = format!("{{{}…}}", String::from_iter(paths.iter().map(field)));
+
+        let mut text = match &documents[index] {
+            Some(document) => document.to_json(),
+            None => String::from_utf8_lossy(value).into_owned(),
+        };
+        if let Some(paths) = &shown_paths {
+            text = excerpt(&text, paths);
         }
+
+        // A feature flag is described in words. Its JSON follows only if the words leave a change out.
         let Some(flag) = FlagChange::of(key, versions[0].as_deref(), Some(value)) else {
             return text;
         };
-        let rest = (!flag.complete && versions[at] != versions[0]).then_some(text);
-        Vec::from_iter(flag.after.into_iter().chain(flag.details).chain(rest)).join("; ")
+        let mut parts = Vec::from_iter(flag.after.into_iter().chain(flag.details));
+        if !flag.complete && !is_as_now {
+            parts.push(text);
+        }
+        parts.join("; ")
     };
-    (0..versions.len()).map(text).collect()
+    (0..versions.len()).map(text_of_version).collect()
 }
 
-/// Returns `None` if the versions must be shown whole.
+/// Shortens a document to the values at some paths.
+fn excerpt(document: &str, paths: &BTreeSet<String>) -> String {
+    let field = |path: &String| {
+        let value = json::find(document.as_bytes(), path.as_bytes());
+        format!(
+            "{path}: {}, ",
+            value.map_or("(absent)".into(), String::from_utf8_lossy)
+        )
+    };
+    format!("{{{}…}}", String::from_iter(paths.iter().map(field)))
+}
+
+/// Returns the paths at which consecutive documents differ, or `None` if the documents must be shown whole.
 fn varying_paths(documents: &[Option<Value>]) -> Option<BTreeSet<String>> {
     let mut paths = BTreeSet::new();
     for pair in documents.windows(2) {
-        paths.extend(
-            diff(pair[0].as_ref()?, pair[1].as_ref()?)
-                .into_iter()
-                .map(|it| it.path),
-        );
+        let differences = diff(pair[0].as_ref()?, pair[1].as_ref()?);
+        paths.extend(differences.into_iter().map(|difference| difference.path));
     }
-    (paths.len() <= MAX_PATHS && !paths.contains("")).then_some(paths)
+    // The empty path stands for the whole document.
+    if paths.len() > MAX_PATHS || paths.contains("") {
+        return None;
+    }
+    Some(paths)
 }

@@ -1,4 +1,7 @@
-//! The mistakes in a variable that show only in its plaintext, or beside the other variables.
+//! Finds the mistakes that people make when they type or paste the value of a variable.
+//!
+//! These mistakes show only in the plaintext, or beside the other variables. So the checks run wherever a value is
+//! still unencrypted, apart from the other warnings about a write.
 
 use cfgstore_client::environment::{Stored, Text};
 use cfgstore_client::environments::Variables;
@@ -19,9 +22,9 @@ impl Typed<'_> {
     /// Returns whether the text is meant as a template. A generated password may contain `${` by chance.
     pub fn has_references(&self) -> bool {
         let is_meant = |target: &str| {
-            self.stored.contains_key(target) || target.len() > 3 && !target.contains(char::is_lowercase)
+            self.stored.contains_key(target) || (target.len() > 3 && !target.contains(char::is_lowercase))
         };
-        Text::parse(self.text).is_ok_and(|it| it.uses().any(is_meant))
+        Text::parse(self.text).is_ok_and(|template| template.uses().any(is_meant))
     }
 
     /// Returns every mistake that the value shows, for its author and for its reviewer.
@@ -43,24 +46,40 @@ impl Typed<'_> {
 
     /// Reports that a secret loses its value.
     pub fn emptied_secret(&self) -> Option<Message> {
-        let old = self.stored.get(self.name).filter(|_| self.text.is_empty())?;
-        (old.is_secret() && !old.is_empty()).then(|| cause!("this would empty the secret {}", self.name))
+        let old = self.stored.get(self.name)?;
+        if !self.text.is_empty() || !old.is_secret() || old.is_empty() {
+            return None;
+        }
+        Some(cause!("this would empty the secret {}", self.name))
     }
 
     /// Reports a password that does not fit into a URL which refers to it.
     pub fn broken_url(&self) -> Option<Message> {
-        let name = self.text.contains(['#', '/', '?']).then_some(self.name)?;
-        let is_url =
-            |template: String| template.contains("://") && template.contains(&format!(":${{{name}}}@"));
-        let mut all = self.stored.iter();
-        let (url, _) = all.find(|it| matches!(it.1, Stored::Plain(text) if is_url(text.template())))?;
+        if !self.text.contains(['#', '/', '?']) {
+            return None;
+        }
+
+        let name = self.name;
+        let has_as_password = |variable: &Stored| {
+            let Stored::Plain(text) = variable else {
+                return false;
+            };
+            let template = text.template();
+            template.contains("://") && template.contains(&format!(":${{{name}}}@"))
+        };
+        let (url, _) = self
+            .stored
+            .iter()
+            .find(|(_, variable)| has_as_password(variable))?;
         Some(cause!("{url} has {name} in a URL, which a #, / or ? would break"))
     }
 
     /// Reports a new name that resembles an existing one.
     pub fn misspelt_name(&self) -> Option<Message> {
-        let meant =
-            closest(self.name, self.stored.keys().map(String::as_str)).filter(|it| *it != self.name)?;
+        let meant = closest(self.name, self.stored.keys().map(String::as_str))?;
+        if meant == self.name {
+            return None;
+        }
         Some(cause!("this adds the variable {}", self.name).hint(format!("did you mean {meant}?")))
     }
 
@@ -72,10 +91,11 @@ impl Typed<'_> {
         let is_quoted = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')]
             .into_iter()
             .any(is_enclosed);
-        is_quoted.then(|| {
-            cause!("the quotes around the value of {} become a part of it", self.name)
-                .hint("if that is not meant, remove them")
-        })
+        if !is_quoted {
+            return None;
+        }
+        let cause = cause!("the quotes around the value of {} become a part of it", self.name);
+        Some(cause.hint("if that is not meant, remove them"))
     }
 
     /// Reports a whole line of a `.env` file, a Compose file or a Dockerfile in place of its value.
@@ -94,20 +114,23 @@ impl Typed<'_> {
         let has_one = self.text.contains([
             '\u{ad}', '\u{200b}', '\u{200e}', '\u{200f}', '\u{2060}', '\u{feff}',
         ]);
-        has_one.then(|| {
-            cause!("the value of {} has an invisible character", self.name)
-                .hint("if that is not meant, type it again")
-        })
+        if !has_one {
+            return None;
+        }
+        let cause = cause!("the value of {} has an invisible character", self.name);
+        Some(cause.hint("if that is not meant, type it again"))
     }
 
     /// Reports white space around one line, which pasting adds and a form does not show.
     fn stray_space(&self) -> Option<Message> {
+        let trimmed = self.text.trim();
+        if trimmed == self.text || trimmed.contains('\n') {
+            return None;
+        }
         let cause = cause!(
             "the value of {} begins or ends with a space or a line break",
             self.name
         );
-        let trimmed = self.text.trim();
-        (trimmed != self.text && !trimmed.contains('\n'))
-            .then(|| cause.hint("if that is not meant, remove it"))
+        Some(cause.hint("if that is not meant, remove it"))
     }
 }

@@ -1,4 +1,7 @@
-//! Values that change their type, and misspelt fields.
+//! Finds values that change their type, and misspelt fields.
+//!
+//! Programs read a setting with a type, and fail if `8080` has become `"8080"`. So each changed field is compared with
+//! its old value. A variable is always text, and is judged by what PHP and its frameworks make of that text.
 
 use std::cell::LazyCell;
 
@@ -9,214 +12,293 @@ use serde_json::Value as Json;
 
 use crate::change::{Change, Field, members};
 use crate::facts::Facts;
-use crate::warning::{Kind, Warning};
+use crate::likely_secrets::is_likely_secret;
+use crate::warning::Kind;
 
 const MAX_WARNINGS_PER_KEY: usize = 10;
+/// A hint does not quote a longer value.
 const MAX_QUOTED_BYTES: usize = 40;
 
-pub(crate) fn check(change: &Change<'_>, facts: &Facts) -> Vec<Warning> {
-    // The operands of a flag's rule change their types in ordinary edits.
+/// A likely mistake in a field. Each `path` begins with the key.
+pub(crate) enum TypeFinding {
+    /// A typed read that accepts the old value refuses the new one.
+    ChangedType(TypeChange),
+    /// A string in a document of variables becomes a number or a boolean.
+    UnquotedVariable(TypeChange),
+    IntegerToFloat {
+        path: String,
+    },
+    InfiniteNumber {
+        path: String,
+    },
+    /// Text that was a number gets a comma.
+    DecimalComma {
+        path: String,
+    },
+    /// A variable that spelled a boolean becomes other text.
+    NoLongerBoolean {
+        path: String,
+    },
+    /// A variable that spelled a number becomes other text.
+    NoLongerNumber {
+        path: String,
+    },
+    /// A new field is named almost like the existing field `meant`.
+    MisspeltField {
+        path: String,
+        meant: String,
+    },
+    /// Stands for all findings beyond the limit. Its kind decides whether the user is asked.
+    More(Kind),
+}
+
+pub(crate) struct TypeChange {
+    pub path: String,
+    pub old: ValueType,
+    pub new: ValueType,
+    /// The argument that would keep the type, if it is evident and may be quoted.
+    pub spelling: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum ValueType {
+    Null,
+    Boolean,
+    Integer,
+    Float,
+    String,
+    List,
+    Object,
+}
+
+impl TypeFinding {
+    pub fn kind(&self) -> Kind {
+        match self {
+            Self::ChangedType(_) => Kind::ChangedType,
+            Self::UnquotedVariable(_) => Kind::UnquotedVariable,
+            Self::IntegerToFloat { .. } => Kind::IntegerToFloat,
+            Self::InfiniteNumber { .. } => Kind::InfiniteNumber,
+            Self::DecimalComma { .. } | Self::NoLongerBoolean { .. } | Self::NoLongerNumber { .. } => {
+                Kind::MisreadVariable
+            }
+            Self::MisspeltField { .. } => Kind::MisspeltField,
+            Self::More(kind) => *kind,
+        }
+    }
+}
+
+/// Checks the write of an ordinary key.
+pub(crate) fn check(change: &Change<'_>, facts: &Facts) -> Vec<TypeFinding> {
+    // Of a feature flag, only the variants are checked. The operands of its rule change their types in ordinary edits.
     let scope = if change.is_flag() {
         join_path(&change.name, "variants")
     } else {
         String::new()
     };
-    let is_text = |value: &Value| matches!(value, Value::String(_) | Value::Number(_) | Value::Bool(_));
-    let schemas = LazyCell::new(|| {
-        let bound = facts.schemas.iter().filter(|it| it.0.matches(&change.write.key));
-        Vec::<Json>::from_iter(bound.filter_map(|it| serde_json::from_slice(&it.1).ok()))
-    });
+    let schemas = LazyCell::new(|| schemas_of(&change.write.key, facts));
     let allows_float = |field: &Field<'_>| {
-        let path = field
+        let path_in_document = field
             .path
             .strip_prefix(&change.name)
-            .and_then(|it| it.strip_prefix('.'));
+            .and_then(|rest| rest.strip_prefix('.'));
         matches!(field.new, Value::Number(_))
             && !is_infinite(field.new)
-            && schemas.iter().any(|it| declares_number(it, path))
+            && schemas
+                .iter()
+                .any(|schema| declares_number(schema, path_in_document))
     };
-    // A variable arrives as text, whatever its type here. Only `getString()` and a dotenv export need a string.
-    let is_variable = |field: &Field<'_>, old: &Value| {
-        field.depth == 1 && change.has_variables() && is_text(old) && is_text(field.new)
-    };
-    let mut warnings = Vec::<Warning>::new();
-    // These have their own limit, so that they displace no warning that asks or that `--strict` refuses.
+
+    let mut findings = Vec::new();
+    let mut kind_beyond_limit = None;
+    // Unquoted variables have their own limit, so that they displace no warning that asks or that `--strict` refuses.
     let mut unquoted = Vec::new();
-    change.visit(|field| match field.old {
-        _ if !field.path.starts_with(&scope) => {}
-        // The last warning stands for the rest, and its kind decides whether the user is asked.
-        old if warnings.len() > MAX_WARNINGS_PER_KEY => {
-            if old.is_some_and(|old| {
-                !(is_variable(field, old) || is_compatible(old, field.new) || allows_float(field))
-            }) {
-                warnings[MAX_WARNINGS_PER_KEY].kind = Kind::ChangedType;
-            }
+    change.visit(|field| {
+        if !field.path.starts_with(&scope) {
+            return;
         }
-        Some(old) if is_variable(field, old) => {
-            warnings.extend(changed_variable(change, &field.path, old, field.new));
-            if matches!(old, Value::String(_))
+
+        // Beyond the limit, it only matters whether some field changes its type.
+        if kind_beyond_limit.is_some() {
+            if let Some(old) = field.old
+                && !is_variable(change, field, old)
                 && !is_compatible(old, field.new)
-                && unquoted.len() < MAX_WARNINGS_PER_KEY
+                && !allows_float(field)
             {
-                unquoted.push(Warning {
-                    kind: Kind::UnquotedVariable,
-                    ..changed_type(change, field, old)
-                });
+                kind_beyond_limit = Some(Kind::ChangedType);
             }
+            return;
         }
-        Some(Value::Number(_)) if allows_float(field) => {}
-        Some(old) if !is_compatible(old, field.new) => warnings.push(changed_type(change, field, old)),
-        Some(Value::String(old)) => {
-            if let Value::String(new) = field.new {
-                warnings.extend(decimal_comma(change, &field.path, old, new));
+
+        let finding = match field.old {
+            Some(old) if is_variable(change, field, old) => {
+                let loses_quotes = matches!(old, Value::String(_)) && !is_compatible(old, field.new);
+                if loses_quotes && unquoted.len() < MAX_WARNINGS_PER_KEY {
+                    unquoted.push(TypeFinding::UnquotedVariable(type_change(change, field, old)));
+                }
+                changed_variable(&field.path, old, field.new)
             }
-        }
-        _ if is_infinite(field.new) => {
-            let cause = format!(
-                "{} is too large for a number, so programs read infinity",
-                change.place(&field.path)
-            );
-            warnings.push(
-                change
-                    .warning(Kind::InfiniteNumber, cause)
-                    .with_hint("write text in double quotes"),
-            );
-        }
-        _ => warnings.extend(misspelt_member(change, field)),
-    });
-    if let Some(last) = warnings.get_mut(MAX_WARNINGS_PER_KEY) {
-        let verdict = match last.kind {
-            Kind::ChangedType => "change their type",
-            _ => "may be mistakes",
+            Some(Value::Number(_)) if allows_float(field) => None,
+            _ => check_field(change, field),
         };
-        *last = change.warning(last.kind, format!("more values in {} {verdict}", change.name));
-    }
-    warnings.extend(unquoted);
-    warnings
-}
-
-/// Programs expect a float where the schema says `number`. A field within alternatives is not found, and keeps its warning.
-fn declares_number<'a>(root: &'a Json, path: Option<&str>) -> bool {
-    let resolve = |it: &'a Json| {
-        it["$ref"]
-            .as_str()
-            .and_then(|to| root.pointer(to.strip_prefix('#')?))
-            .unwrap_or(it)
-    };
-    let names = path.into_iter().flat_map(|it| segments(it.as_bytes()));
-    let field = names.fold(resolve(root), |parent, name| {
-        let named = parent["properties"].get(&*String::from_utf8_lossy(&name));
-        resolve(
-            named
-                .or(parent.get("items"))
-                .unwrap_or(&parent["additionalProperties"]),
-        )
+        match finding {
+            Some(finding) if findings.len() < MAX_WARNINGS_PER_KEY => findings.push(finding),
+            Some(finding) => kind_beyond_limit = Some(finding.kind()),
+            None => {}
+        }
     });
-    field["type"] == "number"
-        || field["type"]
-            .as_array()
-            .is_some_and(|it| it.contains(&"number".into()))
+
+    findings.extend(kind_beyond_limit.map(TypeFinding::More));
+    findings.extend(unquoted);
+    findings
 }
 
-pub(crate) fn declared_variable(change: &Change<'_>) -> Option<Warning> {
+/// Checks a field that programs read with its type.
+fn check_field(change: &Change<'_>, field: &Field<'_>) -> Option<TypeFinding> {
+    let path = || field.path.clone();
+    match (field.old, field.new) {
+        (Some(old @ Value::Number(_)), new @ Value::Number(_)) if !is_compatible(old, new) => {
+            Some(TypeFinding::IntegerToFloat { path: path() })
+        }
+        (Some(old), new) if !is_compatible(old, new) => {
+            Some(TypeFinding::ChangedType(type_change(change, field, old)))
+        }
+        (Some(Value::String(old)), Value::String(new)) => decimal_comma(&field.path, old, new),
+        (_, new) if is_infinite(new) => Some(TypeFinding::InfiniteNumber { path: path() }),
+        _ => misspelt_member(change, field),
+    }
+}
+
+/// Returns whether a field is a scalar in a document of variables. It arrives as text, whatever its type here.
+/// Only `getString()` and a dotenv export need it to be a string.
+fn is_variable(change: &Change<'_>, field: &Field<'_>, old: &Value) -> bool {
+    let is_scalar = |value: &Value| matches!(value, Value::String(_) | Value::Number(_) | Value::Bool(_));
+    field.depth == 1 && change.has_variables() && is_scalar(old) && is_scalar(field.new)
+}
+
+fn schemas_of(key: &[u8], facts: &Facts) -> Vec<Json> {
+    let bound = facts.schemas.iter().filter(|(pattern, _)| pattern.matches(key));
+    bound
+        .filter_map(|(_, schema)| serde_json::from_slice(schema).ok())
+        .collect()
+}
+
+/// Returns whether a JSON schema gives a path the type `number`, so that programs expect a float there.
+/// A field within alternatives is not found, and keeps its warning.
+fn declares_number<'a>(root: &'a Json, path: Option<&str>) -> bool {
+    let follow_reference = |schema: &'a Json| {
+        let pointer = schema["$ref"]
+            .as_str()
+            .and_then(|target| target.strip_prefix('#'));
+        pointer
+            .and_then(|pointer| root.pointer(pointer))
+            .unwrap_or(schema)
+    };
+
+    let mut schema = follow_reference(root);
+    for segment in path.into_iter().flat_map(|path| segments(path.as_bytes())) {
+        let property = schema["properties"].get(&*String::from_utf8_lossy(&segment));
+        let child = property
+            .or(schema.get("items"))
+            .unwrap_or(&schema["additionalProperties"]);
+        schema = follow_reference(child);
+    }
+
+    let declared = &schema["type"];
+    *declared == "number"
+        || declared
+            .as_array()
+            .is_some_and(|types| types.contains(&"number".into()))
+}
+
+/// Checks the write of a variable of an environment.
+pub(crate) fn declared_variable(change: &Change<'_>) -> Option<TypeFinding> {
     let name = change.name.rsplit('/').next()?;
-    // Frameworks take a missing one for a boolean, and its misspelling shows secrets on error pages.
+    // Frameworks take even a missing `APP_DEBUG` for a boolean, and a misspelt value shows secrets on error pages.
     let implied = (name == "APP_DEBUG").then(|| Value::String("false".into()));
-    match (change.old.as_ref().or(implied.as_ref())?, change.new.as_ref()?) {
-        (old @ Value::String(_), new @ Value::String(_)) => changed_variable(change, name, old, new),
+    let old = change.old.as_ref().or(implied.as_ref())?;
+    let new = change.new.as_ref()?;
+    match (old, new) {
+        (Value::String(_), Value::String(_)) => changed_variable(name, old, new),
         _ => None,
     }
 }
 
-/// PHP casts `0,07` to 0. Numbers are also text in documents from INI and properties files.
-fn decimal_comma(change: &Change<'_>, path: &str, old: &str, new: &str) -> Option<Warning> {
+/// PHP casts `0,07` to 0. Besides variables, the documents from INI and properties files have numbers as text.
+fn decimal_comma(path: &str, old: &str, new: &str) -> Option<TypeFinding> {
     let is_number = |text: &str| text.trim().parse::<f64>().is_ok();
     if !is_number(old) || !new.contains(',') || !is_number(&new.replacen(',', "", 1)) {
         return None;
     }
-    let cause = format!(
-        "{} changes from a number to text with a comma, at which PHP cuts a number off",
-        change.place(path)
-    );
-    let hint = "write it with a decimal point and without separators, like 1234.5";
-    Some(change.warning(Kind::MisreadVariable, cause).with_hint(hint))
+    Some(TypeFinding::DecimalComma {
+        path: path.to_owned(),
+    })
 }
 
-/// Frameworks take `flase` and `off` for true, and PHP casts `3O` to 3.
-fn changed_variable(change: &Change<'_>, path: &str, old: &Value, new: &Value) -> Option<Warning> {
+/// Finds a variable that stops being a boolean or a number. Frameworks take `flase` and `off` for true, and PHP casts
+/// `3O` to 3.
+fn changed_variable(path: &str, old: &Value, new: &Value) -> Option<TypeFinding> {
     let [old, new] = [old, new].map(|value| match value {
         Value::String(text) => text.to_lowercase(),
         other => other.to_json(),
     });
-    if let Some(warning) = decimal_comma(change, path, &old, &new) {
-        return Some(warning);
+    if let Some(finding) = decimal_comma(path, &old, &new) {
+        return Some(finding);
     }
-    let is_boolean = |text: &str| ["true", "false", "1", "0", ""].contains(&text);
-    // A longer one is rather an id or a commit hash.
-    let is_number = |text: &str| text.len() < 7 && text.parse::<f64>().is_ok();
-    let (was, advice) = match old.as_str() {
-        _ if is_boolean(&new) => return None,
-        "true" | "false" => ("a boolean", "true or false"),
-        _ if is_number(&old) && new.parse::<f64>().is_err() => ("a number", "it like 1.5"),
-        _ => return None,
-    };
-    let cause = format!("{} changes from {was} to other text", change.place(path));
-    Some(
-        change
-            .warning(Kind::MisreadVariable, cause)
-            .with_hint(format!("to keep the type, write {advice}")),
-    )
+    if ["true", "false", "1", "0", ""].contains(&new.as_str()) {
+        return None;
+    }
+
+    if old == "true" || old == "false" {
+        return Some(TypeFinding::NoLongerBoolean {
+            path: path.to_owned(),
+        });
+    }
+    // A longer number is more likely an id or a commit hash.
+    let was_number = old.len() < 7 && old.parse::<f64>().is_ok();
+    if was_number && new.parse::<f64>().is_err() {
+        return Some(TypeFinding::NoLongerNumber {
+            path: path.to_owned(),
+        });
+    }
+    None
 }
 
-fn misspelt_member(change: &Change<'_>, field: &Field<'_>) -> Option<Warning> {
-    let path = change
-        .write
-        .argument
-        .as_ref()
-        .filter(|it| it.starts_with(&field.path))?;
-    let old = members(field.old);
-    let name = (members(Some(field.new)).into_keys())
-        .find(|name| !old.contains_key(name) && join_path(&field.path, name) == *path)?;
-    let meant = closest(name, old.into_keys())?;
-    let hint = match change.is_secret {
-        true => "check its spelling, because the secret has a similar one".to_owned(),
-        false => format!("did you mean {meant:?}?"),
-    };
-    Some(
-        change
-            .warning(
-                Kind::MisspeltField,
-                format!("{} is a new field", change.place(path)),
-            )
-            .with_hint(hint),
-    )
+/// If the user has named a path that adds a member to this field, looks for an existing member with a similar name.
+fn misspelt_member(change: &Change<'_>, field: &Field<'_>) -> Option<TypeFinding> {
+    let named_path = change.write.argument.as_ref()?;
+    if !named_path.starts_with(&field.path) {
+        return None;
+    }
+
+    let old_members = members(field.old);
+    let mut new_names = members(Some(field.new)).into_keys();
+    let added = new_names
+        .find(|name| !old_members.contains_key(name) && join_path(&field.path, name) == *named_path)?;
+    let meant = closest(added, old_members.into_keys())?;
+    Some(TypeFinding::MisspeltField {
+        path: named_path.clone(),
+        meant: meant.to_owned(),
+    })
 }
 
-fn changed_type(change: &Change<'_>, field: &Field<'_>, old: &Value) -> Warning {
-    let (place, new) = (change.place(&field.path), field.new);
-    if let (Value::Number(_), Value::Number(_)) = (old, new) {
-        let cause = format!("{place} changes from an integer to a float, which a read of an integer refuses");
-        return change.warning(Kind::IntegerToFloat, cause);
-    }
+fn type_change(change: &Change<'_>, field: &Field<'_>, old: &Value) -> TypeChange {
+    // A hint quotes only the value that the user has named, and never a possible secret.
     let may_quote = !change.is_secret
         && !change.is_place_for_secrets
         && change.write.argument.as_ref() == Some(&field.path)
-        && ![old, new]
-            .iter()
-            .any(|it| crate::likely_secrets::is_likely(field.name, it));
-    let meant = spelling(old, new).filter(|it| may_quote && it.len() <= MAX_QUOTED_BYTES);
-    let advice = meant.as_deref().unwrap_or(match old {
-        Value::Bool(_) => "true or false",
-        Value::Number(_) if is_integer(old) => "only digits",
-        Value::Number(_) => "it like 1.5, without quotes",
-        Value::Array(_) => "a valid JSON list",
-        Value::Object(_) => "a valid JSON object",
-        Value::String(_) | Value::Null => "it in double quotes",
-    });
-    let cause = format!("{place} changes from {} to {}", type_name(old), type_name(new));
-    change
-        .warning(Kind::ChangedType, cause)
-        .with_hint(format!("to keep the type, write {advice}"))
+        && !is_likely_secret(field.name, old)
+        && !is_likely_secret(field.name, field.new);
+    let spelling = if may_quote {
+        spelling(old, field.new).filter(|argument| argument.len() <= MAX_QUOTED_BYTES)
+    } else {
+        None
+    };
+    TypeChange {
+        path: field.path.clone(),
+        old: type_of(old),
+        new: type_of(field.new),
+        spelling,
+    }
 }
 
 /// Returns whether a typed read that accepts `old` also accepts `new`.
@@ -227,7 +309,7 @@ fn is_compatible(old: &Value, new: &Value) -> bool {
         (Value::Number(_), Value::Number(_)) => is_integer(new) || !is_integer(old),
         // PHP writes an empty map as a list.
         (Value::Array(items), Value::Object(_)) | (Value::Object(_), Value::Array(items)) => items.is_empty(),
-        _ => type_name(old) == type_name(new),
+        _ => type_of(old) == type_of(new),
     }
 }
 
@@ -239,14 +321,15 @@ fn is_integer(number: &Value) -> bool {
     number.to_json().parse::<i64>().is_ok()
 }
 
-fn type_name(value: &Value) -> &'static str {
+fn type_of(value: &Value) -> ValueType {
     match value {
-        Value::Null => "null",
-        Value::Bool(_) => "a boolean",
-        Value::Number(_) => "a number",
-        Value::String(_) => "a string",
-        Value::Array(_) => "a list",
-        Value::Object(_) => "an object",
+        Value::Null => ValueType::Null,
+        Value::Bool(_) => ValueType::Boolean,
+        Value::Number(_) if is_integer(value) => ValueType::Integer,
+        Value::Number(_) => ValueType::Float,
+        Value::String(_) => ValueType::String,
+        Value::Array(_) => ValueType::List,
+        Value::Object(_) => ValueType::Object,
     }
 }
 

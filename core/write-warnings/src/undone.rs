@@ -1,4 +1,4 @@
-//! Files that overwrite what somebody has edited in the store.
+//! Finds the edits in the store that are lost when configuration files are applied over them.
 //!
 //! The history does not say which writes came from files. So an edit counts as undone if another author has made it, or
 //! if the file brings back an earlier value.
@@ -8,13 +8,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use cfgstore_client::paths::json;
 use cfgstore_client::seal::Keyring;
-use cfgstore_common::listed;
-use cfgstore_documents::diff;
+use cfgstore_documents::{Value, diff};
 
 use crate::change::{Change, document, plaintext};
-use crate::warning::{Kind, Warning};
 
-/// Each one costs a search in every version of the key.
+/// At most this many changed fields are examined, because each costs a search in every version of the key.
 const MAX_FIELDS: usize = 200;
 
 /// An earlier write of a key.
@@ -30,60 +28,96 @@ pub struct Edit {
     pub value: Option<Bytes>,
 }
 
-pub(crate) fn check(
+/// An edit that the write undoes.
+pub(crate) struct UndoneEdit<'a> {
+    pub edit: &'a Edit,
+    pub undoing: Undoing,
+}
+
+/// How the write undoes an edit.
+pub(crate) enum Undoing {
+    DeletesKey,
+    BringsBackKey,
+    OverwritesKey,
+    /// Each of these paths begins with the key.
+    OverwritesFields(Vec<String>),
+}
+
+/// Checks a write against the latest `edits` of its key, the newest of which comes first.
+pub(crate) fn check<'a>(
     change: &Change<'_>,
-    edits: Option<&Vec<Edit>>,
+    edits: &'a [Edit],
     keyring: Option<&Keyring>,
-) -> Vec<Warning> {
-    let Some(edits @ [last, ..]) = edits.map(Vec::as_slice) else {
+) -> Vec<UndoneEdit<'a>> {
+    let Some(newest) = edits.first() else {
         return Vec::new();
     };
-    let name = &change.name;
-    let warning = |what: String, verb, Edit { author, revision, .. }: &Edit| {
-        change
-            .warning(
-                Kind::UndoneEdit,
-                format!("this {what}, which {author} {verb} in revision {revision}"),
-            )
-            .with_hint("`cfgctl apply --base` keeps what did not come from the files")
-    };
     let (Some(old), Some(new)) = (&change.old, &change.new) else {
-        return Vec::from_iter(match (&last.value, &change.write.value) {
-            _ if last.is_own == Some(true) => None,
-            (Some(_), None) => Some(warning(format!("deletes {name}"), "wrote", last)),
-            (None, Some(_)) => Some(warning(format!("brings back {name}"), "deleted", last)),
-            _ => (last.is_own == Some(false)).then(|| warning(format!("overwrites {name}"), "changed", last)),
-        });
+        return Vec::from_iter(check_whole_key(change, newest));
     };
+    // The history is of use back to the first deletion, or the first value that cannot be decrypted.
     let versions = Vec::from_iter(
         edits
             .iter()
-            .map_while(|it| plaintext(&change.write.key, it.value.as_ref()?, keyring)),
+            .map_while(|edit| plaintext(&change.write.key, edit.value.as_ref()?, keyring)),
     );
-    let mut undone = BTreeMap::<usize, Vec<String>>::new();
-    for field in diff(old, new).iter().filter(|it| !it.is_order()).take(MAX_FIELDS) {
-        let values = Vec::from_iter(versions.iter().map(|it| match field.path.as_bytes() {
-            b"" => document(it),
-            path => document(json::find(it, path)?),
-        }));
-        let since = values.iter().take_while(|it| it.as_ref() == field.before).count();
-        let Some(at) = since.checked_sub(1).filter(|_| since < values.len()) else {
+
+    let mut paths_by_edit = BTreeMap::<usize, Vec<String>>::new();
+    for field in diff(old, new)
+        .iter()
+        .filter(|field| !field.is_order())
+        .take(MAX_FIELDS)
+    {
+        // The field got its present value from the oldest of the edits that have had this value without a break.
+        let history = Vec::from_iter(versions.iter().map(|version| value_at(version, &field.path)));
+        let unchanged = history
+            .iter()
+            .take_while(|value| value.as_ref() == field.before)
+            .count();
+        if unchanged == 0 || unchanged == history.len() {
             continue;
-        };
-        if edits[at].is_own == Some(false) || values[since..].iter().any(|it| it.as_ref() == field.after) {
+        }
+        let edit_index = unchanged - 1;
+
+        let is_by_other_author = edits[edit_index].is_own == Some(false);
+        let brings_back_earlier = history[unchanged..]
+            .iter()
+            .any(|value| value.as_ref() == field.after);
+        if is_by_other_author || brings_back_earlier {
             let dot = if field.path.is_empty() { "" } else { "." };
-            undone
-                .entry(at)
-                .or_default()
-                .push(format!("{name}{dot}{}", field.path));
+            let path = format!("{}{dot}{}", change.name, field.path);
+            paths_by_edit.entry(edit_index).or_default().push(path);
         }
     }
-    let describe = |(at, paths): (usize, _)| {
-        warning(
-            format!("overwrites {}", change.place(&listed(paths))),
-            "changed",
-            &edits[at],
-        )
+
+    let undone = paths_by_edit.into_iter().map(|(index, paths)| UndoneEdit {
+        edit: &edits[index],
+        undoing: Undoing::OverwritesFields(paths),
+    });
+    undone.collect()
+}
+
+/// If the old or the new value is missing or unreadable, there are no fields to compare, and the newest edit decides.
+fn check_whole_key<'a>(change: &Change<'_>, newest: &'a Edit) -> Option<UndoneEdit<'a>> {
+    if newest.is_own == Some(true) {
+        return None;
+    }
+    let undoing = match (&newest.value, &change.write.value) {
+        (Some(_), None) => Undoing::DeletesKey,
+        (None, Some(_)) => Undoing::BringsBackKey,
+        _ if newest.is_own == Some(false) => Undoing::OverwritesKey,
+        _ => return None,
     };
-    undone.into_iter().map(describe).collect()
+    Some(UndoneEdit {
+        edit: newest,
+        undoing,
+    })
+}
+
+/// Returns the value at a path of a document. The empty path stands for the whole document.
+fn value_at(version: &[u8], path: &str) -> Option<Value> {
+    if path.is_empty() {
+        return document(version);
+    }
+    document(json::find(version, path.as_bytes())?)
 }

@@ -1,143 +1,152 @@
-//! Variables that do not arrive as they were written.
+//! Finds variables that will not reach PHP as they were written.
+//!
+//! These rules are about a document of variables: one key such as `/shop/env` with a JSON object, whose members PHP
+//! gets as environment variables if its setting `cfgstore.env` lists the key. An environment is the newer form of the
+//! same, with a key for each variable, such as `/shop/env/NAME`.
 
 use std::collections::HashSet;
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::variables::php::{problems, successor};
-use cfgstore_common::listed;
 use cfgstore_documents::Value;
 
 use crate::change::{Change, Write, members};
 use crate::facts::Facts;
-use crate::warning::{Kind, Warning, shown};
+use crate::warning::shown;
 
-/// A shorter value occurs in others by chance.
+/// A shorter value may occur in other values by chance, and is not taken for a copy.
 const MIN_COPY_BYTES: usize = 6;
-/// Each changed value is searched in the whole document.
+/// At most this many changed values are looked for, because each costs a search of the whole document.
 const MAX_SEARCHES: usize = 32;
 
-pub(crate) fn check(change: &Change<'_>) -> Vec<Warning> {
+pub(crate) enum VariableFinding {
+    /// The document is deleted, although PHP may need it.
+    DocumentDeleted,
+    /// PHP does not accept a new variable. The `reason` may name it.
+    Refused { fails_requests: bool, reason: String },
+    /// The variables at these paths hold a list or an object, and so arrive as several others.
+    Split { paths: Vec<String> },
+    /// These variables still contain the old value of a changed one.
+    OutdatedCopies { names: Vec<String> },
+    /// The key `document/name` is written, where a member of the document was probably meant.
+    BesideDocument { document: String, name: String },
+    /// The document is written, although linked applications get their variables from this environment.
+    Superseded(Name),
+}
+
+/// Checks the write of a document of variables.
+pub(crate) fn check(change: &Change<'_>) -> Vec<VariableFinding> {
     // A key of this name may also be an ordinary setting, such as "production".
     let is_object = |value: &Option<Value>| matches!(value, Some(Value::Object(_)));
     if !change.has_variables() || !(is_object(&change.old) || is_object(&change.new)) {
         return Vec::new();
     }
     if change.write.value.is_none() {
-        let cause = format!(
-            "if cfgstore.env lists {}, every PHP request fails without that key",
-            change.name
-        );
-        return vec![change.warning(Kind::DeletedVariables, cause)];
+        return vec![VariableFinding::DocumentDeleted];
     }
-    refused(change)
-        .into_iter()
-        .chain(split(change))
-        .chain(outdated_copies(change))
-        .collect()
+
+    let mut findings = refused(change);
+    findings.extend(split(change));
+    findings.extend(outdated_copies(change));
+    findings
 }
 
-/// Reports only new problems, because `cfgstore.env_allow` may accept the stored names.
-fn refused(change: &Change<'_>) -> Vec<Warning> {
-    let key = &change.name;
-    let [old, new] =
-        [&change.before, &change.after].map(|value| value.iter().flat_map(|it| problems(key, it, "*")));
-    let old: HashSet<_> = old.map(|it| (it.name, it.reason)).collect();
-    let new = new.filter(|it| !old.contains(&(it.name.clone(), it.reason)));
-    let warnings = new.map(|problem| {
-        let effect = if problem.fails_requests() {
-            "every PHP request fails"
-        } else {
-            "PHP leaves a variable out, or fails if cfgstore.env_allow excludes it or its extension is older than 0.4"
-        };
-        let warning = |why| {
-            change.warning(
-                Kind::RefusedVariable,
-                format!("if cfgstore.env lists {key}, {effect}: {why}"),
-            )
-        };
-        match change.is_secret {
-            true => {
-                warning("a new variable is reserved or invalid").with_hint("`sudo cfgctl doctor` names it")
-            }
-            false => warning(&problem.message),
-        }
+/// Reports only new problems, because PHP's setting `cfgstore.env_allow` may accept the stored names.
+fn refused(change: &Change<'_>) -> Vec<VariableFinding> {
+    let [old_problems, new_problems] = [&change.before, &change.after].map(|value| {
+        value
+            .iter()
+            .flat_map(|document| problems(&change.name, document, "*"))
     });
-    warnings.collect()
+    let known: HashSet<_> = old_problems
+        .map(|problem| (problem.name, problem.reason))
+        .collect();
+
+    let added = new_problems.filter(|problem| !known.contains(&(problem.name.clone(), problem.reason)));
+    let findings = added.map(|problem| VariableFinding::Refused {
+        fails_requests: problem.fails_requests(),
+        reason: problem.message,
+    });
+    findings.collect()
 }
 
-fn split(change: &Change<'_>) -> Option<Warning> {
+fn split(change: &Change<'_>) -> Option<VariableFinding> {
     let mut paths = Vec::new();
     change.visit(|field| {
         if field.depth == 1 && field.new.is_nested() && !field.old.is_some_and(Value::is_nested) {
             paths.push(field.path.clone());
         }
     });
-    paths.first()?;
-    let place = change.place(&listed(paths));
-    let cause = format!(
-        "a list or an object arrives as one variable for each of its parts, not under its own name: {place}"
-    );
-    let hint = "to keep JSON as text, store it as a string, as `cfgctl set --text` does, or use `cfgctl env`";
-    Some(change.warning(Kind::SplitVariable, cause).with_hint(hint))
+    if paths.is_empty() {
+        return None;
+    }
+    Some(VariableFinding::Split { paths })
 }
 
 /// A document has no references, so `DATABASE_URL` keeps the password that it was imported with.
-fn outdated_copies(change: &Change<'_>) -> Option<Warning> {
-    let (Some(Value::Object(old)), new) = (&change.old, members(change.new.as_ref())) else {
+fn outdated_copies(change: &Change<'_>) -> Option<VariableFinding> {
+    let Some(Value::Object(old_members)) = &change.old else {
         return None;
     };
-    let texts = old.iter().filter_map(|(name, value)| match value {
-        Value::String(text) if text.len() >= MIN_COPY_BYTES => {
-            Some((name, text, *new.get(name.as_str())? == value))
+    let new_members = members(change.new.as_ref());
+
+    let mut kept = Vec::new();
+    let mut replaced_texts = Vec::new();
+    for (name, old) in old_members {
+        if let Value::String(text) = old
+            && text.len() >= MIN_COPY_BYTES
+            && let Some(&new) = new_members.get(name.as_str())
+        {
+            if new == old {
+                kept.push((name, text));
+            } else {
+                replaced_texts.push(text.as_str());
+            }
         }
-        _ => None,
+    }
+    replaced_texts.truncate(MAX_SEARCHES);
+
+    // Only a text with a colon, such as a URL or a DSN, is taken to be made of other values.
+    kept.retain(|(_, text)| {
+        text.contains(':') && replaced_texts.iter().any(|replaced| text.contains(replaced))
     });
-    let (mut kept, changed): (Vec<_>, Vec<_>) = texts.partition(|it| it.2);
-    kept.retain(|(_, text, _)| {
-        text.contains(':') && changed.iter().take(MAX_SEARCHES).any(|it| text.contains(it.1))
-    });
-    kept.first()?;
-    let place = change.place(&listed(kept.iter().map(|it| it.0.clone())));
-    let cause = format!("the old value of a changed variable remains in {place}");
-    let hint = "change that too, or move to `cfgctl env`, where ${NAME} follows a variable";
-    Some(change.warning(Kind::OutdatedCopy, cause).with_hint(hint))
+    if kept.is_empty() {
+        return None;
+    }
+    let names = kept.into_iter().map(|(name, _)| name.clone()).collect();
+    Some(VariableFinding::OutdatedCopies { names })
 }
 
-/// Returns `/shop/env` for a put of `/shop/env/NAME`.
+/// Returns `/shop/env` for a put of `/shop/env/NAME`, unless the writer means a variable of an environment.
 pub(crate) fn document_above(write: &Write) -> Option<&[u8]> {
-    let (_, name) = Name::of_key(&write.key).filter(|_| write.value.is_some() && !write.is_variable)?;
-    write
-        .key
-        .strip_suffix(name)?
-        .strip_suffix(b"/")
-        .filter(|_| !name.is_empty())
+    let (_, name) = Name::of_key(&write.key)?;
+    if write.value.is_none() || write.is_variable || name.is_empty() {
+        return None;
+    }
+    write.key.strip_suffix(name)?.strip_suffix(b"/")
 }
 
-/// Finds `/shop/env/NAME` where `/shop/env.NAME` was meant.
-pub(crate) fn beside_document(change: &Change<'_>, facts: &Facts) -> Option<Warning> {
-    let key = document_above(change.write).filter(|_| change.stored.is_none())?;
-    facts
-        .value(key)
-        .filter(|it| it.trim_ascii_start().starts_with(b"{"))?;
-    let (name, key) = (shown(&change.write.key[key.len() + 1..]), shown(key));
-    let cause = format!(
-        "{} is a key of its own, and not one of the variables in {key}",
-        change.name
-    );
-    Some(
-        change
-            .warning(Kind::RefusedVariable, cause)
-            .with_hint(format!("for a variable, use `cfgctl set {key}.{name}`")),
-    )
+/// Finds a new key `/shop/env/NAME` where the path `/shop/env.NAME` was meant.
+pub(crate) fn beside_document(change: &Change<'_>, facts: &Facts) -> Option<VariableFinding> {
+    if change.stored.is_some() {
+        return None;
+    }
+    let document = document_above(change.write)?;
+    let is_object = facts.value(document)?.trim_ascii_start().starts_with(b"{");
+    if !is_object {
+        return None;
+    }
+    Some(VariableFinding::BesideDocument {
+        document: shown(document),
+        name: shown(&change.write.key[document.len() + 1..]),
+    })
 }
 
-pub(crate) fn superseded(change: &Change<'_>, facts: &Facts) -> Option<Warning> {
-    change.write.value.as_ref()?;
-    let environment = successor(&change.write.key).filter(|it| facts.is_declared(it))?;
-    let cause = format!(
-        "applications that are linked to {environment} do not get their variables from {}",
-        change.name
-    );
-    let hint = format!("change theirs with `cfgctl env set {environment}`");
-    Some(change.warning(Kind::SupersededDocument, cause).with_hint(hint))
+/// Finds a put of `/shop/env` after `/shop/env/` has become an environment.
+pub(crate) fn superseded(change: &Change<'_>, facts: &Facts) -> Option<VariableFinding> {
+    let environment = successor(&change.write.key)?;
+    if change.write.value.is_none() || !facts.is_declared(&environment) {
+        return None;
+    }
+    Some(VariableFinding::Superseded(environment))
 }

@@ -1,4 +1,4 @@
-//! What the check returns.
+//! A warning about a write, as `cfgctl` and the console get it: a kind for their decisions, and sentences for the user.
 
 use std::fmt;
 
@@ -82,7 +82,8 @@ impl Kind {
     }
 }
 
-/// A likely mistake in a write. Its texts contain no control characters other than line feeds, except for line breaks between values over time.
+/// A likely mistake in a write. Its texts contain no control characters, except for the line feeds between values
+/// over time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
     /// What it is about.
@@ -97,11 +98,10 @@ pub struct Warning {
 
 impl Warning {
     pub(crate) fn new(kind: Kind, key: &Bytes, cause: impl AsRef<str>) -> Warning {
-        let (key, cause) = (key.clone(), printable(cause.as_ref()).into_owned());
         Warning {
             kind,
-            key,
-            cause,
+            key: key.clone(),
+            cause: printable(cause.as_ref()).into_owned(),
             hint: None,
         }
     }
@@ -115,10 +115,14 @@ impl Warning {
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.cause)?;
-        self.hint.iter().try_for_each(|hint| write!(f, "; {hint}"))
+        if let Some(hint) = &self.hint {
+            write!(f, "; {hint}")?;
+        }
+        Ok(())
     }
 }
 
+/// Returns a key or a path as text for a message.
 pub(crate) fn shown(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()
 }

@@ -1,4 +1,7 @@
-//! Where Laravel's stock configuration keeps an environment's data.
+//! Works out from an environment's variables where Laravel keeps its data: in which database, and in which Redis under
+//! which prefix. Two environments with the same place would disturb each other.
+//!
+//! The defaults here are those of Laravel's stock configuration. A list of variables is one string with spaces.
 
 use std::collections::BTreeMap;
 
@@ -13,183 +16,262 @@ pub(super) const ADDRESSES: &str = "APP_NAME CACHE_PREFIX DATABASE_URL DB_CONNEC
 const QUEUE_DRIVERS: &str = "QUEUE_CONNECTION QUEUE_DRIVER";
 const CACHE_DRIVERS: &str = "CACHE_STORE CACHE_DRIVER";
 const OTHER_DRIVERS: &str = "SESSION_DRIVER BROADCAST_CONNECTION BROADCAST_DRIVER";
-/// Stands for a secret, followed by a hash of its ciphertext.
+/// Nothing is decrypted, so a secret is replaced by this text and a hash of its ciphertext.
 const SECRET: &str = "<secret>";
 const LOCALHOST: &str = "localhost";
 
+/// What an application keeps in a place. All kinds but the database are in Redis.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Data {
+pub(crate) enum DataKind {
     /// Jobs, sessions and broadcasts.
     Redis,
     Cache,
+    /// The records of Horizon, Laravel's manager of queues.
     Horizon,
     Database,
 }
 
+/// Where one kind of data is kept.
 #[derive(PartialEq)]
-pub(super) struct Place {
-    pub data: Data,
-    /// The host or socket, the port, and the database.
-    address: [String; 3],
+pub(super) struct DataPlace {
+    pub data: DataKind,
+    address: Address,
+    /// What Redis's keys begin with. It is empty for a database.
     prefix: String,
 }
 
-impl Place {
-    /// Returns the condition under which two places are the same, as the start of a sentence.
-    pub fn overlap(&self, other: &Place) -> Option<&'static str> {
+#[derive(PartialEq)]
+struct Address {
+    /// This may also be the path of a socket, or of SQLite's file.
+    host: String,
+    port: String,
+    database: String,
+}
+
+/// The condition under which two places are the same.
+pub(crate) enum Overlap {
+    Certain,
+    /// The address is local, so the applications must also run on the same host.
+    OnOneHost,
+    /// The addresses differ only in encrypted parts, which may have the same plaintext.
+    UnlessSecretsDiffer,
+}
+
+impl DataPlace {
+    /// Returns `None` if the two places are different.
+    pub fn overlap(&self, other: &DataPlace) -> Option<Overlap> {
         if self.data != other.data || self.prefix != other.prefix {
             return None;
         }
         if self.address == other.address {
-            let is_local = self.address[0] == LOCALHOST || self.address[0].starts_with('/');
-            return Some(if is_local { "if they run on one host, " } else { "" });
+            let is_local = self.address.host == LOCALHOST || self.address.host.starts_with('/');
+            return Some(if is_local {
+                Overlap::OnOneHost
+            } else {
+                Overlap::Certain
+            });
         }
-        // Another prefix ends this warning. Nothing would end one about two secret databases.
-        let mut parts = self.address.iter().zip(&other.address);
-        let may_match = parts.all(|(own, its)| own == its || own.contains(SECRET) || its.contains(SECRET));
-        (may_match && self.data != Data::Database).then_some("unless their secrets name different servers, ")
+
+        // The user can end a doubt about Redis with another prefix. Nothing would end one about two secret databases.
+        if self.data == DataKind::Database {
+            return None;
+        }
+        let may_be_equal =
+            |own: &str, theirs: &str| own == theirs || own.contains(SECRET) || theirs.contains(SECRET);
+        let may_match = may_be_equal(&self.address.host, &other.address.host)
+            && may_be_equal(&self.address.port, &other.address.port)
+            && may_be_equal(&self.address.database, &other.address.database);
+        may_match.then_some(Overlap::UnlessSecretsDiffer)
     }
 }
 
-/// Keeps the named variables, and those to which they refer.
-pub(super) fn needed(names: &str, variables: &Variables) -> Variables {
+/// Returns the named variables, and those to which they refer.
+pub(super) fn needed_variables(names: &str, variables: &Variables) -> Variables {
     names
         .split(' ')
-        .flat_map(|it| needed_for(it, variables))
+        .flat_map(|name| needed_for(name, variables))
         .collect()
 }
 
-/// Returns nothing for another framework.
-pub(super) fn places(environment: &Name, variables: &Variables) -> Vec<Place> {
-    let Some(values) = Values::of(environment, variables) else {
+/// Returns the places that an environment uses. There are none if it belongs to another framework than Laravel.
+pub(super) fn places(environment: &Name, variables: &Variables) -> Vec<DataPlace> {
+    let Some(settings) = LaravelSettings::of(environment, variables) else {
         return Vec::new();
     };
+
     let mut places = Vec::new();
-    let prefix = values.prefix("REDIS_PREFIX", "_database_");
-    if values.uses_redis(QUEUE_DRIVERS) || values.uses_redis(OTHER_DRIVERS) {
-        places.push(values.redis(Data::Redis, prefix.clone()));
+    let prefix = settings.prefix("REDIS_PREFIX", "_database_");
+    if settings.uses_redis(QUEUE_DRIVERS) || settings.uses_redis(OTHER_DRIVERS) {
+        places.push(settings.redis(DataKind::Redis, prefix.clone()));
     }
-    if values.uses_redis(CACHE_DRIVERS) {
-        places.push(values.redis(Data::Cache, prefix + &values.prefix("CACHE_PREFIX", "_cache_")));
+    if settings.uses_redis(CACHE_DRIVERS) {
+        let cache_prefix = prefix + &settings.prefix("CACHE_PREFIX", "_cache_");
+        places.push(settings.redis(DataKind::Cache, cache_prefix));
     }
-    // Horizon's prefix replaces that of the connection.
-    if values.uses_redis(QUEUE_DRIVERS) {
-        places.push(values.redis(Data::Horizon, values.prefix("HORIZON_PREFIX", "_horizon:")));
+    if settings.uses_redis(QUEUE_DRIVERS) {
+        // Horizon's prefix replaces that of the connection.
+        let horizon_prefix = settings.prefix("HORIZON_PREFIX", "_horizon:");
+        places.push(settings.redis(DataKind::Horizon, horizon_prefix));
     }
-    places.extend(values.database());
+    places.extend(settings.database());
     places
 }
 
-struct Values(BTreeMap<String, String>);
+/// The variables that name addresses and drivers, with their references resolved.
+struct LaravelSettings(BTreeMap<String, String>);
 
-impl Values {
-    fn of(environment: &Name, variables: &Variables) -> Option<Values> {
-        if !TYPICAL_VARIABLES.iter().any(|it| variables.contains_key(*it)) {
+impl LaravelSettings {
+    fn of(environment: &Name, variables: &Variables) -> Option<LaravelSettings> {
+        let is_laravel = TYPICAL_VARIABLES.iter().any(|name| variables.contains_key(*name));
+        if !is_laravel {
             return None;
         }
-        let text = |stored: Stored| match stored {
+
+        let text_of = |stored: Stored| match stored {
             Stored::Plain(text) => text,
             _ if stored.is_empty() => Text::default(),
             Stored::Secret { sealed, .. } => Text::literal(format!("{SECRET}{}", fnv1a(sealed.as_bytes()))),
         };
         let names = [ADDRESSES, QUEUE_DRIVERS, CACHE_DRIVERS, OTHER_DRIVERS].join(" ");
-        let wanted = needed(&names, variables).into_iter();
-        let texts = wanted.map(|(name, it)| (name, text(it))).collect();
-        resolve(environment, &texts).ok().map(Values)
+        let needed = needed_variables(&names, variables).into_iter();
+        let texts = needed.map(|(name, stored)| (name, text_of(stored))).collect();
+        resolve(environment, &texts).ok().map(LaravelSettings)
     }
 
+    /// Returns a setting, unless it is empty or one of Laravel's spellings of null.
     fn get(&self, name: &str) -> Option<&str> {
-        let value = self.0.get(name)?.as_str();
-        (!matches!(value, "" | "null" | "(null)")).then_some(value)
+        match self.0.get(name)?.as_str() {
+            "" | "null" | "(null)" => None,
+            value => Some(value),
+        }
     }
 
     fn uses_redis(&self, drivers: &str) -> bool {
-        drivers.split(' ').any(|it| self.get(it) == Some("redis"))
+        drivers.split(' ').any(|driver| self.get(driver) == Some("redis"))
     }
 
-    /// The defaults have underscores or hyphens, depending on the version of Laravel.
+    /// Returns the prefix in the variable `name`. Its default is the application's name with a `suffix`.
+    /// Hyphens count as underscores, because the defaults have either, depending on the version of Laravel.
     fn prefix(&self, name: &str, suffix: &str) -> String {
         if self.0.contains_key(name) {
             return self.get(name).unwrap_or_default().replace('-', "_");
         }
         let application = self.get(APP_NAME).unwrap_or("laravel");
         let mut words = application.to_lowercase().replace(['-', '_'], " ");
-        words.retain(|it| it.is_alphanumeric() || it.is_whitespace());
+        words.retain(|character| character.is_alphanumeric() || character.is_whitespace());
         Vec::from_iter(words.split_whitespace()).join("_") + suffix
     }
 
-    fn redis(&self, data: Data, prefix: String) -> Place {
-        let database = match data {
-            Data::Cache => self.get("REDIS_CACHE_DB").unwrap_or("1"),
-            _ => self.get("REDIS_DB").unwrap_or("0"),
+    fn redis(&self, data: DataKind, prefix: String) -> DataPlace {
+        let separate = AddressParts {
+            host: self.get("REDIS_HOST").unwrap_or(LOCALHOST),
+            port: self.get("REDIS_PORT").unwrap_or("6379"),
+            database: match data {
+                DataKind::Cache => self.get("REDIS_CACHE_DB").unwrap_or("1"),
+                _ => self.get("REDIS_DB").unwrap_or("0"),
+            },
         };
-        let host = self.get("REDIS_HOST").unwrap_or(LOCALHOST);
-        let port = self.get("REDIS_PORT").unwrap_or("6379");
-        let address = address(self.get("REDIS_URL"), [host, port, database]);
-        Place {
+        DataPlace {
             data,
-            address,
+            address: address(self.get("REDIS_URL"), separate),
             prefix,
         }
     }
 
-    fn database(&self) -> Option<Place> {
+    fn database(&self) -> Option<DataPlace> {
         let url = self.get("DB_URL").or(self.get("DATABASE_URL"));
-        let (host, name) = (
-            self.get("DB_SOCKET").or(self.get("DB_HOST")),
-            self.get("DB_DATABASE"),
-        );
-        let driver = url
-            .and_then(|it| it.split(':').next())
-            .or(self.get("DB_CONNECTION"));
+        let host = self.get("DB_SOCKET").or(self.get("DB_HOST"));
+        let name = self.get("DB_DATABASE");
+        let scheme = url.and_then(|url| url.split(':').next());
+        let driver = scheme.or(self.get("DB_CONNECTION"));
         // Without any setting, Laravel uses a file in the application's directory.
-        driver.or(host).or(name)?;
-        let port = self.get("DB_PORT").unwrap_or(match driver {
+        if driver.is_none() && host.is_none() && name.is_none() {
+            return None;
+        }
+
+        let default_port = match driver {
             Some("pgsql" | "postgres" | "postgresql") => "5432",
             Some("sqlsrv") => "1433",
             _ => "3306",
-        });
-        let mut address = address(url, [host.unwrap_or(LOCALHOST), port, name.unwrap_or("laravel")]);
+        };
+        let separate = AddressParts {
+            host: host.unwrap_or(LOCALHOST),
+            port: self.get("DB_PORT").unwrap_or(default_port),
+            database: name.unwrap_or("laravel"),
+        };
+        let mut address = address(url, separate);
+
+        // SQLite's database is a file. Only an absolute path leads two applications to the same one.
         if driver == Some("sqlite") {
-            let [_, _, file] = address;
-            address = [
-                file.starts_with('/').then_some(file)?,
-                String::new(),
-                String::new(),
-            ];
+            let file = address.database;
+            if !file.starts_with('/') {
+                return None;
+            }
+            address = Address {
+                host: file,
+                port: String::new(),
+                database: String::new(),
+            };
         }
-        Some(Place {
-            data: Data::Database,
+        Some(DataPlace {
+            data: DataKind::Database,
             address,
             prefix: String::new(),
         })
     }
 }
 
-/// Each part of a URL outranks the separate setting.
-fn address(url: Option<&str>, settings: [&str; 3]) -> [String; 3] {
-    let of_url = url.map(parts_of_url).unwrap_or_default();
-    let [host, port, database] = [0, 1, 2].map(|at| match of_url[at] {
-        "" => settings[at],
-        part => part,
-    });
-    let host = match host {
-        "127.0.0.1" | "::1" | "[::1]" => LOCALHOST,
-        _ => host,
-    };
-    [host.to_lowercase(), port.to_owned(), database.to_owned()]
+/// An address as a URL or the separate settings spell it. A missing part is empty.
+#[derive(Default)]
+struct AddressParts<'a> {
+    host: &'a str,
+    port: &'a str,
+    database: &'a str,
 }
 
-fn parts_of_url(url: &str) -> [&str; 3] {
-    // A secret may set every part.
-    let Some((_, rest)) = url.split_once("://") else {
-        return [url; 3];
+/// Combines a URL with the separate settings. Each part that the URL has outranks the setting.
+fn address<'a>(url: Option<&'a str>, separate: AddressParts<'a>) -> Address {
+    let of_url = url.map(parts_of_url).unwrap_or_default();
+    let choose = |of_url: &'a str, setting: &'a str| if of_url.is_empty() { setting } else { of_url };
+
+    let host = match choose(of_url.host, separate.host) {
+        "127.0.0.1" | "::1" | "[::1]" => LOCALHOST,
+        host => host,
+    };
+    Address {
+        host: host.to_lowercase(),
+        port: choose(of_url.port, separate.port).to_owned(),
+        database: choose(of_url.database, separate.database).to_owned(),
+    }
+}
+
+fn parts_of_url(url: &str) -> AddressParts<'_> {
+    // A URL without a scheme may be the stand-in for a secret, which could set every part.
+    let Some((_scheme, rest)) = url.split_once("://") else {
+        return AddressParts {
+            host: url,
+            port: url,
+            database: url,
+        };
     };
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let (server, path) = rest.split_once('/').unwrap_or((rest, ""));
-    let server = server.rsplit_once('@').map_or(server, |it| it.1);
-    let with_port = server.rsplit_once(':').filter(|_| !server.ends_with(']'));
-    let (host, port) = with_port.unwrap_or((server, ""));
-    let database = query.split('&').find_map(|it| it.strip_prefix("database="));
-    [host, port, database.unwrap_or(path)]
+    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let server = authority
+        .rsplit_once('@')
+        .map_or(authority, |(_login, server)| server);
+
+    // The colons within the brackets of an IPv6 address do not begin a port.
+    let (host, port) = if server.ends_with(']') {
+        (server, "")
+    } else {
+        server.rsplit_once(':').unwrap_or((server, ""))
+    };
+    let database = query
+        .split('&')
+        .find_map(|parameter| parameter.strip_prefix("database="));
+    AddressParts {
+        host,
+        port,
+        database: database.unwrap_or(path),
+    }
 }

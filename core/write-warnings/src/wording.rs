@@ -1,0 +1,497 @@
+//! Puts the findings of the rules into sentences.
+//!
+//! A [`Warning`] has a cause, which says what will happen, and often a hint, which says what to do instead. Neither may
+//! reveal a part of a sealed (encrypted) value, not even the name of a field. So paths go through [`place`].
+
+use bytes::Bytes;
+use cfgstore_client::environment::Name;
+use cfgstore_client::seal::{Keyring, SealError};
+use cfgstore_client::{TimelineOutcome, TimelineStep, shell_word};
+use cfgstore_common::listed;
+use cfgstore_links::frameworks::laravel::PREVIOUS_KEYS;
+
+use crate::change::Change;
+use crate::flags::FlagFinding;
+use crate::forgotten_env::{ForgottenEnv, Undo};
+use crate::hidden_paths::{Clash, HiddenPath};
+use crate::laravel::LaravelFinding;
+use crate::scheduled::{ScheduleFinding, StepEffect};
+use crate::secrets::{KeyringCoverage, SecretFinding};
+use crate::siblings::{DataKind, Overlap};
+use crate::timeline::{self, utc};
+use crate::types::{TypeChange, TypeFinding, ValueType};
+use crate::undone::{Edit, Undoing, UndoneEdit};
+use crate::variables::VariableFinding;
+use crate::warning::{Kind, Warning, shown};
+
+/// Replaces a warning that may quote a sealed rule or its users.
+pub const SEALED_RULE: &str = "the sealed rule may not reach the users that you expect";
+
+/// What a rule has found in the change of one key.
+pub(crate) trait KeyFinding {
+    fn into_warning(self, change: &Change<'_>) -> Warning;
+}
+
+/// Turns the findings about one key into warnings.
+pub(crate) fn describe(
+    change: &Change<'_>,
+    findings: impl IntoIterator<Item = impl KeyFinding>,
+) -> impl Iterator<Item = Warning> {
+    findings
+        .into_iter()
+        .map(move |finding| finding.into_warning(change))
+}
+
+/// Names a path, unless that would reveal a part of a secret.
+fn place(change: &Change<'_>, path: &str) -> String {
+    if change.is_secret {
+        format!("a sealed value in {}", change.name)
+    } else {
+        path.to_owned()
+    }
+}
+
+impl KeyFinding for SecretFinding {
+    fn into_warning(self, change: &Change<'_>) -> Warning {
+        let name = &change.name;
+        let (kind, cause, hint) = match self {
+            Self::HiddenFromReview { variable } => (
+                Kind::HiddenFromReview,
+                format!(
+                    "the new value of {variable} is encrypted, so a reviewer cannot see where it would send the application"
+                ),
+                "have it proposed with --plain if it is no secret, or let somebody who may reveal it review it",
+            ),
+            Self::Deleted => (
+                Kind::DeletedSecret,
+                format!("this deletes the secret {name}"),
+                "if applications still read it, bring it back with `cfgctl rollback`",
+            ),
+            Self::Unsealed => (
+                Kind::Unsealed,
+                format!("this replaces the sealed value of {name} with plaintext"),
+                "`cfgctl keys reseal` seals it again, with a keyring whose patterns cover it",
+            ),
+            Self::Unverified { key_id } => (
+                Kind::UnverifiedSecret,
+                format!(
+                    "the new value of {name} is sealed with the key {key_id:.64}, and cannot be decrypted if it was \
+                     exported from another key, or if that encryption key was dropped"
+                ),
+                "with --keyring, cfgctl checks that",
+            ),
+            Self::Unreadable(error) => {
+                let why = match error {
+                    SealError::MissingKey { id, .. } => format!("it lacks the key {id}"),
+                    _ => "the value is damaged, or was sealed for another key".to_owned(),
+                };
+                (
+                    Kind::UnreadableSecret,
+                    format!(
+                        "the keyring cannot decrypt the new value of {name}, because {why}. Applications will fail to read it"
+                    ),
+                    "write the secret again from its plaintext, or restore the keyring that sealed it",
+                )
+            }
+            Self::InPlaintext { paths, coverage } => (
+                Kind::PlaintextSecret,
+                format!(
+                    "this stores likely secrets in plaintext, also in the history: {}",
+                    listed(paths)
+                ),
+                how_to_encrypt(coverage),
+            ),
+            Self::FinalLineBreak { paths } => (
+                Kind::FinalLineBreak,
+                format!(
+                    "a final newline becomes a part of {}",
+                    place(change, &listed(paths))
+                ),
+                "if that is not meant, remove it, for example by piping from `printf %s` instead of `echo`",
+            ),
+        };
+        change.warning(kind, cause).with_hint(hint)
+    }
+}
+
+fn how_to_encrypt(coverage: KeyringCoverage) -> &'static str {
+    match coverage {
+        KeyringCoverage::NoKeyring => {
+            "to encrypt them, use cfgctl with a --keyring whose patterns cover the key"
+        }
+        KeyringCoverage::Covered => "`cfgctl keys reseal` encrypts them",
+        KeyringCoverage::NotCovered => {
+            "no pattern of the keyring covers the key, so run `cfgctl keys add-pattern KEY` and `cfgctl keys reseal`"
+        }
+    }
+}
+
+impl KeyFinding for FlagFinding {
+    fn into_warning(self, change: &Change<'_>) -> Warning {
+        let name = &change.name;
+        let (kind, explanation) = match self {
+            Self::Invalid(reason) => {
+                let why = if change.is_secret {
+                    String::new()
+                } else {
+                    format!(": {reason}")
+                };
+                let cause = format!("the new value of {name} is not a valid flag{why}");
+                return change.warning(Kind::InvalidFlag, cause);
+            }
+            Self::DoubtfulRule(explanation) => (Kind::FlagRule, explanation),
+            Self::ChangedAudience(explanation) => (Kind::FlagAudience, explanation),
+        };
+
+        if change.is_secret {
+            let warning = change.warning(kind, format!("{name}: {SEALED_RULE}"));
+            return warning.with_hint("check it with `cfgctl flag eval`");
+        }
+        change.warning(kind, format!("{name}: {explanation}"))
+    }
+}
+
+impl KeyFinding for ForgottenEnv {
+    fn into_warning(self, change: &Change<'_>) -> Warning {
+        let environment = &self.environment;
+        let cause = format!(
+            "this changes no variable of the environment {environment}, because it stores the text{} in the key {}",
+            if change.is_secret { "" } else { " unencrypted" },
+            change.name
+        );
+        let command = if self.is_file {
+            format!("cfgctl env import {environment} FILE")
+        } else if change.is_secret {
+            format!("cfgctl env set {environment} NAME")
+        } else {
+            format!("cfgctl env set {environment} {}", self.variable)
+        };
+        let undo = how_to_undo(self.undo, &change.name);
+        let hint = format!("if you meant a variable, run `{command}`, and {undo}");
+        change.warning(Kind::ForgottenEnv, cause).with_hint(hint)
+    }
+}
+
+fn how_to_undo(undo: Undo, key: &str) -> String {
+    let key = shell_word(key);
+    let first_step = match undo {
+        Undo::DiscardProposal => return "drop this proposal with `cfgctl change discard ID`".to_owned(),
+        Undo::RollBack { revision } => {
+            format!("restore the key with `cfgctl rollback {key} --to {revision}`")
+        }
+        Undo::DeleteKey => format!("remove the stray key with `cfgctl del {key}`"),
+    };
+    format!("{first_step}. After that, `cfgctl redact {key}` removes a secret from the history")
+}
+
+impl KeyFinding for LaravelFinding {
+    fn into_warning(self, change: &Change<'_>) -> Warning {
+        let (cause, hint) = match self {
+            Self::NewKey => (
+                "without the old APP_KEY, Laravel ends all sessions, and cannot read its encrypted data, jobs and signed URLs",
+                format!("keep that key in {PREVIOUS_KEYS}, which Laravel 11 and later read"),
+            ),
+            Self::NewName { derived } => (
+                "Laravel derives its prefixes and its session cookie from APP_NAME, so another name can strand queued jobs, free locks and log everybody out",
+                format!(
+                    "to keep them, store what the old name gives for {}, and with Horizon for HORIZON_PREFIX",
+                    derived.join(", ")
+                ),
+            ),
+        };
+        change.warning(Kind::LaravelIdentity, cause).with_hint(hint)
+    }
+}
+
+impl KeyFinding for TypeFinding {
+    fn into_warning(self, change: &Change<'_>) -> Warning {
+        let kind = self.kind();
+        let warning = |cause: String| change.warning(kind, cause);
+        let place = |path: &str| place(change, path);
+        let misread = |path: &str, was: &str, advice: &str| {
+            warning(format!("{} changes from {was} to other text", place(path)))
+                .with_hint(format!("to keep the type, write {advice}"))
+        };
+
+        match self {
+            Self::ChangedType(changed) | Self::UnquotedVariable(changed) => {
+                let TypeChange {
+                    path,
+                    old,
+                    new,
+                    spelling,
+                } = changed;
+                let advice = spelling.as_deref().unwrap_or(how_to_write(old));
+                let cause = format!(
+                    "{} changes from {} to {}",
+                    place(&path),
+                    type_name(old),
+                    type_name(new)
+                );
+                warning(cause).with_hint(format!("to keep the type, write {advice}"))
+            }
+            Self::IntegerToFloat { path } => warning(format!(
+                "{} changes from an integer to a float, which a read of an integer refuses",
+                place(&path)
+            )),
+            Self::InfiniteNumber { path } => {
+                let cause = format!(
+                    "{} is too large for a number, so programs read infinity",
+                    place(&path)
+                );
+                warning(cause).with_hint("write text in double quotes")
+            }
+            Self::DecimalComma { path } => {
+                let cause = format!(
+                    "{} changes from a number to text with a comma, at which PHP cuts a number off",
+                    place(&path)
+                );
+                warning(cause).with_hint("write it with a decimal point and without separators, like 1234.5")
+            }
+            Self::NoLongerBoolean { path } => misread(&path, "a boolean", "true or false"),
+            Self::NoLongerNumber { path } => misread(&path, "a number", "it like 1.5"),
+            Self::MisspeltField { path, meant } => {
+                let hint = if change.is_secret {
+                    "check its spelling, because the secret has a similar one".to_owned()
+                } else {
+                    format!("did you mean {meant:?}?")
+                };
+                warning(format!("{} is a new field", place(&path))).with_hint(hint)
+            }
+            Self::More(kind) => {
+                let verdict = match kind {
+                    Kind::ChangedType => "change their type",
+                    _ => "may be mistakes",
+                };
+                warning(format!("more values in {} {verdict}", change.name))
+            }
+        }
+    }
+}
+
+fn type_name(value_type: ValueType) -> &'static str {
+    match value_type {
+        ValueType::Null => "null",
+        ValueType::Boolean => "a boolean",
+        ValueType::Integer | ValueType::Float => "a number",
+        ValueType::String => "a string",
+        ValueType::List => "a list",
+        ValueType::Object => "an object",
+    }
+}
+
+/// Completes the sentence "to keep the type, write …".
+fn how_to_write(value_type: ValueType) -> &'static str {
+    match value_type {
+        ValueType::Boolean => "true or false",
+        ValueType::Integer => "only digits",
+        ValueType::Float => "it like 1.5, without quotes",
+        ValueType::List => "a valid JSON list",
+        ValueType::Object => "a valid JSON object",
+        ValueType::String | ValueType::Null => "it in double quotes",
+    }
+}
+
+impl KeyFinding for VariableFinding {
+    fn into_warning(self, change: &Change<'_>) -> Warning {
+        let key = &change.name;
+        match self {
+            Self::DocumentDeleted => {
+                let cause = format!("if cfgstore.env lists {key}, every PHP request fails without that key");
+                change.warning(Kind::DeletedVariables, cause)
+            }
+            Self::Refused {
+                fails_requests,
+                reason,
+            } => refused_variable(change, fails_requests, &reason),
+            Self::Split { paths } => {
+                let cause = format!(
+                    "a list or an object arrives as one variable for each of its parts, not under its own name: {}",
+                    place(change, &listed(paths))
+                );
+                let hint = "to keep JSON as text, store it as a string, as `cfgctl set --text` does, or use `cfgctl env`";
+                change.warning(Kind::SplitVariable, cause).with_hint(hint)
+            }
+            Self::OutdatedCopies { names } => {
+                let place = place(change, &listed(names));
+                let cause = format!("the old value of a changed variable remains in {place}");
+                let hint = "change that too, or move to `cfgctl env`, where ${NAME} follows a variable";
+                change.warning(Kind::OutdatedCopy, cause).with_hint(hint)
+            }
+            Self::BesideDocument { document, name } => {
+                let cause = format!("{key} is a key of its own, and not one of the variables in {document}");
+                let hint = format!("for a variable, use `cfgctl set {document}.{name}`");
+                change.warning(Kind::RefusedVariable, cause).with_hint(hint)
+            }
+            Self::Superseded(environment) => {
+                let cause = format!(
+                    "applications that are linked to {environment} do not get their variables from {key}"
+                );
+                let hint = format!("change theirs with `cfgctl env set {environment}`");
+                change.warning(Kind::SupersededDocument, cause).with_hint(hint)
+            }
+        }
+    }
+}
+
+fn refused_variable(change: &Change<'_>, fails_requests: bool, reason: &str) -> Warning {
+    let effect = if fails_requests {
+        "every PHP request fails"
+    } else {
+        "PHP leaves a variable out, or fails if cfgstore.env_allow excludes it or its extension is older than 0.4"
+    };
+    let warning = |why: &str| {
+        let cause = format!("if cfgstore.env lists {}, {effect}: {why}", change.name);
+        change.warning(Kind::RefusedVariable, cause)
+    };
+    if change.is_secret {
+        warning("a new variable is reserved or invalid").with_hint("`sudo cfgctl doctor` names it")
+    } else {
+        warning(reason)
+    }
+}
+
+impl KeyFinding for UndoneEdit<'_> {
+    fn into_warning(self, change: &Change<'_>) -> Warning {
+        let name = &change.name;
+        let (what, verb) = match self.undoing {
+            Undoing::DeletesKey => (format!("deletes {name}"), "wrote"),
+            Undoing::BringsBackKey => (format!("brings back {name}"), "deleted"),
+            Undoing::OverwritesKey => (format!("overwrites {name}"), "changed"),
+            Undoing::OverwritesFields(paths) => {
+                (format!("overwrites {}", place(change, &listed(paths))), "changed")
+            }
+        };
+        let Edit { author, revision, .. } = self.edit;
+        let cause = format!("this {what}, which {author} {verb} in revision {revision}");
+        let hint = "`cfgctl apply --base` keeps what did not come from the files";
+        change.warning(Kind::UndoneEdit, cause).with_hint(hint)
+    }
+}
+
+pub(crate) fn misplaced_promotion_list(change: &Change<'_>) -> Warning {
+    let key = &change.name;
+    let cause = format!("promotions ignore the list in {key}, because that key is no prefix");
+    let hint = format!("store it as {key}/");
+    change
+        .warning(Kind::MisplacedPromotionList, cause)
+        .with_hint(hint)
+}
+
+/// Returns one warning for all keys that lose their lease, if there are any.
+pub(crate) fn dropped_leases(keys: &[&Bytes]) -> Option<Warning> {
+    let first = keys.first()?;
+    let names = listed(keys.iter().map(|key| shown(key)));
+    let cause = format!("this makes keys with a lease permanent: {names}");
+    Some(Warning::new(Kind::DroppedLease, first, cause))
+}
+
+pub(crate) fn hidden_path(hidden: &HiddenPath) -> Warning {
+    let key = shown(&hidden.key);
+    let document = shown(&hidden.document);
+    let path = shown(&hidden.path);
+
+    let has = match hidden.clash {
+        Clash::WrittenDocumentHasPath => {
+            let cause =
+                format!("the key {key} hides the value at {path} in {document} from readers of that path");
+            return Warning::new(Kind::HiddenPath, &hidden.document, cause).with_hint("delete that key");
+        }
+        Clash::DocumentHasPath => "also has",
+        Clash::DocumentIsSealed => "is sealed, and may have",
+        Clash::KeyEscapesSchema => "may get",
+    };
+    let cause = format!(
+        "the key {document} {has} a value at {path}. The key {key} hides it from readers of that path, but not of \
+         the whole document, and escapes its schema"
+    );
+    Warning::new(Kind::HiddenPath, &hidden.key, cause).with_hint("use `cfgctl set` instead of that key")
+}
+
+pub(crate) fn scheduled(finding: ScheduleFinding<'_>, keyring: Option<&Keyring>) -> Warning {
+    match finding {
+        ScheduleFinding::CopiesTemporaryValue { change_set, key } => {
+            let cause = format!(
+                "this copies {} as change set {change_set} has set it for a while, and the copy has no end",
+                shown(key)
+            );
+            Warning::new(Kind::Scheduled, key, cause)
+        }
+        ScheduleFinding::NextStep { key, step, effect } => next_step(key, step, effect),
+        ScheduleFinding::ValuesOverTime { timeline, is_made } => {
+            let first_label = if is_made { "before" } else { "now" };
+            Warning {
+                kind: Kind::ValuesOverTime,
+                cause: timeline::lines(&timeline, None, first_label, keyring, false).join("\n"),
+                key: timeline.key,
+                hint: None,
+            }
+        }
+    }
+}
+
+fn next_step(key: &Bytes, step: &TimelineStep, effect: StepEffect) -> Warning {
+    let (kind, verb, effect) = match effect {
+        StepEffect::TurnsFlagOn => (
+            Kind::Scheduled,
+            "change",
+            "the flag is then on again, unless you unschedule it",
+        ),
+        StepEffect::FailsOnSameField => (Kind::Scheduled, "change", "it fails if you change the same field"),
+        StepEffect::FailsOnAnyWrite => (
+            Kind::BreaksSchedule,
+            "change",
+            "any write of that key makes it fail",
+        ),
+        StepEffect::RestoresUneditedFields => (
+            Kind::Scheduled,
+            "restore",
+            "your value stays if you change the same field",
+        ),
+    };
+    let id = step.change_set;
+    let name = shown(key);
+    let time = utc(step.at_unix_ms);
+    let cause = format!("change set {id} is scheduled to {verb} {name} at {time}; {effect}");
+
+    let warning = Warning::new(kind, key, cause);
+    if step.outcome() != TimelineOutcome::KeepsEdit {
+        return warning;
+    }
+    warning.with_hint(format!(
+        "if yours is to end too, restore the temporary value and amend change set {id}"
+    ))
+}
+
+/// Says that two environments keep one kind of data in the same place.
+pub(crate) fn shared_place(name: &Name, other: &Name, data: DataKind, overlap: Overlap) -> String {
+    let condition = match overlap {
+        Overlap::Certain => "",
+        Overlap::OnOneHost => "if they run on one host, ",
+        Overlap::UnlessSecretsDiffer => "unless their secrets name different servers, ",
+    };
+    let (what, remedy) = match data {
+        DataKind::Database => ("a database", "its own DB_DATABASE, or its own database URL"),
+        DataKind::Redis => (
+            "a Redis and its prefix, so each can take the other's jobs and sessions",
+            "its own REDIS_PREFIX, and with Horizon its own HORIZON_PREFIX",
+        ),
+        DataKind::Cache => (
+            "a Redis and its prefix, so each gets the other's cache and locks",
+            "its own REDIS_PREFIX",
+        ),
+        DataKind::Horizon => (
+            "a Redis and Horizon's prefix",
+            "its own HORIZON_PREFIX if you use Horizon",
+        ),
+    };
+    format!("{condition}{name} and {other} share {what}; give the newer environment {remedy}")
+}
+
+/// Says that the promoted `variables` point an environment to other data.
+pub(crate) fn promoted_addresses(variables: &str, environment: &Name) -> String {
+    format!(
+        "promoting {variables} changes the database, Redis or prefix that {environment} uses; leave out what \
+         must differ between environments"
+    )
+}
