@@ -1,4 +1,7 @@
-//! What the console's own calls share.
+//! Helpers for the calls below `/console/`, which the console answers itself instead of passing them to the store.
+//!
+//! They read a request's JSON within limits, and move costly work off the threads that serve connections. The request
+//! of such a call is named a question, and its response an answer.
 
 use std::time::Duration;
 
@@ -16,20 +19,20 @@ use tonic::Status;
 use tonic::body::Body;
 
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// Holds three versions of a value of the usual maximum size.
+/// This is enough for three versions of a value of the usual maximum size.
 const MAX_QUESTION_BYTES: usize = 8 << 20;
 
-/// Serves a call that needs only its request.
+/// Serves a call that computes its answer from the request alone.
 pub(crate) async fn answer_json<Q: DeserializeOwned + Send + 'static>(
     body: &mut Body,
     answer: fn(Q) -> Result<Value, Status>,
 ) -> Result<Response<Body>, Status> {
-    /// Further requests wait, with their bodies unread.
+    /// Limits the requests that run at once. Further ones wait, with their bodies unread.
     static RUNNING: Semaphore = Semaphore::const_new(4);
     let permit = RUNNING.acquire().await;
     let question = read_question(body).await?;
     let text = off_thread(move || {
-        // The work goes on if the browser disconnects.
+        // The work goes on if the browser disconnects, so it holds the permit.
         let _permit = permit;
         answer(question).map(|answer| answer.to_string())
     });
@@ -51,7 +54,8 @@ pub(crate) fn invalid(why: impl ToString) -> Status {
 
 /// Reads the body of a call, within limits on its size and time.
 pub async fn read_json(body: &mut Body, max_bytes: usize) -> Result<Value, Status> {
-    let value = (read_bytes(body, max_bytes).await).and_then(|whole| serde_json::from_slice(&whole).ok());
+    let bytes = read_bytes(body, max_bytes).await;
+    let value = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
     value.ok_or_else(|| {
         Status::invalid_argument(format!(
             "the request must be JSON of at most {max_bytes} bytes, and arrive within {READ_TIMEOUT:?}"
@@ -59,11 +63,16 @@ pub async fn read_json(body: &mut Body, max_bytes: usize) -> Result<Value, Statu
     })
 }
 
+/// Reads a whole body. Returns `None` if it is too large, too slow or cut off.
 pub(crate) async fn read_bytes(body: &mut Body, max_bytes: usize) -> Option<Bytes> {
     let reading: BoxFuture<'_, _> = Box::pin(Limited::new(body, max_bytes).collect());
-    Some(timeout(READ_TIMEOUT, reading).await.ok()?.ok()?.to_bytes())
+    let Ok(Ok(collected)) = timeout(READ_TIMEOUT, reading).await else {
+        return None;
+    };
+    Some(collected.to_bytes())
 }
 
+/// Runs blocking or costly work on a thread for such work. It continues even if the future is dropped.
 pub(crate) async fn off_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {

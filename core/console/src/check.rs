@@ -1,11 +1,13 @@
-//! `/console/check` returns the warnings of `cfgctl` about writes. It reads the store with the rights of the page's user.
+//! The call `/console/check`, with which the page asks for warnings about writes before it makes them.
+//!
+//! The warnings are those of `cfgctl`. What they need from the store is read with the rights of the page's user.
 
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use cfgstore_client::LiveKeyring;
 use cfgstore_gateway::response;
-use cfgstore_write_warnings::Write;
+use cfgstore_write_warnings::{Warning, Write};
 use hyper::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -18,18 +20,18 @@ use crate::store::UserStore;
 
 const MAX_WRITES: usize = 16;
 
-/// Further requests wait, with their bodies unread.
+/// Limits the requests that run at once. Further ones wait, with their bodies unread.
 static RUNNING: Semaphore = Semaphore::const_new(4);
 
 #[derive(Deserialize)]
 struct Question {
     writes: Vec<Entry>,
-    /// The server reports the schedules of a change set itself.
+    /// Whether the writes will be proposed for review. The server then reports clashes with schedules itself.
     #[serde(default)]
     is_change_set: bool,
 }
 
-/// The key and the value are in base64, and a secret is sealed already.
+/// One planned write. The key and the value are in base64, and a secret is sealed already.
 #[derive(Deserialize)]
 struct Entry {
     key: String,
@@ -51,23 +53,29 @@ pub(crate) async fn check(
         )));
     }
     let writes = Result::<Vec<_>, _>::from_iter(question.writes.into_iter().map(decode))?;
+
     let facts = store.facts(&writes, question.is_change_set).await?;
     let warnings = off_thread(move || {
-        // The work goes on if the browser disconnects.
+        // The work goes on if the browser disconnects, so it holds the permit.
         let _permit = permit;
-        cfgstore_write_warnings::check(
-            &writes,
-            &facts,
-            keyring.and_then(|it| it.for_reading()).as_deref(),
-        )
-    });
-    let warnings = warnings.await?.into_iter().map(|it| {
-        json!({ "kind": it.kind, "key": BASE64_STANDARD.encode(it.key), "cause": it.cause, "hint": it.hint })
-    });
-    Ok(response::json(
-        StatusCode::OK,
-        Value::from_iter(warnings).to_string(),
-    ))
+        let keyring = keyring.and_then(|keyring| keyring.for_reading());
+        cfgstore_write_warnings::check(&writes, &facts, keyring.as_deref())
+    })
+    .await?;
+
+    let answer = Value::from_iter(warnings.into_iter().map(warning_json));
+    Ok(response::json(StatusCode::OK, answer.to_string()))
+}
+
+fn warning_json(
+    Warning {
+        kind,
+        key,
+        cause,
+        hint,
+    }: Warning,
+) -> Value {
+    json!({ "kind": kind, "key": BASE64_STANDARD.encode(key), "cause": cause, "hint": hint })
 }
 
 fn decode(Entry { key, value, expires }: Entry) -> Result<Write, Status> {

@@ -1,4 +1,7 @@
-//! Finds what is encrypted in a key's other environments and later versions. Its plaintext may be the same secret.
+//! Finds the places at which a key is encrypted in its other environments, or in its later versions.
+//!
+//! If `/shop/prod/db` is sealed, the plaintext in `/shop/staging/db` may be the same secret, and so may an old version
+//! from before the sealing. The callers mask such plaintext. All reads have the rights of the page's user.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,106 +22,150 @@ const MAX_LISTED: u32 = 2000;
 const MAX_READS: usize = 4096;
 const MAX_HISTORIES: usize = 128;
 const VERSIONS_OF_VARIABLE: u64 = 100;
-/// A setting may be large.
+/// Fewer versions of an ordinary key are read, because they may be large.
 const VERSIONS_OF_SETTING: u64 = 3;
 
 /// The sealed parts of each key.
-pub(crate) type Sealed = BTreeMap<Bytes, SealedParts>;
+pub(crate) type SealedByKey = BTreeMap<Bytes, SealedParts>;
 
-/// Splits a key into its application's prefix and the name within its environment, which is the second folder unless
-/// it is in one of the `parents` of declared environments.
-fn split<'a>(key: &'a [u8], parents: &BTreeSet<&[u8]>) -> Option<(&'a [u8], &'a [u8])> {
-    let slashes = Vec::from_iter((1..key.len()).filter(|&at| key[at] == b'/'));
-    let folder = slashes.windows(2).rfind(|it| parents.contains(&key[1..it[0]]));
-    let folder = folder.or(slashes.get(..2))?;
-    Some((&key[..=folder[0]], &key[folder[1] + 1..]))
-}
+/// The keys of one application, grouped by their name within an environment.
+type KeysByName<'a> = BTreeMap<&'a [u8], Vec<Bytes>>;
 
-pub(crate) async fn in_environments(store: &UserStore<'_>, keys: BTreeSet<Bytes>) -> Result<Sealed, Status> {
+/// Returns what is sealed under the same name as each key, in any environment of its application.
+pub(crate) async fn sealed_in_other_environments(
+    store: &UserStore<'_>,
+    keys: BTreeSet<Bytes>,
+) -> Result<SealedByKey, Status> {
     if keys.is_empty() {
-        return Ok(Sealed::new());
+        return Ok(SealedByKey::new());
     }
     let identity = store.identity().await?;
-    let all: Option<pb::ListEnvironmentsResponse> =
+    let listed: Option<pb::ListEnvironmentsResponse> =
         store.optional("/cfgstore.v1.Environments/List", ()).await?;
-    let all = all.unwrap_or_default().environments;
-    let declared = BTreeSet::from_iter(all.iter().map(|it| it.name.as_bytes()));
-    let parents = BTreeSet::from_iter(
-        all.iter()
-            .filter_map(|it| Some(it.name.rsplit_once('/')?.0.as_bytes())),
-    );
-    let mut applications = BTreeMap::<_, BTreeMap<_, Vec<Bytes>>>::new();
-    for key in &keys {
-        if let Some((application, name)) = split(key, &parents) {
-            applications
-                .entry(application)
-                .or_default()
-                .entry(name)
-                .or_default()
-                .push(key.clone());
-        }
-    }
-    // Each key to read, with the keys that it tells about.
-    let mut reads = BTreeMap::<Bytes, Vec<Bytes>>::new();
-    for (application, names) in Vec::from_iter(applications.into_iter().take(MAX_APPLICATIONS)) {
-        let request = pb::ListKeysRequest {
-            prefix: Bytes::copy_from_slice(application),
-            limit: MAX_LISTED,
-            ..Default::default()
-        };
-        let listed: Option<pb::ListKeysResponse> = store.optional("/cfgstore.v1.Keys/List", request).await?;
-        let mut folders = listed.unwrap_or_default().entries;
-        folders.retain(|it| it.key_count > 0);
-        folders.sort_by_key(|it| !declared.contains(&it.name[1..it.name.len() - 1]));
-        for folder in folders.iter().take(MAX_ENVIRONMENTS) {
-            for (name, keys) in &names {
+    let declared = listed.unwrap_or_default().environments;
+    let declared_names = BTreeSet::from_iter(declared.iter().map(|environment| environment.name.as_bytes()));
+
+    // This has each key to read, with those of `keys` whose counterpart it is.
+    let mut counterparts = BTreeMap::<Bytes, Vec<Bytes>>::new();
+    let applications = group_by_application(&keys, &declared);
+    for (application, keys_by_name) in Vec::from_iter(applications.into_iter().take(MAX_APPLICATIONS)) {
+        for folder in environment_folders(store, application, &declared_names).await? {
+            for (name, keys) in &keys_by_name {
                 let read = RangeRequest {
-                    key: [&folder.name[..], name].concat().into(),
+                    key: [&folder[..], name].concat().into(),
                     ..Default::default()
                 };
-                if reads.len() < MAX_READS && may_read(identity.as_ref(), &read) {
-                    reads.entry(read.key).or_default().extend(keys.iter().cloned());
+                if counterparts.len() < MAX_READS && may_read(identity.as_ref(), &read) {
+                    counterparts
+                        .entry(read.key)
+                        .or_default()
+                        .extend(keys.iter().cloned());
                 }
             }
         }
     }
-    let stored = store.get_all(&Vec::from_iter(reads.keys().cloned())).await?;
+
+    let stored = store
+        .get_all(&Vec::from_iter(counterparts.keys().cloned()))
+        .await?;
     off_thread(move || {
-        let mut sealed = Sealed::new();
-        for (keys, found) in reads.into_values().zip(stored) {
+        let mut sealed = SealedByKey::new();
+        for (keys, counterpart) in counterparts.into_values().zip(stored) {
             let mut parts = SealedParts::default();
-            parts.add(&found.unwrap_or_default().value);
-            keys.into_iter()
-                .for_each(|key| sealed.entry(key).or_default().merge(&parts));
+            parts.add(&counterpart.unwrap_or_default().value);
+            for key in keys {
+                sealed.entry(key).or_default().merge(&parts);
+            }
         }
         sealed
     })
     .await
 }
 
-/// Adds the latest versions of each key after its revision, because the key may have been deleted since.
-pub(crate) async fn in_history(
+/// Groups keys by their application's prefix. A key that is in no environment is left out.
+fn group_by_application<'a>(
+    keys: &'a BTreeSet<Bytes>,
+    declared: &[pb::Environment],
+) -> BTreeMap<&'a [u8], KeysByName<'a>> {
+    let declared_applications = BTreeSet::from_iter(declared.iter().filter_map(|environment| {
+        let (application, _) = environment.name.rsplit_once('/')?;
+        Some(application.as_bytes())
+    }));
+
+    let mut applications = BTreeMap::<_, KeysByName<'a>>::new();
+    for key in keys {
+        if let Some((application, name)) = split_at_environment(key, &declared_applications) {
+            let keys_by_name = applications.entry(application).or_default();
+            keys_by_name.entry(name).or_default().push(key.clone());
+        }
+    }
+    applications
+}
+
+/// Splits `/shop/prod/db` into the application's prefix `/shop/` and the name `db`. The environment between them is
+/// the folder after the longest of the `declared_applications` that fits, and otherwise the key's second folder.
+fn split_at_environment<'a>(
+    key: &'a [u8],
+    declared_applications: &BTreeSet<&[u8]>,
+) -> Option<(&'a [u8], &'a [u8])> {
+    let slashes = Vec::from_iter((1..key.len()).filter(|&index| key[index] == b'/'));
+    let after_declared = slashes
+        .windows(2)
+        .rfind(|around| declared_applications.contains(&key[1..around[0]]));
+    let around_environment = after_declared.or(slashes.get(..2))?;
+    Some((&key[..=around_environment[0]], &key[around_environment[1] + 1..]))
+}
+
+/// Lists the folders below an application's prefix. Declared environments come first, in case there are too many.
+async fn environment_folders(
+    store: &UserStore<'_>,
+    application: &[u8],
+    declared_names: &BTreeSet<&[u8]>,
+) -> Result<Vec<Bytes>, Status> {
+    let request = pb::ListKeysRequest {
+        prefix: Bytes::copy_from_slice(application),
+        limit: MAX_LISTED,
+        ..Default::default()
+    };
+    let listed: Option<pb::ListKeysResponse> = store.optional("/cfgstore.v1.Keys/List", request).await?;
+
+    let mut folders = listed.unwrap_or_default().entries;
+    folders.retain(|entry| entry.key_count > 0);
+    // An environment is named like its folder, without the slashes around it.
+    folders.sort_by_key(|folder| !declared_names.contains(&folder.name[1..folder.name.len() - 1]));
+    folders.truncate(MAX_ENVIRONMENTS);
+    Ok(folders.into_iter().map(|folder| folder.name).collect())
+}
+
+/// Adds what is sealed in the latest versions of each key after its revision. The present value would not be enough,
+/// because the key may have been deleted since.
+pub(crate) async fn add_sealed_in_history(
     store: &UserStore<'_>,
     revisions: BTreeMap<Bytes, i64>,
-    mut sealed: Sealed,
-) -> Result<Sealed, Status> {
+    mut sealed: SealedByKey,
+) -> Result<SealedByKey, Status> {
     for (key, revision) in revisions.into_iter().take(MAX_HISTORIES) {
+        let is_variable = Name::of_key(&key).is_some();
         let request = pb::ChangesRequest {
             key: key.clone(),
             from_revision: revision + 1,
             descending: true,
-            limit: Name::of_key(&key).map_or(VERSIONS_OF_SETTING, |_| VERSIONS_OF_VARIABLE),
+            limit: if is_variable {
+                VERSIONS_OF_VARIABLE
+            } else {
+                VERSIONS_OF_SETTING
+            },
             ..Default::default()
         };
-        // This takes the stream's first batch.
-        let found: Option<pb::ChangesResponse> =
+        // The response is a stream, of which this takes the first batch.
+        let batch: Option<pb::ChangesResponse> =
             store.optional("/cfgstore.v1.History/Changes", request).await?;
+
         sealed = off_thread(move || {
             let parts = sealed.entry(key).or_default();
-            found
-                .iter()
-                .flat_map(|it| &it.changes)
-                .for_each(|it| parts.add(&it.value));
+            for change in batch.unwrap_or_default().changes {
+                parts.add(&change.value);
+            }
             sealed
         })
         .await?;

@@ -1,5 +1,8 @@
-//! `/console/documents` applies rules of `cfgctl` to the values and schemas in its request, which the page has read
-//! with its user's rights. It reaches no store, and keeps nothing between requests.
+//! The call `/console/documents`, which answers small questions about values and schemas with the code of `cfgctl`, so
+//! that the page needs no second implementation in JavaScript.
+//!
+//! The request brings the values, which the page has read with its user's rights. The call reaches no store, and keeps
+//! nothing between requests.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use cfgstore_client::documents::{Format, Value as Document};
@@ -23,14 +26,15 @@ const MAX_NAMES: usize = 10_000;
 pub(crate) enum Question {
     /// Combines two edits. The versions are the base, the user's and the stored one.
     Merge { key: String, versions: [String; 3] },
-    /// As `cfgctl schema infer`.
+    /// Drafts a schema for a value, as `cfgctl schema infer` does.
     Infer { value: String },
-    /// As `patternProperties`. The answer has the indexes of the names that each pattern matches.
+    /// Matches names as a schema's `patternProperties` do. The answer has the indexes of the names for each pattern.
     Match {
         patterns: Vec<String>,
         names: Vec<Value>,
     },
-    /// As `cfgctl blame`. Each change has its version and the value before it, and the newest comes first.
+    /// Finds the change that has set each field, as `cfgctl blame` does. Each change has its version and the value
+    /// before it, and the newest comes first.
     Blame {
         value: String,
         changes: Vec<(i64, Option<String>)>,
@@ -45,7 +49,7 @@ pub(crate) enum Question {
     Exposes(Vec<[String; 2]>),
     /// A path as one word of a shell command.
     ShellPath(String),
-    /// As `cfgctl search --schemas`.
+    /// Finds a text in the labels of schemas, as `cfgctl search --schemas` does.
     Search {
         schemas: Vec<String>,
         text: String,
@@ -57,25 +61,26 @@ pub(crate) fn answer(question: Question) -> Result<Value, Status> {
     match question {
         Question::Merge { key, versions } => Ok(merged(&key, &versions).unwrap_or_default()),
         Question::Infer { value } => match infer(value.as_bytes()) {
-            // As text, because JavaScript would reorder numeric names.
+            // The schema is sent as text, because JavaScript would reorder the numeric names of an object.
             Ok(schema) => Ok(schema.to_string().into()),
             Err(error) => Err(Status::invalid_argument(error.to_string())),
         },
         Question::Match { patterns, names } => matching(&patterns, &names),
         Question::Blame { value, changes } => Ok(versions::blame(&value, &changes).into()),
-        Question::Ranges(patterns) => patterns.iter().map(|it| range(it)).collect(),
+        Question::Ranges(patterns) => patterns.iter().map(|pattern| key_range(pattern)).collect(),
         Question::Same(one, other) => Ok(is_same(&Some(one.into()), &Some(other.into())).into()),
-        Question::Unseals(all) => Ok(all
+        Question::Unseals(pairs) => {
+            let verdicts = pairs
+                .iter()
+                .map(|[old, new]| unseals(old.as_bytes(), new.as_bytes()));
+            Ok(verdicts.collect())
+        }
+        Question::Exposes(pairs) => Ok(pairs
             .iter()
-            .map(|[old, new]| unseals(old.as_bytes(), new.as_bytes()))
-            .collect()),
-        Question::Exposes(all) => Ok(all
-            .iter()
-            .map(|[key, value]| {
-                hide_likely_secrets(key.as_bytes(), value.as_bytes(), None, &SealedParts::default()).is_some()
-            })
+            .map(|[key, value]| would_be_masked(key, value))
             .collect()),
         Question::ShellPath(path) => Ok(match path.strip_prefix("~/") {
+            // The shell does not expand a quoted tilde.
             Some(rest) => format!("~/{}", shell_word(rest)).into(),
             None => shell_word(path).into(),
         }),
@@ -83,27 +88,36 @@ pub(crate) fn answer(question: Question) -> Result<Value, Status> {
             schemas,
             text,
             case_sensitive,
-        } => {
-            if text.len() > cfgstore_client::browse::MAX_TEXT_BYTES {
-                return Err(Status::invalid_argument("the text to find is too long"));
-            }
-            let labels = schemas.iter().map(|schema| {
-                let label = find_label(schema.as_bytes(), &text, case_sensitive)?;
-                Some(json!({ "path": label.path, "text": label.text }))
-            });
-            Ok(labels.collect())
-        }
+        } => search_labels(&schemas, &text, case_sensitive),
     }
 }
 
-fn range(pattern: &str) -> Result<Value, Status> {
+fn would_be_masked(key: &str, value: &str) -> bool {
+    hide_likely_secrets(key.as_bytes(), value.as_bytes(), None, &SealedParts::default()).is_some()
+}
+
+/// Returns a label with the text for each schema, or null if it has none.
+fn search_labels(schemas: &[String], text: &str, case_sensitive: bool) -> Result<Value, Status> {
+    if text.len() > cfgstore_client::browse::MAX_TEXT_BYTES {
+        return Err(Status::invalid_argument("the text to find is too long"));
+    }
+    let labels = schemas.iter().map(|schema| {
+        let label = find_label(schema.as_bytes(), text, case_sensitive)?;
+        Some(json!({ "path": label.path, "text": label.text }))
+    });
+    Ok(labels.collect())
+}
+
+/// Returns the start and the end of the keys that a pattern covers. The end is empty for a single key.
+fn key_range(pattern: &str) -> Result<Value, Status> {
     let stem = pattern.trim_end_matches('*').as_bytes();
-    let is_prefix = Pattern::parse(pattern)
-        .map_err(invalid)?
-        .matches(&[stem, b"\0"].concat());
-    let end = Some(prefix_range_end(stem))
-        .filter(|_| is_prefix)
-        .unwrap_or_default();
+    let longer_key = [stem, b"\0"].concat();
+    let is_prefix = Pattern::parse(pattern).map_err(invalid)?.matches(&longer_key);
+    let end = if is_prefix {
+        prefix_range_end(stem)
+    } else {
+        Default::default()
+    };
     Ok(json!([BASE64_STANDARD.encode(stem), BASE64_STANDARD.encode(end)]))
 }
 
@@ -114,17 +128,17 @@ fn matching(patterns: &[String], names: &[Value]) -> Result<Value, Status> {
             "there are too many patterns or names for a form",
         ));
     }
+
+    // Each pattern becomes a schema, so that the validator's own engine matches it, within the steps of one write.
     let mut steps = Steps::new(Steps::PER_WRITE);
-    let all = patterns.iter().map(|pattern| {
-        let schema = Schema::compile(json!({ "pattern": pattern }).to_string().as_bytes());
-        let mut fits = |name| {
-            schema
-                .as_ref()
-                .is_ok_and(|it| it.validate(name, &mut steps).is_empty())
+    let indexes_by_pattern = patterns.iter().map(|pattern| {
+        let Ok(schema) = Schema::compile(json!({ "pattern": pattern }).to_string().as_bytes()) else {
+            return Value::Array(Vec::new());
         };
-        Value::from_iter((0..names.len()).filter(|&at| fits(&names[at])))
+        let matches = |&index: &usize| schema.validate(&names[index], &mut steps).is_empty();
+        Value::from_iter((0..names.len()).filter(matches))
     });
-    Ok(all.collect())
+    Ok(indexes_by_pattern.collect())
 }
 
 /// Returns both changes in one document, with the user's where they overlap. Only objects have parts to combine.
@@ -133,7 +147,7 @@ fn merged(key: &str, versions: &[String; 3]) -> Option<Value> {
     if !versions.iter().all(is_object) {
         return None;
     }
-    let [base, mine, theirs] = versions.clone().map(|it| Some(it.into()));
+    let [base, mine, theirs] = versions.clone().map(|version| Some(version.into()));
     let merged = replay(key.as_bytes(), [&base, &mine], &theirs, true);
     let text = Format::Json.parse(&merged.value?).ok()?.to_json();
     Some(json!({ "overlaps": !merged.conflicts.is_empty(), "text": text }))

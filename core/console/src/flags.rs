@@ -1,5 +1,7 @@
-//! `/console/flags` checks, edits and tries the definitions in its request, so that the page needs no second evaluator.
-//! It reaches no store, and therefore needs no token.
+//! The call `/console/flags`, which checks, edits and tries the definitions of feature flags for the page.
+//!
+//! It uses the evaluator that applications use, so that the page needs no second one. The definitions come with the
+//! request. The call reaches no store, and therefore needs no token.
 
 use cfgstore_flags::{
     Condition, Flag, FlagChange, Form, Invalid, MAX_CONTEXT_BYTES, name_of, parse_context, set_attribute,
@@ -15,12 +17,13 @@ const MAX_QUESTIONS: usize = 100;
 
 #[derive(Deserialize)]
 struct Question {
-    /// For a whole key, the answer also has the flag's folder and name.
+    /// The flag's name or its whole key. For a key, the answer also has the flag's folder and name.
     name: String,
-    /// The default is a new flag.
+    /// The JSON text of the flag. Without it, a new flag is used.
     definition: Option<String>,
-    /// These two are applied to the definition first.
+    /// Turns the flag on or off, before anything is checked or tried.
     enabled: Option<bool>,
+    /// Replaces the flag's users, conditions and percentage, likewise.
     form: Option<Form>,
     /// JSON text, for which the flag is evaluated.
     context: Option<String>,
@@ -40,33 +43,43 @@ pub(crate) fn answer_all(request: Value) -> Result<Value, Status> {
             "a request has at most {MAX_QUESTIONS} flags"
         )));
     }
-    let attributes = questions.iter().flat_map(|it| &it.attributes);
-    if attributes.map(|it| it.0.len() + it.1.len()).sum::<usize>() > MAX_CONTEXT_BYTES {
+    let attributes = questions.iter().flat_map(|question| &question.attributes);
+    let attribute_bytes: usize = attributes.map(|(name, text)| name.len() + text.len()).sum();
+    if attribute_bytes > MAX_CONTEXT_BYTES {
         return Err(Status::invalid_argument(format!(
             "the attributes have at most {MAX_CONTEXT_BYTES} bytes"
         )));
     }
-    let answers = questions.into_iter().map(|question| {
-        let key = &question.name;
-        let place = name_of(key).map(|name| json!({ "prefix": key.strip_suffix(name), "name": name }));
-        let is_flag = question
-            .definition
-            .as_ref()
-            .is_some_and(|it| is_flag(key.as_bytes(), it.as_bytes()));
-        let mut answer = answer(question).unwrap_or_else(|invalid| json!({ "problem": invalid.to_string() }));
-        if let Some(place) = place {
-            (answer["place"], answer["is_flag"]) = (place, is_flag.into());
-        }
-        answer
-    });
-    Ok(answers.collect())
+
+    Ok(questions.into_iter().map(answer_with_place).collect())
+}
+
+/// Answers one question, also if its flag is invalid. If the question has a whole key, this adds where the flag is.
+fn answer_with_place(question: Question) -> Value {
+    let key = &question.name;
+    let place = name_of(key).map(|name| json!({ "prefix": key.strip_suffix(name), "name": name }));
+    let is_flag = question
+        .definition
+        .as_ref()
+        .is_some_and(|definition| is_flag(key.as_bytes(), definition.as_bytes()));
+
+    let mut answer = answer(question).unwrap_or_else(|invalid| json!({ "problem": invalid.to_string() }));
+    if let Some(place) = place {
+        answer["place"] = place;
+        answer["is_flag"] = is_flag.into();
+    }
+    answer
 }
 
 fn answer(question: Question) -> Result<Value, Invalid> {
     if let Some(versions) = &question.versions {
-        let [before, after] = versions.each_ref().map(|it| it.as_deref().map(str::as_bytes));
+        let [before, after] = versions
+            .each_ref()
+            .map(|version| version.as_deref().map(str::as_bytes));
         return Ok(json!({ "change": FlagChange::of(question.name.as_bytes(), before, after) }));
     }
+
+    // The edits come first, so that everything else describes their result.
     let mut definition = question
         .definition
         .map_or_else(|| Form::NEW.to_vec(), String::into_bytes);
@@ -79,28 +92,12 @@ fn answer(question: Question) -> Result<Value, Invalid> {
     if let Some(is_on) = question.enabled {
         definition = switch(&definition, is_on)?;
     }
+
     let flag = Flag::compile(question.name.as_bytes(), &definition)?;
-    let trial = question.context.map(|context| {
-        let (outcome, steps) = match parse_context(context.as_bytes()) {
-            Ok(mut context) => {
-                if let Some(members) = context.as_object_mut() {
-                    for (path, text) in &question.attributes {
-                        set_attribute(members, path, typed_value(text));
-                    }
-                }
-                warnings.extend(flag.warnings(&context));
-                flag.explain(&context, cfgstore_os::now_unix_ms)
-            }
-            Err(fault) => (fault.into(), Vec::new()),
-        };
-        json!({
-            "value": outcome.variant.map(|variant| &variant.json),
-            "variant": outcome.variant.map(|variant| &variant.name),
-            "reason": outcome.reason_name(),
-            "message": outcome.fault().map(|fault| &fault.message),
-            "steps": steps,
-        })
-    });
+    let trial = question
+        .context
+        .map(|context| try_flag(&flag, &context, &question.attributes, &mut warnings));
+
     let (is_on, audience) = summary(&definition);
     Ok(json!({
         "definition": String::from_utf8_lossy(&definition),
@@ -111,4 +108,32 @@ fn answer(question: Question) -> Result<Value, Invalid> {
         "trial": trial,
         "warnings": warnings,
     }))
+}
+
+/// Evaluates a flag for a context with further attributes, and explains the result. It adds the rule's `warnings`.
+fn try_flag(
+    flag: &Flag,
+    context: &str,
+    attributes: &[(String, String)],
+    warnings: &mut Vec<String>,
+) -> Value {
+    let (outcome, steps) = match parse_context(context.as_bytes()) {
+        Ok(mut context) => {
+            if let Some(members) = context.as_object_mut() {
+                for (path, text) in attributes {
+                    set_attribute(members, path, typed_value(text));
+                }
+            }
+            warnings.extend(flag.warnings(&context));
+            flag.explain(&context, cfgstore_os::now_unix_ms)
+        }
+        Err(fault) => (fault.into(), Vec::new()),
+    };
+    json!({
+        "value": outcome.variant.map(|variant| &variant.json),
+        "variant": outcome.variant.map(|variant| &variant.name),
+        "reason": outcome.reason_name(),
+        "message": outcome.fault().map(|fault| &fault.message),
+        "steps": steps,
+    })
 }

@@ -39,12 +39,12 @@ pub enum Transport {
         /// The console's address in a browser, if it is known. A proxy then need not keep the `Host` header.
         public_origin: Option<String>,
     },
-    /// The browser compares the name with the certificate.
+    /// TLS, with any name, because the browser compares the name with the certificate.
     Tls,
 }
 
 impl Transport {
-    /// Any port is accepted, because a tunnel may have another one.
+    /// Checks the name in the header `Host`. Its port does not matter, because a tunnel may have another one.
     fn accepts_host(&self, name: &str) -> bool {
         let Transport::Loopback { other_hosts, .. } = self else {
             return true;
@@ -55,17 +55,22 @@ impl Transport {
             || other_hosts.iter().any(|host| host.eq_ignore_ascii_case(name))
     }
 
-    /// A proxy may add TLS, but none removes it.
+    /// Returns whether the header `Origin` names the console itself.
     fn is_own_origin(&self, origin: &HeaderValue, host: &Authority) -> bool {
-        match (origin.to_str().unwrap_or_default().split_once("://"), self) {
-            (
-                _,
-                Transport::Loopback {
-                    public_origin: Some(own),
-                    ..
-                },
-            ) if origin == own => true,
-            (Some(("https", rest)), _) | (Some(("http", rest)), Transport::Loopback { .. }) => *host == *rest,
+        if let Transport::Loopback {
+            public_origin: Some(public_origin),
+            ..
+        } = self
+            && origin == public_origin
+        {
+            return true;
+        }
+
+        // A proxy may add TLS, but none removes it. So `http` fits only a port with plain text.
+        let is_plain_text = matches!(self, Transport::Loopback { .. });
+        match origin.to_str().unwrap_or_default().split_once("://") {
+            Some(("https", authority)) => *host == *authority,
+            Some(("http", authority)) => is_plain_text && *host == *authority,
             _ => false,
         }
     }
@@ -81,19 +86,20 @@ pub(crate) fn refuse(head: &Parts, transport: &Transport) -> Option<Response<Bod
         let refusal = "the console is not served under this host name: use localhost or 127.0.0.1\n";
         return Some(text(StatusCode::MISDIRECTED_REQUEST, refusal));
     };
-    let is = |name, value| head.headers.get::<&str>(name).is_some_and(|found| found == value);
-    let follows_link = head.method == Method::GET && is("sec-fetch-dest", "document");
-    // Another port of this host counts as the same site.
-    let is_foreign = is("sec-fetch-site", "cross-site") || is("sec-fetch-site", "same-site");
+
+    let has_header = |name, value| head.headers.get::<&str>(name).is_some_and(|found| found == value);
+    // Another page may link to the console, but must not load anything from it.
+    let follows_link = head.method == Method::GET && has_header("sec-fetch-dest", "document");
+    // To a browser, another port of this host is the same site, so that is foreign too.
+    let is_foreign = has_header("sec-fetch-site", "cross-site") || has_header("sec-fetch-site", "same-site");
     let mut origins = head.headers.get_all(ORIGIN).iter();
-    let is_allowed =
-        origins.all(|origin| transport.is_own_origin(origin, &host)) && (follows_link || !is_foreign);
-    (!is_allowed).then(|| {
-        text(
-            StatusCode::FORBIDDEN,
-            "the console accepts requests only from its own page\n",
-        )
-    })
+    let has_foreign_origin = origins.any(|origin| !transport.is_own_origin(origin, &host));
+
+    if has_foreign_origin || (is_foreign && !follows_link) {
+        let refusal = "the console accepts requests only from its own page\n";
+        return Some(text(StatusCode::FORBIDDEN, refusal));
+    }
+    None
 }
 
 /// Adds the headers that every response has.

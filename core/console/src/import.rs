@@ -1,10 +1,13 @@
-//! `/console/import` is `cfgctl env import` for one file, with the rights of the page's user. It returns no secret.
+//! The call `/console/import`, which stores the variables of one `.env` file in an environment.
+//!
+//! It does what `cfgctl env import` does, with the rights of the page's user. The page calls it twice: for a dry run,
+//! which the user reviews, and then for the import itself. No answer contains a secret.
 
 use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, Name, Stored, Text};
-use cfgstore_client::environments::{Environment, Variables};
+use cfgstore_client::environments::{Environment, VariableResult, Variables};
 use cfgstore_client::fleet::Host;
 use cfgstore_gateway::response;
-use cfgstore_import::{Choices, Comments, Line, Plan, Reading};
+use cfgstore_import::{Assignment, Choices, Comments, Plan, Reading};
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_write_warnings::{HIDDEN, Write, is_exposed_variable};
@@ -22,12 +25,12 @@ use crate::variables::describe;
 /// A chain of references takes cubic time, which a member must not spend on a page.
 const MAX_REFERENCES: usize = 256;
 const MAX_CHOSEN_NAMES: usize = 1_000;
-/// Each line that sets or uses `APP_ENV` copies the chosen value.
+/// The chosen `APP_ENV` must be short, because each line that sets or uses it gets a copy.
 const MAX_APP_ENV_BYTES: usize = 255;
 const TOO_LARGE: &str =
     "the file is too large for the console, or has too many references; use `cfgctl env import`";
 
-/// Further requests wait, with their bodies unread.
+/// Limits the imports that run at once. Further ones wait, with their bodies unread.
 static RUNNING: Semaphore = Semaphore::const_new(2);
 
 #[derive(Default, Deserialize)]
@@ -37,53 +40,64 @@ struct Question {
     file_name: String,
     /// The file's bytes in base64. Without variables, it only creates the environment.
     content: String,
-    /// The content was pasted, so it need not be the file that deployments import.
+    /// Whether the content was pasted. It then need not be the file that deployments import.
     is_pasted: bool,
     choices: Choices,
     dry_run: bool,
-    /// Those of the dry run that the user has seen. The import fails if one of its variables has changed since.
+    /// The variables' revisions in the dry run that the user has seen. The import fails if one has changed since.
     revisions: Option<Revisions>,
-    /// The description of a change set, or nothing.
+    /// If this is not empty, the import is proposed for review, as a change set with this description.
     proposal: String,
+}
+
+/// What the file gives, before the stored secrets are considered.
+struct PlannedImport {
+    plan: Plan,
+    comments: Comments,
+    warnings: Vec<String>,
 }
 
 pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Response<Body>, Status> {
     let permit = RUNNING.acquire().await;
     let question: Question = read_question(body).await?;
     let environment: Name = question.environment.parse().map_err(invalid)?;
-    let all: pb::ListEnvironmentsResponse = store.call("/cfgstore.v1.Environments/List", ()).await?;
-    let declared = all
+
+    // Read what the environment has now.
+    let listed: pb::ListEnvironmentsResponse = store.call("/cfgstore.v1.Environments/List", ()).await?;
+    let declared = listed
         .environments
         .into_iter()
-        .find(|it| it.name == environment.as_str());
+        .find(|declared| declared.name == environment.as_str());
     let is_new = declared.is_none();
-    let (stored, revisions) = match is_new {
-        true => Default::default(),
-        false => store.variables(&environment).await?,
+    let (stored, revisions) = if is_new {
+        Default::default()
+    } else {
+        store.variables(&environment).await?
     };
     let has_variables = !stored.is_empty();
+
+    // Plan the write. The work goes on if the browser disconnects, so it holds the permit.
     let (planned, question, environment, _permit) = off_thread(move || {
         let planned = plan(&question, &environment, declared.unwrap_or_default(), &stored);
-        // The work goes on if the browser disconnects, so it holds the permit.
         (planned, question, environment, permit)
     })
     .await?;
-    let (plan, comments, mut warnings) = planned?;
+    let PlannedImport {
+        plan,
+        comments,
+        mut warnings,
+    } = planned?;
     let revealed = store.reveal(&environment, plan.to_reveal.clone()).await?;
     let (mut request, remarks) = plan.finish(&question.choices, revealed);
     warnings.extend(remarks);
-    if is_new && !store.below(environment.prefix(), 1).await?.is_empty() {
-        let list: pb::HostsResponse = store.call("/cfgstore.v1.Hosts/List", ()).await?;
-        let hosts = list
-            .hosts
-            .into_iter()
-            .map(|it| Host::from_wire(it, list.cluster_id));
-        warnings
-            .push(cfgstore_write_warnings::older_readers(&environment, hosts.collect()).map_err(invalid)?);
+    if is_new {
+        warnings.extend(check_older_readers(&store, &environment).await?);
     }
-    if let Some(seen) = question.revisions.as_ref().filter(|_| !is_new) {
+
+    // Complete the request, and send it.
+    if !is_new && let Some(reviewed) = &question.revisions {
         for variable in &mut request.variables {
-            variable.base_revision = Some(seen.get(&variable.name).copied().unwrap_or(0));
+            variable.base_revision = Some(reviewed.get(&variable.name).copied().unwrap_or(0));
         }
     }
     // If pasted lines counted as the last import, the next deployment's unchanged file would look new, and undo them.
@@ -92,71 +106,115 @@ pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Resp
         request.left_out.clear();
     }
     request.environment = environment.to_string();
-    (request.dry_run, request.proposal) = (question.dry_run, question.proposal);
-    let done = write(&store, request).await?;
-    if question.dry_run && !is_new {
-        let writes = Write::of_variables(&environment, &done.results);
-        let facts = store.facts(&writes, false).await?;
-        let found = off_thread(move || cfgstore_write_warnings::check(&writes, &facts, None)).await?;
-        warnings.extend(found.iter().map(ToString::to_string));
-    }
+    request.dry_run = question.dry_run;
+    request.proposal = question.proposal;
+    let written = write(&store, request).await?;
+
     if !question.dry_run {
-        store_descriptions(&store, comments.descriptions(&environment, &done.results)).await?;
+        store_descriptions(&store, comments.descriptions(&environment, &written.results)).await?;
+    } else if !is_new {
+        warnings.extend(write_warnings(&store, &environment, &written.results).await?);
     }
-    let variables = Value::from_iter(done.results.iter().map(|it| {
-        // Whoever has just chosen not to encrypt a value must see what that exposes.
-        let is_chosen = question.choices.plain.contains(&it.name);
-        let value = Stored::parse(&it.stored).ok().map(|stored| {
-            match !is_chosen && is_exposed_variable(&it.name, &stored) {
-                true => describe(Stored::Plain(Text::literal(HIDDEN))),
-                false => describe(stored),
-            }
-        });
-        let (kind, description) = (it.kind().as_str_name(), comments.text(it));
-        json!({ "name": it.name, "kind": kind, "secret": it.secret, "value": value, "description": description })
-    }));
+
+    let variables = written
+        .results
+        .iter()
+        .map(|result| describe_result(result, &question.choices, &comments));
     let answer = json!({
         "environment": environment.as_str(),
         "is_new": is_new,
         "revisions": revisions,
-        "variables": variables,
+        "variables": Value::from_iter(variables),
         "warnings": warnings,
-        "change_set": done.change_set,
+        "change_set": written.change_set,
     });
     Ok(response::json(StatusCode::OK, answer.to_string()))
 }
 
+/// Reads the file within the console's limits, and works out what to store.
 fn plan(
     question: &Question,
     environment: &Name,
     declared: Environment,
     stored: &Variables,
-) -> Result<(Plan, Comments, Vec<String>), Status> {
-    let (bytes, choices) = (from_base64(question.content.clone())?, &question.choices);
-    let chosen = choices.secret.len() + choices.plain.len() + choices.except.len();
-    if bytes.len() > MAX_ENVIRONMENT_BYTES || chosen > MAX_CHOSEN_NAMES {
+) -> Result<PlannedImport, Status> {
+    let content = from_base64(question.content.clone())?;
+    let choices = &question.choices;
+    let chosen_names = choices.secret.len() + choices.plain.len() + choices.except.len();
+    if content.len() > MAX_ENVIRONMENT_BYTES || chosen_names > MAX_CHOSEN_NAMES {
         return Err(invalid(TOO_LARGE));
     }
-    if choices
-        .app_env
-        .as_ref()
-        .is_some_and(|it| it.len() > MAX_APP_ENV_BYTES)
+    if let Some(app_env) = &choices.app_env
+        && app_env.len() > MAX_APP_ENV_BYTES
     {
         return Err(invalid(format!("APP_ENV has at most {MAX_APP_ENV_BYTES} bytes")));
     }
-    // Every line keeps a copy of the name.
-    let (mut reading, source) = (
-        Reading::new(choices, stored),
-        format!("{:.255}", question.file_name),
-    );
-    reading.add_file(&source, &bytes).map_err(invalid)?;
-    if reading.lines.iter().flat_map(Line::references).count() > MAX_REFERENCES {
+
+    // The file's name is cut, because every line keeps a copy of it.
+    let file_name = format!("{:.255}", question.file_name);
+    let mut reading = Reading::new(choices, stored);
+    reading.add_file(&file_name, &content).map_err(invalid)?;
+    if reading.lines.iter().flat_map(Assignment::references).count() > MAX_REFERENCES {
         return Err(invalid(TOO_LARGE));
     }
+
     let plan = Plan::new(&reading, declared).map_err(invalid)?;
-    let warnings = reading.surprises(environment, &plan.values, false);
-    let mut warnings = warnings.map_err(invalid)?;
-    Ok((plan, Comments::of(&reading, &mut warnings), warnings))
+    let mut warnings = reading
+        .surprises(environment, &plan.values, false)
+        .map_err(invalid)?;
+    let comments = Comments::of(&reading, &mut warnings);
+    Ok(PlannedImport {
+        plan,
+        comments,
+        warnings,
+    })
+}
+
+/// If a new environment's prefix has keys already, programs that are too old for environments may be reading it.
+/// This then refuses the import or returns a warning, depending on the versions of the hosts.
+async fn check_older_readers(store: &UserStore<'_>, environment: &Name) -> Result<Option<String>, Status> {
+    if store.below(environment.prefix(), 1).await?.is_empty() {
+        return Ok(None);
+    }
+    let listed: pb::HostsResponse = store.call("/cfgstore.v1.Hosts/List", ()).await?;
+    let hosts = listed
+        .hosts
+        .into_iter()
+        .map(|host| Host::from_wire(host, listed.cluster_id));
+    let warning = cfgstore_write_warnings::older_readers(environment, hosts.collect()).map_err(invalid)?;
+    Ok(Some(warning))
+}
+
+/// Returns the warnings that any write of these variables would get.
+async fn write_warnings(
+    store: &UserStore<'_>,
+    environment: &Name,
+    results: &[VariableResult],
+) -> Result<Vec<String>, Status> {
+    let writes = Write::of_variables(environment, results);
+    let facts = store.facts(&writes, false).await?;
+    let warnings = off_thread(move || cfgstore_write_warnings::check(&writes, &facts, None)).await?;
+    Ok(warnings.iter().map(ToString::to_string).collect())
+}
+
+/// Describes what happens to one variable. A likely secret in plaintext is hidden.
+fn describe_result(result: &VariableResult, choices: &Choices, comments: &Comments) -> Value {
+    // Whoever has just chosen not to encrypt a value must see what that exposes.
+    let is_plain_by_choice = choices.plain.contains(&result.name);
+    let value = Stored::parse(&result.stored).ok().map(|stored| {
+        if !is_plain_by_choice && is_exposed_variable(&result.name, &stored) {
+            describe(Stored::Plain(Text::literal(HIDDEN)))
+        } else {
+            describe(stored)
+        }
+    });
+    json!({
+        "name": result.name,
+        "kind": result.kind().as_str_name(),
+        "secret": result.secret,
+        "value": value,
+        "description": comments.text(result),
+    })
 }
 
 async fn store_descriptions(store: &UserStore<'_>, descriptions: Vec<pb::Description>) -> Result<(), Status> {
@@ -178,13 +236,15 @@ async fn store_descriptions(store: &UserStore<'_>, descriptions: Vec<pb::Descrip
     })
 }
 
+/// Writes the variables. Without any, it only creates the environment.
 async fn write(
     store: &UserStore<'_>,
     request: pb::WriteVariablesRequest,
 ) -> Result<pb::WriteVariablesResponse, Status> {
     if request.variables.is_empty() && request.dry_run {
         return Ok(Default::default());
-    } else if request.variables.is_empty() {
+    }
+    if request.variables.is_empty() {
         let request = pb::DeclareEnvironmentRequest {
             environment: request.environment,
             ..Default::default()
@@ -192,9 +252,10 @@ async fn write(
         let declared = store.call("/cfgstore.v1.Environments/Declare", request).await;
         return declared.map(|()| Default::default());
     }
-    let done = store.call("/cfgstore.v1.Environments/Write", request).await;
-    done.map_err(|status| match status.message().rsplit_once("; ") {
-        // The server's hint names flags of cfgctl.
+
+    let written = store.call("/cfgstore.v1.Environments/Write", request).await;
+    written.map_err(|status| match status.message().rsplit_once("; ") {
+        // The server's hint for a conflict names flags of cfgctl, so the page gets another one.
         Some((cause, hint))
             if hint.contains("--")
                 && ErrorCode::from_metadata(status.metadata()) == Some(ErrorCode::KeyChanged) =>

@@ -1,4 +1,7 @@
-//! Takes unencrypted secrets out of the gateway's responses, for the screens that show many keys at once.
+//! Takes unencrypted secrets out of the store's responses, for the screens that show many keys at once.
+//!
+//! A response of the JSON gateway has one message on each line, with keys and values in base64. This module finds the
+//! values in it, whatever the call, and replaces each secret with a mark such as `<hidden>`.
 //!
 //! This is no permission, because the same user may open the key. The page asks for it call by call, so that no editor
 //! writes a mark back.
@@ -18,118 +21,158 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::calls::{off_thread, read_bytes};
-use crate::counterparts::{in_environments, in_history};
+use crate::counterparts::{SealedByKey, add_sealed_in_history, sealed_in_other_environments};
 use crate::store::{MAX_READ_BYTES, UserStore, too_much};
 
+/// The page asks for masking with this header.
 pub(crate) const HEADER: &str = "cfgstore-mask";
 
 /// The fields in which a message with a `key` has versions of it, the oldest first.
 const VERSIONS: [&str; 6] = ["previous_value", "base", "now", "current", "proposed", "value"];
 
-/// Further responses wait.
+/// Limits the responses that are masked at once. Further ones wait.
 static RUNNING: Semaphore = Semaphore::const_new(4);
 
 type Message = Map<String, Value>;
 
+/// Passes a call on to the store, and masks the response.
 pub(crate) async fn respond(store: UserStore<'_>, body: &mut Body) -> Result<Response<Body>, Status> {
     let response = store.gateway.respond(store.head, body).await;
     if !response.status().is_success() {
         return Ok(response);
-    } else if store.head.uri.path() == "/v3/watch" {
-        return Ok(response.map(|body| Body::new(body.map_frame(|it| it.map_data(without_values)))));
     }
+    if store.head.uri.path() == "/v3/watch" {
+        return Ok(response.map(|body| Body::new(body.map_frame(|frame| frame.map_data(without_values)))));
+    }
+
     let (head, mut body) = response.into_parts();
     let permit = RUNNING.acquire().await;
-    let text = read_bytes(&mut body, MAX_READ_BYTES).await;
-    let text = text.ok_or_else(too_much)?;
+    let text = read_bytes(&mut body, MAX_READ_BYTES).await.ok_or_else(too_much)?;
     // The work goes on if the browser disconnects, so it holds the permit.
-    let (messages, permit) = off_thread(move || (parse(&text), permit)).await?;
+    let (messages, permit) = off_thread(move || (parse_lines(&text), permit)).await?;
     let mut messages = messages.map_err(|error| Status::internal(error.to_string()))?;
-    let (mut plain, mut past) = (BTreeSet::new(), BTreeMap::new());
-    visit(&mut messages, &[], &mut |key, message| {
-        if !key.is_empty() && versions(message).any(|it| !is_envelope(&it.1)) {
-            let key = Bytes::copy_from_slice(key);
-            // Only a change of the history has its own revision.
-            let revision = message
-                .get("revision")
-                .and_then(|it| it.as_str()?.parse::<i64>().ok());
-            past.extend(revision.map(|it| (key.clone(), it)));
-            plain.insert(key);
-        }
-    });
-    let mut sealed = in_history(&store, past, in_environments(&store, plain).await?).await?;
+
+    // Plaintext is also masked where another environment or a later version of its key is encrypted.
+    let PlaintextKeys { keys, past_revisions } = plaintext_keys(&mut messages);
+    let sealed = sealed_in_other_environments(&store, keys).await?;
+    let sealed = add_sealed_in_history(&store, past_revisions, sealed).await?;
+
     let text = off_thread(move || {
         let _permit = permit;
-        visit(&mut messages, &[], &mut |key, message| {
-            let parts = sealed.entry(Bytes::copy_from_slice(key)).or_default();
-            versions(message).for_each(|it| parts.add(&it.1));
-        });
-        visit(&mut messages, &[], &mut |key, message| {
-            mask(key, message, &sealed[key])
-        });
-        lines(&messages)
+        mask_all(&mut messages, sealed);
+        to_lines(&messages)
     });
     Ok(Response::from_parts(head, Body::new(text.await?)))
 }
 
-/// The page watches only to learn which keys have changed. Each frame is a whole message.
-fn without_values(frame: Bytes) -> Bytes {
-    let mut messages = parse(&frame).unwrap_or_default();
-    visit(&mut messages, &[], &mut |_, message| {
-        drop(message.remove("value"))
-    });
-    lines(&messages).into()
+/// The keys of which a response has a version that is not encrypted as a whole.
+#[derive(Default)]
+struct PlaintextKeys {
+    keys: BTreeSet<Bytes>,
+    /// Those that come from the history, each with the revision of its change.
+    past_revisions: BTreeMap<Bytes, i64>,
 }
 
-fn parse(text: &[u8]) -> serde_json::Result<Value> {
+fn plaintext_keys(messages: &mut Value) -> PlaintextKeys {
+    let mut plaintext = PlaintextKeys::default();
+    visit(messages, &[], &mut |key, message| {
+        if key.is_empty() || versions(message).all(|(_, value)| is_envelope(&value)) {
+            return;
+        }
+        let key = Bytes::copy_from_slice(key);
+        // Only a change of the history has its own revision.
+        if let Some(Value::String(revision)) = message.get("revision")
+            && let Ok(revision) = revision.parse::<i64>()
+        {
+            plaintext.past_revisions.insert(key.clone(), revision);
+        }
+        plaintext.keys.insert(key);
+    });
+    plaintext
+}
+
+fn mask_all(messages: &mut Value, mut sealed: SealedByKey) {
+    // The response may itself have sealed versions of a key, also after the plaintext ones.
+    visit(messages, &[], &mut |key, message| {
+        let parts = sealed.entry(Bytes::copy_from_slice(key)).or_default();
+        for (_, value) in versions(message) {
+            parts.add(&value);
+        }
+    });
+    visit(messages, &[], &mut |key, message| {
+        mask(key, message, &sealed[key])
+    });
+}
+
+fn mask(key: &[u8], message: &mut Message, sealed: &SealedParts) {
+    // The result of writing a variable has a name in place of a key.
+    if let (Some(Value::String(name)), Some(stored)) = (message.get("name"), decoded_field(message, "stored"))
+        && Stored::parse(&stored).is_ok_and(|variable| is_exposed_variable(name, &variable))
+    {
+        message["stored"] = BASE64_STANDARD.encode(Value::from(HIDDEN).to_string()).into();
+    }
+    if key.is_empty() {
+        return;
+    }
+
+    // The marks in the later versions say whether a secret differs from that in the oldest.
+    let versions = Vec::from_iter(versions(message));
+    let mut oldest = None;
+    for (field, value) in &versions {
+        if let Some(masked) = hide_likely_secrets(key, value, oldest, sealed) {
+            message[*field] = BASE64_STANDARD.encode(masked.to_json()).into();
+        }
+        oldest.get_or_insert(&value[..]);
+    }
+}
+
+/// Drops all values from a frame of a watch, which is a whole message. The page watches only to learn which keys
+/// change.
+fn without_values(frame: Bytes) -> Bytes {
+    let mut messages = parse_lines(&frame).unwrap_or_default();
+    visit(&mut messages, &[], &mut |_, message| {
+        message.remove("value");
+    });
+    to_lines(&messages).into()
+}
+
+/// Returns the messages of a response as one list.
+fn parse_lines(text: &[u8]) -> serde_json::Result<Value> {
     Deserializer::from_slice(text).into_iter::<Value>().collect()
 }
 
-fn lines(messages: &Value) -> String {
-    messages
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(|it| format!("{it}\n"))
-        .collect()
+fn to_lines(messages: &Value) -> String {
+    let messages = messages.as_array().into_iter().flatten();
+    messages.map(|message| format!("{message}\n")).collect()
 }
 
-/// Visits each message with its key, or with that of the message around it.
-fn visit(value: &mut Value, key: &[u8], visitor: &mut dyn FnMut(&[u8], &mut Message)) {
+/// Visits each message, however deeply it is nested, with its key or with that of the message around it.
+fn visit(value: &mut Value, outer_key: &[u8], visitor: &mut dyn FnMut(&[u8], &mut Message)) {
     match value {
-        Value::Array(items) => items.iter_mut().for_each(|it| visit(it, key, visitor)),
+        Value::Array(items) => {
+            for item in items {
+                visit(item, outer_key, visitor);
+            }
+        }
         Value::Object(message) => {
-            let own = bytes(message, "key");
-            let key = own.as_deref().unwrap_or(key);
+            let own_key = decoded_field(message, "key");
+            let key = own_key.as_deref().unwrap_or(outer_key);
             visitor(key, message);
-            message.values_mut().for_each(|it| visit(it, key, visitor));
+            for field in message.values_mut() {
+                visit(field, key, visitor);
+            }
         }
         _ => {}
     }
 }
 
-fn bytes(message: &Message, field: &str) -> Option<Vec<u8>> {
+fn decoded_field(message: &Message, field: &str) -> Option<Vec<u8>> {
     BASE64_STANDARD.decode(message.get(field)?.as_str()?).ok()
 }
 
+/// Returns the name and the value of each of the [`VERSIONS`] that a message has.
 fn versions(message: &Message) -> impl Iterator<Item = (&'static str, Vec<u8>)> {
     VERSIONS
         .into_iter()
-        .filter_map(|field| Some((field, bytes(message, field)?)))
-}
-
-fn mask(key: &[u8], message: &mut Message, sealed: &SealedParts) {
-    // The result of writing a variable has a name in place of a key.
-    if let (Some(Value::String(name)), Some(stored)) = (message.get("name"), bytes(message, "stored"))
-        && Stored::parse(&stored).is_ok_and(|it| is_exposed_variable(name, &it))
-    {
-        message["stored"] = BASE64_STANDARD.encode(Value::from(HIDDEN).to_string()).into();
-    }
-    let all = Vec::from_iter(versions(message).filter(|_| !key.is_empty()));
-    for (at, (field, value)) in all.iter().enumerate() {
-        let old = (at > 0).then(|| &all[0].1[..]);
-        if let Some(hidden) = hide_likely_secrets(key, value, old, sealed) {
-            message[*field] = BASE64_STANDARD.encode(hidden.to_json()).into();
-        }
-    }
+        .filter_map(|field| Some((field, decoded_field(message, field)?)))
 }

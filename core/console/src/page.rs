@@ -1,4 +1,7 @@
-//! The files that a browser loads.
+//! Serves the files that a browser loads for the console: its HTML, script, styles and icon.
+//!
+//! `make console` builds and compresses them, and they are then compiled into the program. While the page is being
+//! developed, a folder can replace them.
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -15,7 +18,7 @@ use tonic::body::Body;
 /// Names a folder that replaces the embedded files. It is read for each request.
 const FOLDER_VARIABLE: &str = "CFGSTORE_CONSOLE_DIR";
 
-struct File {
+struct PageFile {
     name: &'static str,
     content_type: &'static str,
     gzip: &'static [u8],
@@ -23,7 +26,7 @@ struct File {
 
 macro_rules! embedded {
     ($name:literal, $content_type:literal) => {
-        File {
+        PageFile {
             name: $name,
             content_type: $content_type,
             #[cfg(has_page)]
@@ -34,7 +37,7 @@ macro_rules! embedded {
     };
 }
 
-static FILES: [File; 5] = [
+static FILES: [PageFile; 5] = [
     embedded!("index.html", "text/html; charset=utf-8"),
     embedded!("console.js", "text/javascript; charset=utf-8"),
     embedded!("console.css", "text/css; charset=utf-8"),
@@ -57,10 +60,10 @@ pub enum PageError {
 }
 
 /// The console's HTML, script and styles.
-pub struct Page(Source);
+pub struct Page(PageSource);
 
-enum Source {
-    /// The content of [`FILES`] for clients without gzip.
+enum PageSource {
+    /// The files are in the program. This has their uncompressed content, for clients without gzip.
     Embedded(Vec<Bytes>),
     Folder(PathBuf),
 }
@@ -69,11 +72,13 @@ impl Page {
     /// Returns the files in `$CFGSTORE_CONSOLE_DIR` if that is set, and otherwise those in the program.
     pub fn load() -> Result<Page, PageError> {
         let source = match std::env::var_os(FOLDER_VARIABLE).filter(|folder| !folder.is_empty()) {
-            Some(folder) => FILES[0]
-                .read(folder.as_ref())
-                .map(|_| Source::Folder(folder.into()))?,
+            Some(folder) => {
+                // Reading the first file reports a wrong folder at once.
+                FILES[0].read(folder.as_ref())?;
+                PageSource::Folder(folder.into())
+            }
             None if cfg!(has_page) => {
-                Source::Embedded(FILES.iter().map(File::inflate).collect::<Result<_, _>>()?)
+                PageSource::Embedded(FILES.iter().map(PageFile::inflate).collect::<Result<_, _>>()?)
             }
             None => return Err(PageError::NotBuilt),
         };
@@ -89,16 +94,17 @@ impl Page {
         let Some((index, file)) = FILES.iter().enumerate().find(|(_, file)| Some(file.name) == name) else {
             return response::text(StatusCode::NOT_FOUND, "Not Found\n");
         };
+
         let mut response = response::with_type(StatusCode::OK, file.content_type, "");
         let content = match &self.0 {
-            Source::Embedded(_) if accepts_gzip(head) => {
+            PageSource::Embedded(_) if accepts_gzip(head) => {
                 response
                     .headers_mut()
                     .insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
                 Bytes::from_static(file.gzip)
             }
-            Source::Embedded(plain) => plain[index].clone(),
-            Source::Folder(folder) => match file.read(folder) {
+            PageSource::Embedded(plain) => plain[index].clone(),
+            PageSource::Folder(folder) => match file.read(folder) {
                 Ok(content) => content,
                 Err(error) => return response::text(StatusCode::NOT_FOUND, format!("{error}\n")),
             },
@@ -107,7 +113,7 @@ impl Page {
     }
 }
 
-impl File {
+impl PageFile {
     fn read(&self, folder: &Path) -> Result<Bytes, PageError> {
         let path = folder.join(self.name);
         std::fs::read(&path)

@@ -1,4 +1,7 @@
-//! Serves the console on one connection.
+//! Serves the console's HTTP on one connection.
+//!
+//! Each request first passes the `guard` against other web pages. A GET then gets a file of the [`Page`]. A POST goes
+//! to the [`Entrance`], which checks its token and calls [`respond_to_user`].
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -25,7 +28,7 @@ use crate::page::Page;
 use crate::store::UserStore;
 use crate::{check, compare, documents, flags, import, masking, services, table, variables};
 
-/// A browser also sends the cookies of other servers on the same host.
+/// The limit is generous, because a browser also sends the cookies of other servers on the same host.
 const MAX_HEAD_BYTES: usize = 64 << 10;
 
 /// How the page gets its token.
@@ -116,7 +119,8 @@ impl<'a> Console<'a> {
             Some(refusal) => refusal,
             None => self.route(head, &mut body).await,
         };
-        // A page that sends a large value with an expired token must see the refusal.
+        // A browser reads no response until it has sent its whole request. A page that sends a large value with an
+        // expired token must still see the refusal.
         discard(&mut body).await;
         guard::protect(response.headers_mut());
         Ok(response)
@@ -124,6 +128,7 @@ impl<'a> Console<'a> {
 
     async fn route(&self, head: Parts, body: &mut Body) -> Response<Body> {
         match head.method {
+            // This call reaches no store, so it needs no token.
             Method::POST if head.uri.path() == "/console/flags" => {
                 let answers = async {
                     let request = read_json(body, flags::MAX_BODY_BYTES).await?;
@@ -145,6 +150,7 @@ impl<'a> Console<'a> {
         }
     }
 
+    /// Tells the page how to log in, and what this console offers.
     fn info(&self) -> Response<Body> {
         let (login, keyring, sso) = match self.entrance.login() {
             Login::Code { has_keyring } => ("code", has_keyring, false),

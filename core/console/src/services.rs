@@ -1,4 +1,6 @@
-//! `/console/services` reads the instances of services, with the rights of the page's user.
+//! The call `/console/services`, which lists the registered instances of services, with the rights of the page's user.
+//!
+//! Each instance is a key below its service's prefix. The client's code decodes them, so that the page need not.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use cfgstore_client::services::{Instance, prefix_of};
@@ -17,7 +19,7 @@ use crate::store::UserStore;
 const MAX_BODY_BYTES: usize = 64 << 10;
 const PAGE_KEYS: i64 = 1000;
 
-/// Further requests wait.
+/// Limits the reads that run at once. Further ones wait.
 static RUNNING: Semaphore = Semaphore::const_new(4);
 
 #[derive(Deserialize)]
@@ -40,25 +42,30 @@ pub(crate) async fn services(store: UserStore<'_>, body: &mut Body) -> Result<Re
                 limit: PAGE_KEYS,
                 ..Default::default()
             };
-            let found = store.call("/etcdserverpb.KV/Range", request).await?;
-            off_thread(move || (page(&found).to_string(), permit)).await?.0
+            let response = store.call("/etcdserverpb.KV/Range", request).await?;
+            // The work goes on if the browser disconnects, so it holds the permit.
+            let (text, _permit) =
+                off_thread(move || (page_of_instances(&response).to_string(), permit)).await?;
+            text
         }
     };
     Ok(response::json(StatusCode::OK, text))
 }
 
-fn page(RangeResponse { kvs, more, .. }: &RangeResponse) -> Value {
-    let instances = kvs.iter().filter_map(|it| Instance::read(&it.key, &it.value));
-    let instances = Value::from_iter(instances.map(|it| {
-        let mut fields = json!(it);
-        fields["key"] = it.key().into();
-        fields["prefix"] = prefix_of(&it.service).into();
-        fields["endpoint"] = it.endpoint().into();
+/// Returns the instances among the keys, and the key at which the next page begins, if there is one.
+fn page_of_instances(RangeResponse { kvs, more, .. }: &RangeResponse) -> Value {
+    let instances = kvs.iter().filter_map(|kv| Instance::read(&kv.key, &kv.value));
+    let instances = Value::from_iter(instances.map(|instance| {
+        let mut fields = json!(instance);
+        fields["key"] = instance.key().into();
+        fields["prefix"] = prefix_of(&instance.service).into();
+        fields["endpoint"] = instance.endpoint().into();
         fields
     }));
-    let next = kvs
-        .last()
-        .filter(|_| *more)
-        .map(|it| BASE64_STANDARD.encode([&it.key[..], b"\0"].concat()));
+
+    let next = match kvs.last() {
+        Some(last) if *more => Some(BASE64_STANDARD.encode([&last.key[..], b"\0"].concat())),
+        _ => None,
+    };
     json!({ "instances": instances, "keys": kvs.len(), "next": next })
 }

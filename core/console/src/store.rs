@@ -1,4 +1,7 @@
-//! The store as the page's user may see it.
+//! Lets the console's own calls read the store as the page's user.
+//!
+//! Each gRPC call goes through the gateway with the headers of the page's request, and so with its token. The console
+//! can therefore see no more than its user may.
 
 use std::collections::BTreeMap;
 
@@ -28,10 +31,12 @@ pub(crate) type Revisions = BTreeMap<String, i64>;
 
 pub(crate) struct UserStore<'a> {
     pub gateway: &'a Gateway,
+    /// The head of the page's request, which has the token.
     pub head: &'a Parts,
 }
 
 impl UserStore<'_> {
+    /// Calls the gRPC method at `path`.
     pub async fn call<T: prost::Message + Default>(
         &self,
         path: &'static str,
@@ -41,6 +46,7 @@ impl UserStore<'_> {
         T::decode(response.await?).map_err(|error| Status::internal(error.to_string()))
     }
 
+    /// Like `call`, but returns `None` if the user may not make the call, or the server is too old for it.
     pub async fn optional<T: prost::Message + Default>(
         &self,
         path: &'static str,
@@ -52,7 +58,7 @@ impl UserStore<'_> {
         }
     }
 
-    /// Returns one item for each key.
+    /// Reads many keys in batches. Returns one item for each key, which is `None` if the key does not exist.
     pub async fn get_all(&self, mut keys: &[Bytes]) -> Result<Vec<Option<KeyValue>>, Status> {
         let read = |key: &Bytes| RequestOp {
             request: Some(request_op::Request::RequestRange(RangeRequest {
@@ -60,35 +66,44 @@ impl UserStore<'_> {
                 ..Default::default()
             })),
         };
-        let (mut all, mut size_bytes, mut count) = (Vec::new(), 0, KEYS_PER_TRANSACTION);
+        let mut stored = Vec::new();
+        let mut size_bytes = 0;
+        let mut batch_size = KEYS_PER_TRANSACTION;
+
         while !keys.is_empty() {
-            count = count.min(keys.len());
+            batch_size = batch_size.min(keys.len());
             let request = TxnRequest {
-                success: keys[..count].iter().map(read).collect(),
+                success: keys[..batch_size].iter().map(read).collect(),
                 ..Default::default()
             };
-            let found: TxnResponse = match self.call("/etcdserverpb.KV/Txn", request).await {
+            let batch: TxnResponse = match self.call("/etcdserverpb.KV/Txn", request).await {
                 // The member has a lower --max-txn-ops or --max-request-bytes.
-                Err(status) if status.code() == Code::InvalidArgument && count > 1 => {
-                    count /= 2;
+                Err(status) if status.code() == Code::InvalidArgument && batch_size > 1 => {
+                    batch_size /= 2;
                     continue;
                 }
-                found => found?,
+                result => result?,
             };
-            keys = &keys[count..];
-            size_bytes += prost::Message::encoded_len(&found);
+            keys = &keys[batch_size..];
+
+            size_bytes += prost::Message::encoded_len(&batch);
             if size_bytes > MAX_READ_BYTES {
                 return Err(too_much());
             }
-            all.extend(found.responses.into_iter().map(|it| match it.response? {
-                response_op::Response::ResponseRange(mut found) => found.kvs.pop(),
-                _ => None,
-            }));
+            stored.extend(
+                batch
+                    .responses
+                    .into_iter()
+                    .map(|operation| match operation.response? {
+                        response_op::Response::ResponseRange(mut range) => range.kvs.pop(),
+                        _ => None,
+                    }),
+            );
         }
-        Ok(all)
+        Ok(stored)
     }
 
-    /// A limit of 0 reads all keys.
+    /// Reads the keys below a prefix. A limit of 0 reads all of them.
     pub async fn below(&self, prefix: String, limit: i64) -> Result<Vec<KeyValue>, Status> {
         let request = RangeRequest {
             range_end: prefix_range_end(prefix.as_bytes()),
@@ -96,23 +111,27 @@ impl UserStore<'_> {
             limit,
             ..Default::default()
         };
-        let found: RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
-        Ok(found.kvs)
+        let response: RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
+        Ok(response.kvs)
     }
 
-    /// The environment must be declared, which bounds its size.
+    /// Reads all variables of an environment. It must be declared, because only that bounds its size.
     pub async fn variables(&self, environment: &Name) -> Result<(Variables, Revisions), Status> {
-        let keys = self.below(environment.folder(), 0).await?;
-        let both = keys.iter().filter_map(|it| {
-            let name = String::from_utf8_lossy(Name::of_key(&it.key)?.1).into_owned();
-            Some((
-                (name.clone(), Stored::parse(&it.value).ok()?),
-                (name, it.mod_revision),
-            ))
-        });
-        Ok(both.unzip())
+        let mut variables = Variables::new();
+        let mut revisions = Revisions::new();
+        for kv in self.below(environment.folder(), 0).await? {
+            if let Some((_, name)) = Name::of_key(&kv.key)
+                && let Ok(stored) = Stored::parse(&kv.value)
+            {
+                let name = String::from_utf8_lossy(name).into_owned();
+                variables.insert(name.clone(), stored);
+                revisions.insert(name, kv.mod_revision);
+            }
+        }
+        Ok((variables, revisions))
     }
 
+    /// Returns the texts of variables. The server decrypts the secrets among them, one by one.
     pub async fn reveal(
         &self,
         environment: &Name,
@@ -124,6 +143,7 @@ impl UserStore<'_> {
                 texts.insert(name, text);
                 continue;
             }
+
             let variables = vec![pb::SealedVariable {
                 name: name.clone(),
                 stored: value.encode().into(),
@@ -134,12 +154,13 @@ impl UserStore<'_> {
                 variables,
                 exported_revision: 0,
             };
-            let found: pb::RevealResponse = self.call("/cfgstore.v1.Environments/Reveal", request).await?;
-            texts.extend(Text::parse(&found.templates.concat()).map(|text| (name, text)));
+            let response: pb::RevealResponse = self.call("/cfgstore.v1.Environments/Reveal", request).await?;
+            texts.extend(Text::parse(&response.templates.concat()).map(|text| (name, text)));
         }
         Ok(texts)
     }
 
+    /// Reads what the warnings about these writes must know.
     pub async fn facts(&self, writes: &[Write], is_change_set: bool) -> Result<Facts, Status> {
         let mut facts = Facts::read(self, writes, 0).await?;
         facts.is_change_set = is_change_set;
@@ -149,20 +170,21 @@ impl UserStore<'_> {
         Ok(facts)
     }
 
+    /// Asks how the writes would combine with the changes that are scheduled for their keys.
     async fn timelines(&self, writes: &[Write]) -> Result<Vec<pb::Timeline>, Status> {
-        let write = |it: &Write| pb::Difference {
-            key: it.key.clone(),
-            proposed: it.value.clone(),
+        let difference = |write: &Write| pb::Difference {
+            key: write.key.clone(),
+            proposed: write.value.clone(),
             ..Default::default()
         };
         let request = pb::TimelinesRequest {
-            writes: writes.iter().map(write).collect(),
+            writes: writes.iter().map(difference).collect(),
             ..Default::default()
         };
-        let found: Option<pb::TimelinesResponse> = self
+        let response: Option<pb::TimelinesResponse> = self
             .optional("/cfgstore.v1.ChangeSets/Timelines", request)
             .await?;
-        Ok(found.unwrap_or_default().timelines)
+        Ok(response.unwrap_or_default().timelines)
     }
 }
 
@@ -170,7 +192,8 @@ impl Store for UserStore<'_> {
     type Error = Status;
 
     async fn range(&self, request: RangeRequest) -> Result<Option<RangeResponse>, Status> {
-        // A member must not hold the values of a whole range for a page, so the keys are read one by one.
+        // A member must not hold the values of a whole range for a page. The warnings count a range before they read
+        // it, and without a count they read their keys one by one.
         if request.count_only {
             return Ok(None);
         }
@@ -183,11 +206,15 @@ impl Store for UserStore<'_> {
     }
 
     async fn schemas(&self) -> Result<Option<Vec<(String, Bytes)>>, Status> {
-        let found = self
+        let listed: Option<pb::ListSchemasResponse> = self
             .optional("/cfgstore.v1.Schemas/List", pb::ListSchemasRequest {})
             .await?;
-        Ok(found.map(|it: pb::ListSchemasResponse| {
-            it.schemas.into_iter().map(|it| (it.pattern, it.schema)).collect()
-        }))
+        let Some(listed) = listed else { return Ok(None) };
+        let bindings = listed.schemas.into_iter();
+        Ok(Some(
+            bindings
+                .map(|binding| (binding.pattern, binding.schema))
+                .collect(),
+        ))
     }
 }

@@ -1,5 +1,7 @@
-//! `/console/table` reads rows of an application's table with the user's rights. It compares the values of each row
-//! before it masks them, which the page could not do afterwards.
+//! The call `/console/table`, which fills the table in which the page shows an application's environments side by side.
+//!
+//! A row is one setting, and has a key for each environment. The call reads them with the user's rights. It compares
+//! the values of a row before it masks their secrets, because the page could not tell afterwards which ones are equal.
 
 use std::collections::HashMap;
 
@@ -21,7 +23,7 @@ use crate::versions::first_equal;
 
 const MAX_KEYS: usize = 10_000;
 
-/// Further requests wait, with their bodies unread.
+/// Limits the requests that run at once. Further ones wait, with their bodies unread.
 static RUNNING: Semaphore = Semaphore::const_new(4);
 
 /// Takes the keys of each row in base64, and returns one cell for each key, or null if it does not exist.
@@ -32,10 +34,11 @@ pub(crate) async fn table(store: UserStore<'_>, body: &mut Body) -> Result<Respo
     if lengths.iter().sum::<usize>() > MAX_KEYS {
         return Err(invalid(format!("a request has at most {MAX_KEYS} keys")));
     }
+
     let keys = Result::<Vec<_>, _>::from_iter(rows.into_iter().flatten().map(from_base64))?;
     let mut stored = store.get_all(&keys).await?.into_iter();
     let text = off_thread(move || {
-        // The work goes on if the browser disconnects.
+        // The work goes on if the browser disconnects, so it holds the permit.
         let _permit = permit;
         let rows = lengths
             .into_iter()
@@ -45,44 +48,64 @@ pub(crate) async fn table(store: UserStore<'_>, body: &mut Body) -> Result<Respo
     Ok(response::json(StatusCode::OK, text.await?))
 }
 
+/// Returns a cell for each key of a row. Cells with equal values have the same `group`.
 fn cells(row: &[Option<KeyValue>]) -> Vec<Value> {
-    let values = Vec::from_iter(row.iter().flatten().map(|it| &it.value[..]));
+    let values = Vec::from_iter(row.iter().flatten().map(|kv| &kv.value[..]));
+    // What one environment encrypts is masked in the others too.
     let mut sealed = SealedParts::default();
-    values.iter().for_each(|it| sealed.add(it));
-    let (mut groups, mut numbers) = (first_equal(&values).into_iter(), HashMap::new());
+    for value in &values {
+        sealed.add(value);
+    }
+
+    let mut groups = first_equal(&values).into_iter();
+    let mut secret_numbers = HashMap::new();
     let mut cell = |kv: &KeyValue| {
-        let mut hidden = hide_likely_secrets(&kv.key, &kv.value, None, &sealed);
-        if let Some(hidden) = &mut hidden
-            && let Ok(whole) = Document::of_stored(&kv.value)
-        {
-            number_marks(hidden, &whole, &mut numbers);
-        }
+        let shown_value = match hide_likely_secrets(&kv.key, &kv.value, None, &sealed) {
+            Some(mut masked) => {
+                if let Ok(original) = Document::of_stored(&kv.value) {
+                    number_marks(&mut masked, &original, &mut secret_numbers);
+                }
+                masked.to_json().into()
+            }
+            None => kv.value.clone(),
+        };
         let stored = json!({
             "key": BASE64_STANDARD.encode(&kv.key),
-            "value": BASE64_STANDARD.encode(hidden.map_or(kv.value.clone(), |it| it.to_json().into())),
+            "value": BASE64_STANDARD.encode(shown_value),
             "create_revision": kv.create_revision.to_string(),
             "mod_revision": kv.mod_revision.to_string(),
             "version": kv.version.to_string(),
             "lease": kv.lease.to_string(),
         });
-        json!({ "stored": stored, "group": groups.next().filter(|_| !is_envelope(&kv.value)) })
+
+        // Every value uses up its group. An encrypted one shows none, because ciphertexts cannot be compared.
+        let group = groups.next();
+        let shown_group = if is_envelope(&kv.value) { None } else { group };
+        json!({ "stored": stored, "group": shown_group })
     };
-    row.iter().map(|it| it.as_ref().map(&mut cell).into()).collect()
+    row.iter()
+        .map(|stored| stored.as_ref().map(&mut cell).into())
+        .collect()
 }
 
-/// Gives equal secrets equal numbers, so that the page can highlight the fields that differ.
-fn number_marks(hidden: &mut Document, whole: &Document, numbers: &mut HashMap<String, usize>) {
-    match (hidden, whole) {
-        (Document::Object(hidden), Document::Object(whole)) => {
-            (hidden.iter_mut().zip(whole))
-                .for_each(|(hidden, whole)| number_marks(&mut hidden.1, &whole.1, numbers));
+/// Turns each `<hidden>` into `<hidden 0>`, `<hidden 1>` and so on. Equal secrets get equal numbers, so that the page
+/// can highlight the fields that differ.
+fn number_marks(masked: &mut Document, original: &Document, numbers: &mut HashMap<String, usize>) {
+    match (masked, original) {
+        (Document::Object(masked_members), Document::Object(original_members)) => {
+            for ((_, masked), (_, original)) in masked_members.iter_mut().zip(original_members) {
+                number_marks(masked, original, numbers);
+            }
         }
-        (Document::Array(hidden), Document::Array(whole)) => {
-            (hidden.iter_mut().zip(whole)).for_each(|(hidden, whole)| number_marks(hidden, whole, numbers));
+        (Document::Array(masked_items), Document::Array(original_items)) => {
+            for (masked, original) in masked_items.iter_mut().zip(original_items) {
+                number_marks(masked, original, numbers);
+            }
         }
         (Document::String(mark), _) if mark == HIDDEN => {
-            let next = numbers.len();
-            *mark = format!("<hidden {}>", numbers.entry(whole.to_json()).or_insert(next));
+            let unused_number = numbers.len();
+            let number = numbers.entry(original.to_json()).or_insert(unused_number);
+            *mark = format!("<hidden {number}>");
         }
         _ => {}
     }

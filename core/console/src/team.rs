@@ -1,15 +1,17 @@
-//! The local call `console/enable`, with which `cfgctl` sets up a member's console.
+//! The messages of the call `console/enable`, with which `cfgctl` sets up a console for a whole team.
+//!
+//! Such a console is served by a member, a server of the cluster. `cfgctl` makes the call on the member's own host.
 
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-/// What the member saves.
+/// The console's settings, which the member saves.
 #[derive(Serialize, Deserialize)]
 pub struct Settings {
-    /// What people open.
+    /// The address that people open in their browsers.
     pub url: String,
-    /// The default depends on the URL.
+    /// The address to listen on. The default depends on the URL.
     pub listen: Option<SocketAddr>,
     /// Where the certificate and its key came from, for messages. Without them, the port serves plain text.
     pub files: Option<[String; 2]>,
@@ -22,11 +24,11 @@ pub struct Settings {
 /// Enables the console, or changes it.
 #[derive(Serialize, Deserialize)]
 pub struct Enable {
-    /// They replace the present ones.
+    /// The settings that replace the present ones.
     pub settings: Settings,
     /// The content of [`Settings::files`], which the server's user often cannot read.
     pub pem: [String; 2],
-    /// Only checks.
+    /// Whether the member only checks the request, and changes nothing.
     pub dry_run: bool,
 }
 
@@ -37,7 +39,7 @@ pub struct Enabled {
     pub listen: SocketAddr,
     /// The users who have a password and the root role.
     pub administrators: Vec<String>,
-    /// Whether `cfgctl` should add one.
+    /// Whether `cfgctl` should add an administrator.
     pub needs_administrator: bool,
     /// What is wrong although the console is served.
     pub warning: Option<String>,

@@ -1,8 +1,12 @@
-//! `/console/variables` converts between the stored form of a variable and what people read and type. It reaches no store.
+//! The call `/console/variables`, which converts between the stored form of an environment's variable and what people
+//! read and type.
+//!
+//! A variable's text is a template, in which `${NAME}` refers to another variable, and a secret is stored encrypted.
+//! The page leaves those rules to this call. The request brings all values, so the call reaches no store.
 
 use std::collections::BTreeMap;
 
-use cfgstore_client::documents::{Dialect, Entry, IfEmpty, Piece, env_entries};
+use cfgstore_client::documents::{Dialect, Entry as DotenvLine, IfEmpty, Piece, env_entries};
 use cfgstore_client::environment::{MAX_VARIABLES, Part, Stored, Text, check_name};
 use cfgstore_client::environments::Variables;
 use cfgstore_write_warnings::{Typed, is_secret_variable};
@@ -20,13 +24,13 @@ pub(crate) enum Question {
     Read(Vec<String>),
     /// Describes revealed secrets.
     Templates(Vec<String>),
-    /// As the prompt of `cfgctl env set`.
+    /// Checks a typed value beside the `stored` variables, as the prompt of `cfgctl env set` does.
     Typed {
         #[serde(flatten)]
         edit: Edit,
         stored: BTreeMap<String, String>,
     },
-    /// Likewise for several variables of one environment. It also says which look like secrets.
+    /// Checks several typed values of one environment, and also says which look like secrets.
     Edits {
         edits: Vec<Edit>,
         stored: BTreeMap<String, String>,
@@ -39,17 +43,26 @@ pub(crate) enum Question {
 pub(crate) struct Edit {
     name: String,
     text: String,
+    /// Whether `${` in the text is meant as it stands, and not as a reference.
     literal: bool,
 }
 
 pub(crate) fn answer(question: Question) -> Result<Value, Status> {
     match question {
-        Question::Read(all) | Question::Templates(all) if all.len() > MAX_VARIABLES => Err(too_many()),
+        Question::Read(values) | Question::Templates(values) if values.len() > MAX_VARIABLES => {
+            Err(too_many())
+        }
         Question::Edits { edits, .. } if edits.len() > MAX_VARIABLES => Err(too_many()),
-        Question::Read(all) => Ok(all.into_iter().map(|it| parse(it).map(describe)).collect()),
-        Question::Templates(all) => {
-            let texts = all.iter().map(|it| Text::parse(it).ok().map(Stored::Plain));
-            Ok(texts.map(|it| it.map(describe)).collect())
+        Question::Read(values) => {
+            let descriptions = values.into_iter().map(|value| parse(value).map(describe));
+            Ok(descriptions.collect())
+        }
+        Question::Templates(templates) => {
+            let descriptions = templates.iter().map(|template| {
+                let text = Text::parse(template).ok()?;
+                Some(describe(Stored::Plain(text)))
+            });
+            Ok(descriptions.collect())
         }
         Question::Typed { edit, stored } => examine(&edit, &parse_all(stored)),
         Question::Edits { edits, stored } => {
@@ -87,19 +100,21 @@ fn parse_all(stored: BTreeMap<String, String>) -> Variables {
     parsed.take(MAX_VARIABLES).collect()
 }
 
+/// Returns the warnings about a typed value, and how the page must escape it to get a template.
 fn examine(Edit { name, text, literal }: &Edit, stored: &Variables) -> Result<Value, Status> {
     let name = check_name(name.as_bytes()).map_err(invalid)?;
     let typed = Typed { name, text, stored };
     let is_template = !literal && typed.has_references();
-    // The text may be a secret, so the answer only says what to replace in it.
+    // The text may be a secret, so the answer does not have its escaped form, but only says what to replace in it.
     let escape = (!is_template).then(|| json!(["${", Text::literal("${").template()]));
     Ok(json!({ "escape": escape, "warnings": typed.warnings() }))
 }
 
-fn read_line(Entry { name, pieces }: Entry) -> Result<Value, Status> {
+fn read_line(DotenvLine { name, pieces }: DotenvLine) -> Result<Value, Status> {
     // A line without `=` may be a part of a password, so the error does not quote it.
     let pieces = pieces.ok_or_else(|| invalid("each line must have the form NAME=value"))?;
     check_name(name.as_bytes()).map_err(invalid)?;
+
     let parts = pieces.into_iter().map(|piece| match piece {
         Piece::Text(text) => Ok(Part::Literal(text)),
         Piece::Reference(name, IfEmpty::Nothing) => Ok(Part::Reference {
@@ -111,6 +126,7 @@ fn read_line(Entry { name, pieces }: Entry) -> Result<Value, Status> {
         ))),
     });
     let text: Text = parts.collect::<Result<_, _>>()?;
+
     let template = text.template();
     let looks_secret = is_secret_variable(&name, &text);
     Ok(
@@ -118,11 +134,17 @@ fn read_line(Entry { name, pieces }: Entry) -> Result<Value, Status> {
     )
 }
 
+/// Describes a variable for the page. A secret has no text.
 pub(crate) fn describe(stored: Stored) -> Value {
     let (template, literal) = match &stored {
         Stored::Plain(text) => (Some(text.template()), text.as_literal()),
         Stored::Secret { .. } => (None, None),
     };
-    let (secret, empty, uses) = (stored.is_secret(), stored.is_empty(), stored.uses());
-    json!({ "secret": secret, "empty": empty, "uses": uses, "template": template, "literal": literal })
+    json!({
+        "secret": stored.is_secret(),
+        "empty": stored.is_empty(),
+        "uses": stored.uses(),
+        "template": template,
+        "literal": literal,
+    })
 }

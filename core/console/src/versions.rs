@@ -1,4 +1,7 @@
-//! Compares versions of a value.
+//! Compares versions of a value field by field, for the table of environments and for the page's blame.
+//!
+//! The values come from users, and the work happens in a server. So a document whose paths would take too much memory
+//! is treated like plain text.
 
 use std::collections::HashMap;
 
@@ -8,56 +11,83 @@ use serde_json::{Value, json};
 
 /// Each path repeats the names above it, so the paths can be far longer than their document.
 const MAX_PATH_BYTES_PER_BYTE: usize = 32;
+/// Once this many different documents are known, further values are compared only by their bytes.
 const MAX_COMPARED: usize = 16;
 
-/// A value that is no document, or has too long paths, is `None`.
+/// Parses a value. Returns `None` if it is no document, or if its paths are too long.
 fn document(text: &str) -> Option<Document> {
-    let document = Document::of_stored(text.as_bytes()).ok();
-    document.filter(|it| path_bytes(it, 0) <= MAX_PATH_BYTES_PER_BYTE * text.len())
+    let document = Document::of_stored(text.as_bytes()).ok()?;
+    if path_bytes(&document, 0) > MAX_PATH_BYTES_PER_BYTE * text.len() {
+        return None;
+    }
+    Some(document)
 }
 
-fn path_bytes(value: &Document, own: usize) -> usize {
-    own + match value {
-        Document::Array(items) => items.iter().map(|it| path_bytes(it, own + 2)).sum(),
-        Document::Object(all) => all
+/// Estimates the size of the paths of a value and all its parts. The value's own path has `own_bytes`.
+fn path_bytes(value: &Document, own_bytes: usize) -> usize {
+    let of_parts: usize = match value {
+        Document::Array(items) => items.iter().map(|item| path_bytes(item, own_bytes + 2)).sum(),
+        Document::Object(members) => members
             .iter()
-            .map(|(name, it)| path_bytes(it, own + name.len() + 1))
+            .map(|(name, member)| path_bytes(member, own_bytes + name.len() + 1))
             .sum(),
         _ => 0,
-    }
+    };
+    own_bytes + of_parts
 }
 
 /// Returns for each value the index of the first that is equal to it, apart from the order of its fields.
 pub(crate) fn first_equal(values: &[&[u8]]) -> Vec<usize> {
-    let (mut seen, mut distinct) = (HashMap::new(), Vec::new());
-    let mut first = |at: usize| {
-        let own = document(
-            std::str::from_utf8(values[at])
-                .ok()
-                .filter(|_| distinct.len() < MAX_COMPARED)?,
-        )?;
-        let equal = distinct
-            .iter()
-            .find(|(_, it)| diff(it, &own).iter().all(Difference::is_order));
-        let equal = equal.map(|it: &(usize, Document)| it.0);
-        distinct.extend(equal.is_none().then_some((at, own)));
-        equal
-    };
-    (0..values.len())
-        .map(|at| *seen.entry(values[at]).or_insert_with(|| first(at).unwrap_or(at)))
-        .collect()
+    let mut first_by_bytes = HashMap::new();
+    let mut distinct = DistinctDocuments::default();
+    let mut firsts = Vec::with_capacity(values.len());
+    for (index, &value) in values.iter().enumerate() {
+        let first = first_by_bytes
+            .entry(value)
+            .or_insert_with(|| distinct.find_or_add(index, value));
+        firsts.push(*first);
+    }
+    firsts
+}
+
+/// The different documents so far, each with the index of its first occurrence.
+#[derive(Default)]
+struct DistinctDocuments(Vec<(usize, Document)>);
+
+impl DistinctDocuments {
+    /// Returns the index of an equal document, or the value's own `index` if none is found.
+    fn find_or_add(&mut self, index: usize, value: &[u8]) -> usize {
+        if self.0.len() >= MAX_COMPARED {
+            return index;
+        }
+        let Some(new) = std::str::from_utf8(value).ok().and_then(document) else {
+            return index;
+        };
+
+        for (known_index, known) in &self.0 {
+            if diff(known, &new).iter().all(Difference::is_order) {
+                return *known_index;
+            }
+        }
+        self.0.push((index, new));
+        index
+    }
 }
 
 /// Returns each field's path and value, and the index of the change that has set it, or `None` if there are no fields.
 pub(crate) fn blame(value: &str, changes: &[(i64, Option<String>)]) -> Option<Value> {
-    let current = document(value).filter(|it| it.is_nested() && !it.is_sealed())?;
+    let current = document(value)?;
+    if !current.is_nested() || current.is_sealed() {
+        return None;
+    }
+
     let versions = changes
         .iter()
         .map(|(version, before)| (*version, before.as_deref().map(document)));
-    let leaves = blame_versions(&current, versions).into_iter();
+    let fields = blame_versions(&current, versions).into_iter();
     Some(
-        leaves
-            .map(|it| json!([it.path, it.value.to_json(), it.change]))
+        fields
+            .map(|field| json!([field.path, field.value.to_json(), field.change]))
             .collect(),
     )
 }

@@ -1,4 +1,4 @@
-//! What people decide about an import.
+//! The options of an import of `.env` files, which people choose with the flags of `cfgctl` or in the console's form.
 
 use std::ffi::OsString;
 
@@ -10,12 +10,12 @@ use serde::Deserialize;
 #[derive(Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct Choices {
-    /// Where they were made.
+    /// The program in which the options were chosen.
     #[serde(skip)]
     pub tool: Tool,
-    /// Without one, a line is refused if the libraries disagree about it.
+    /// The application's library for `.env` files. Without one, a line is refused if the libraries disagree about it.
     pub reader: Option<Reader>,
-    /// It outranks the files' `APP_ENV`.
+    /// The `APP_ENV` that the application runs with. It outranks that of the files.
     pub app_env: Option<String>,
     /// The variables to encrypt, besides the likely secrets.
     pub secret: Vec<String>,
@@ -40,11 +40,16 @@ pub enum Tool {
 }
 
 impl Tool {
-    /// The variables of the console's server are not the application's, and its users must learn nothing of them.
+    /// Returns a variable of the shell in which `cfgctl` runs. The console gets none: the variables of its server are
+    /// not the application's, and its users must learn nothing of them.
     pub(crate) fn shell_variable(self, name: &str) -> Option<OsString> {
-        std::env::var_os(name).filter(|_| self == Tool::Cfgctl)
+        match self {
+            Tool::Cfgctl => std::env::var_os(name),
+            Tool::Console => None,
+        }
     }
 
+    /// Chooses between two forms of a hint.
     pub(crate) fn hint(self, for_cfgctl: &'static str, for_console: &'static str) -> &'static str {
         if self == Tool::Cfgctl {
             for_cfgctl
@@ -81,7 +86,7 @@ pub enum Reader {
 }
 
 impl Reader {
-    /// Returns the syntax that it accepts.
+    /// Returns the syntax that a library accepts. Without a library, it is the syntax on which all agree.
     pub fn dialect(reader: Option<Reader>) -> Dialect {
         match reader {
             None => Dialect::Common,

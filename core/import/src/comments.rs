@@ -14,8 +14,9 @@ pub struct Comments(BTreeMap<String, String>);
 impl Comments {
     /// Leaves out each comment that is too long, and adds a warning about it.
     pub fn of(reading: &Reading<'_>, warnings: &mut Vec<String>) -> Comments {
-        let (fitting, too_long): (BTreeMap<String, String>, BTreeMap<String, String>) =
-            (reading.comments.clone().into_iter()).partition(|(_, text)| text.len() <= MAX_DESCRIPTION_BYTES);
+        let comments = reading.comments.clone().into_iter();
+        let (fitting, too_long): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            comments.partition(|(_, text)| text.len() <= MAX_DESCRIPTION_BYTES);
         if !too_long.is_empty() {
             warnings.push(format!(
                 "a description has at most {MAX_DESCRIPTION_BYTES} bytes, so these variables get none: {}; shorten their comments",
@@ -25,10 +26,12 @@ impl Comments {
         Comments(fitting)
     }
 
-    /// Returns the description of a variable, unless the import has left that out.
+    /// Returns the description of a variable, unless the import has left the variable out.
     pub fn text(&self, variable: &VariableResult) -> Option<&String> {
-        let text = self.0.get(&variable.name);
-        text.filter(|_| variable.kind() != ResultKind::KeptOut)
+        if variable.kind() == ResultKind::KeptOut {
+            return None;
+        }
+        self.0.get(&variable.name)
     }
 
     /// Returns what to store once the variables are written or proposed.

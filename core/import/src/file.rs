@@ -1,17 +1,22 @@
-//! Reads the lines of one file, and ranks it among the others.
+//! Adds one `.env` file to an import.
+//!
+//! An application may have several such files, of which some override others. Each line therefore gets a precedence
+//! from its file's name. A file that `cfgctl env export` wrote also has a comment that says which variables were
+//! secrets.
 
 use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, MAX_VARIABLES, precedence};
 use cfgstore_documents::{Dialect, env_comments, env_entries};
 
-use crate::{DUMP, Line, Reader, Reading};
+use crate::{Assignment, DUMP, Reader, Reading};
 
-/// Leaves room for comments and overridden lines.
+/// A file may be larger than an environment, because it also has comments and overridden lines.
 pub const MAX_FILE_BYTES: usize = 4 * MAX_ENVIRONMENT_BYTES;
 const MAX_FILE_LINES: usize = 2 * MAX_VARIABLES;
 /// Begins a comment with the names of secrets, which commas separate.
 const SECRETS_MARK: &str = "# cfgstore secrets: ";
 
-/// Returns the lines with which an export names secrets. The empty one keeps them from describing a variable.
+/// Returns the lines with which an export names secrets. An empty line follows the comment, so that it does not
+/// become the description of the next variable.
 pub fn mark_secrets(names: &[String]) -> String {
     format!("{SECRETS_MARK}{}\n\n", names.join(","))
 }
@@ -37,14 +42,18 @@ pub fn precedence(file: &str) -> u32 {
 }
 
 impl Reading<'_> {
-    /// Adds a file with the name `source`, however it was saved. The error does not name it, and quotes no value.
+    /// Adds the file that is named `source`, in whichever encoding it was saved. An error names neither the file nor
+    /// a value.
     pub fn add_file(&mut self, source: &str, bytes: &[u8]) -> Result<(), String> {
         let dialect = Reader::dialect(self.reader);
         let entries = env_entries(bytes, dialect).map_err(|error| {
             let accepts = |dialect| env_entries(bytes, dialect).is_ok();
-            match self.reader.is_none() && (accepts(Dialect::Phpdotenv) || accepts(Dialect::Symfony)) {
-                true => format!("{error}, or {}", self.choices.tool.reader_hint()),
-                false => error.to_string(),
+            let needs_reader =
+                self.reader.is_none() && (accepts(Dialect::Phpdotenv) || accepts(Dialect::Symfony));
+            if needs_reader {
+                format!("{error}, or {}", self.choices.tool.reader_hint())
+            } else {
+                error.to_string()
             }
         })?;
         if bytes.len() > MAX_FILE_BYTES || entries.len() > MAX_FILE_LINES {
@@ -52,21 +61,23 @@ impl Reading<'_> {
                 "an environment has at most {MAX_VARIABLES} variables and {MAX_ENVIRONMENT_BYTES} bytes"
             ));
         }
+
         if self.choices.descriptions {
             let comments = env_comments(bytes, dialect).map_err(|error| error.to_string())?;
             self.comments.extend(comments);
         }
         self.marked_secrets.extend(marked_secrets(bytes));
 
+        // With Symfony, `.env` is committed, and has only the defaults for all machines.
         let has_defaults = source == ".env" && dialect == Dialect::Symfony;
         let precedence = if has_defaults {
             precedence::DEFAULTS
         } else {
             precedence(source)
         };
-        self.lines.extend(entries.into_iter().map(|it| Line {
-            name: it.name,
-            pieces: it.pieces,
+        self.lines.extend(entries.into_iter().map(|entry| Assignment {
+            name: entry.name,
+            pieces: entry.pieces,
             source: source.to_owned(),
             precedence,
         }));

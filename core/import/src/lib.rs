@@ -12,6 +12,7 @@ mod file;
 mod plan;
 mod surprises;
 mod values;
+mod wording;
 
 pub use cfgstore_client::environment::precedence::ABOVE_FILES;
 pub use cfgstore_links::app_env::APP_ENV;
@@ -20,7 +21,7 @@ pub use choices::{Choices, Reader, Tool};
 pub use comments::Comments;
 pub use file::{MAX_FILE_BYTES, mark_secrets, precedence};
 pub use plan::Plan;
-pub use values::{Line, Reading, Seen, Values};
+pub use values::{Assignment, Reading, Seen, Values};
 
 use cfgstore_client::{Error, ErrorKind, Message};
 

@@ -1,4 +1,9 @@
-//! Decides what an import stores, and says what it leaves out.
+//! Decides what an import of `.env` files stores, and reports what it leaves out.
+//!
+//! A variable is stored with its references, such as `${DB_HOST}`, where they mean the same in the store. It stays in
+//! its file if its name is invalid or reserved, or if only the application can compute its value.
+//!
+//! Planning has two steps. Between [`Plan::new`] and [`Plan::finish`], the caller has some stored secrets decrypted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,10 +14,12 @@ use cfgstore_client::environments::{
 use cfgstore_client::variables::php::is_reserved;
 use cfgstore_client::{Error, cause};
 
-use crate::values::Import;
-use crate::{ABOVE_FILES, Choices, DUMP, Reading, Tool, Values, invalid};
+use crate::values::ImportedVariable;
+use crate::wording;
+use crate::{ABOVE_FILES, Choices, DUMP, Reading, Seen, Tool, Values, invalid};
 
-/// Symfony's notes about its own work. With the first, it would let the files override the store.
+/// Symfony's notes about its own work, which are never imported. With the first, it would let the files override the
+/// store.
 const BOOKKEEPING: [&str; 2] = ["SYMFONY_DOTENV_VARS", "SYMFONY_DOTENV_PATH"];
 
 /// The variables of an import.
@@ -21,210 +28,242 @@ pub struct Plan {
     pub values: Values,
     /// The stored variables whose texts [`Plan::finish`] needs. The user may reveal them.
     pub to_reveal: Variables,
-    imports: BTreeMap<String, Import>,
-    /// What the files would give without the stored variables.
-    unresolved: BTreeMap<String, Import>,
+    /// The variables to store.
+    imports: Imports,
+    /// What the files would give if the environment had no variables yet.
+    without_store: Imports,
+    /// The reserved names that the environment allows nevertheless.
     allowed: Vec<String>,
-    stored: BTreeSet<String>,
+    /// The names of the environment's present variables.
+    stored_names: BTreeSet<String>,
+}
+
+type Imports = BTreeMap<String, ImportedVariable>;
+
+/// Why a variable is left out, or may not be stored as its author meant it. The dump is Symfony's `.env.local.php`,
+/// which has the resolved values of all other files.
+#[derive(Clone, Copy)]
+pub(crate) enum Remark {
+    /// It is left out, and refers to an imported variable. But the application reads its resolved text from the dump.
+    StaysInDump,
+    InvalidName,
+    ReservedName,
+    /// Only the application can resolve its line, and a stored value outranks that line.
+    OutrankedByStore,
+    /// Only the application can resolve its line.
+    Unresolvable,
+    /// It is imported from the dump, in which its references have become text.
+    TextFromDump,
+    /// The shell of `cfgctl` has another value for it.
+    DiffersInShell,
+    /// One of its references is stored as text.
+    Detached,
+    /// It refers to a variable that the files do not define.
+    LacksTarget,
+    /// It has `${NAME:-text}` or `${NAME:?text}`, which the chosen library takes for text.
+    UnknownSyntax,
 }
 
 impl Plan {
-    /// For a new environment, `declared` is the default.
+    /// Plans the import into the `declared` environment. For a new environment, pass the default.
     pub fn new(reading: &Reading<'_>, declared: Environment) -> Result<Plan, Error> {
-        let (choices, allowed, mut values) = (reading.choices, declared.allowed, reading.values()?);
+        let choices = reading.choices;
+        let allowed = declared.allowed;
+        let mut values = reading.values()?;
         values.retain(|name, _| !BOOKKEEPING.contains(&name.as_str()));
-        check_names(choices, &values, reading.stored)?;
+        check_chosen_names(choices, &values, reading.stored)?;
         // The console reads no dump, and a file's name must not cause this quadratic search in a server.
         if choices.tool == Tool::Cfgctl {
             reading.find_dumped_secrets(&mut values);
         }
+
         let is_wanted = |name: &String| {
             check_name(name.as_bytes()).is_ok()
                 && !is_reserved(name, &allowed)
                 && !choices.except.contains(name)
         };
         let imports = reading.imports(&values, is_wanted);
-        let stays_plain = |name: &&String| {
-            !imports.contains_key(*name) && reading.stored.get(*name).is_some_and(|it| !it.is_secret())
-        };
-        if let Some(name) = choices.secret.iter().find(stays_plain) {
-            return Err(invalid(
-                cause!("{name} is not part of this import, and would stay in plaintext")
-                    .hint("encrypt it with `cfgctl env set --secret`"),
-            ));
-        }
-        let alone = Reading {
+        check_chosen_secrets(choices, &imports, reading.stored)?;
+
+        // A reference that found nothing at an earlier import may now find a stored variable. If the stored references
+        // fit only the result without the store, that may have happened, and `finish` must compare the texts.
+        let files_alone = Reading {
             stored: &Variables::new(),
             ..reading.clone()
         };
-        let unresolved = alone.imports(&alone.values().unwrap_or_default(), is_wanted);
+        let without_store = files_alone.imports(&files_alone.values().unwrap_or_default(), is_wanted);
         let mut to_reveal = reading.stored.clone();
         to_reveal.retain(|name, stored| {
-            let fits = |all: &BTreeMap<String, Import>| Some(all.get(name)?.text.uses().eq(stored.uses()));
-            (fits(&unresolved), fits(&imports)) == (Some(true), Some(false))
-                && !choices.overwrite
-                && (declared.may_reveal || !stored.is_secret())
+            let (Some(alone), Some(import)) = (without_store.get(name), imports.get(name)) else {
+                return false;
+            };
+            let fits_only_alone =
+                alone.text.uses().eq(stored.uses()) && !import.text.uses().eq(stored.uses());
+            fits_only_alone && !choices.overwrite && (declared.may_reveal || !stored.is_secret())
         });
+
         Ok(Plan {
             values,
             to_reveal,
             imports,
-            unresolved,
+            without_store,
             allowed,
-            stored: reading.stored.keys().cloned().collect(),
+            stored_names: reading.stored.keys().cloned().collect(),
         })
     }
 
-    /// Returns the write, which lacks the environment's name, and the warnings about the files.
+    /// Takes the texts of [`Plan::to_reveal`]. Returns the write, which lacks the environment's name, and the warnings
+    /// about the files.
     pub fn finish(
         mut self,
         choices: &Choices,
         revealed: BTreeMap<String, Text>,
     ) -> (WriteVariablesRequest, Vec<String>) {
-        // A reference to a later line found nothing. It must not start to find a secret when that line is deleted.
-        for (name, text) in revealed {
-            self.imports
-                .extend(self.unresolved.remove_entry(&name).filter(|it| it.1.text == text));
+        // A reference to a later line finds nothing. When that line is deleted from the file, the reference must not
+        // start to find the stored secret. So a variable stays as it is if the files alone give its stored text.
+        for (name, stored_text) in revealed {
+            if let Some(alone) = self.without_store.remove(&name)
+                && alone.text == stored_text
+            {
+                self.imports.insert(name, alone);
+            }
         }
-        let warnings = remarks(choices, &self.values, &self.imports, &self.allowed, &self.stored);
-        let names = self.values.keys().chain(&choices.except);
-        let left_out = names
-            .filter(|it| !self.imports.contains_key(*it) && check_name(it.as_bytes()).is_ok())
-            .map(|name| LeftOutVariable {
-                name: name.clone(),
-                precedence: match is_reserved(name, &self.allowed) && !choices.except.contains(name) {
-                    // The same file adds it once its name is allowed.
-                    true => self.values[name].line.precedence,
-                    false => ABOVE_FILES,
-                },
-            })
-            .collect();
+
+        let warnings = wording::remarks(self.remarks(choices), choices.tool);
+        let left_out = self.left_out(choices);
         (request(choices, self.imports, left_out), warnings)
+    }
+
+    /// Lists the valid names that are not imported, for the server to remember.
+    fn left_out(&self, choices: &Choices) -> Vec<LeftOutVariable> {
+        let mut left_out = Vec::new();
+        for name in self.values.keys().chain(&choices.except) {
+            if self.imports.contains_key(name) || check_name(name.as_bytes()).is_err() {
+                continue;
+            }
+            // A reserved variable keeps the rank of its line, so that the same file adds it once its name is allowed.
+            let waits_for_permission = is_reserved(name, &self.allowed) && !choices.except.contains(name);
+            let precedence = if waits_for_permission {
+                self.values[name].line.precedence
+            } else {
+                ABOVE_FILES
+            };
+            left_out.push(LeftOutVariable {
+                name: name.clone(),
+                precedence,
+            });
+        }
+        left_out
+    }
+
+    /// Returns the remarks about the variables, each with its variable's name.
+    fn remarks(&self, choices: &Choices) -> Vec<(Remark, &str)> {
+        let mut remarks = Vec::new();
+        for (name, seen) in &self.values {
+            if choices.except.contains(name) {
+                continue;
+            }
+            if let Some(import) = self.imports.get(name) {
+                let remark = remark_on_import(name, seen, import, choices.tool);
+                remarks.extend(remark.map(|remark| (remark, name.as_str())));
+                continue;
+            }
+
+            let mut references = seen.line.references();
+            if seen.has_dumped_references && references.any(|(target, _)| self.imports.contains_key(target)) {
+                remarks.push((Remark::StaysInDump, name));
+            }
+            remarks.push((self.why_left_out(name), name));
+        }
+        remarks
+    }
+
+    fn why_left_out(&self, name: &str) -> Remark {
+        if check_name(name.as_bytes()).is_err() {
+            Remark::InvalidName
+        } else if is_reserved(name, &self.allowed) {
+            Remark::ReservedName
+        } else if self.stored_names.contains(name) {
+            Remark::OutrankedByStore
+        } else {
+            Remark::Unresolvable
+        }
     }
 }
 
-/// A misspelt --secret would leave a password in plaintext.
-fn check_names(choices: &Choices, values: &Values, stored: &Variables) -> Result<(), Error> {
+/// Returns the first reason why an imported variable may not be what its author meant.
+fn remark_on_import(name: &str, seen: &Seen, import: &ImportedVariable, tool: Tool) -> Option<Remark> {
+    let differs_in_shell = || {
+        tool.shell_variable(name)
+            .is_some_and(|value| value != *seen.value())
+    };
+    if seen.has_dumped_references && seen.line.source == DUMP {
+        Some(Remark::TextFromDump)
+    } else if differs_in_shell() && seen.line.precedence < ABOVE_FILES {
+        Some(Remark::DiffersInShell)
+    } else if import.is_detached {
+        Some(Remark::Detached)
+    } else if seen.lacks_target {
+        Some(Remark::LacksTarget)
+    } else if has_unresolved_default(&import.text) {
+        Some(Remark::UnknownSyntax)
+    } else {
+        None
+    }
+}
+
+/// Finds `:?` or `:-` after a literal `${`, which a template spells as `${$}{`.
+fn has_unresolved_default(text: &Text) -> bool {
+    let template = text.template();
+    let mut after_braces = template.split("${$}{").skip(1);
+    after_braces.any(|rest| rest.contains(":?") || rest.contains(":-"))
+}
+
+/// Checks the names that the user has chosen as secret or plain. A misspelt --secret would leave a password in
+/// plaintext.
+fn check_chosen_names(choices: &Choices, values: &Values, stored: &Variables) -> Result<(), Error> {
     for name in choices.secret.iter().chain(&choices.plain) {
         check_name(name.as_bytes())?;
         if !values.contains_key(name) && !stored.contains_key(name) {
             return Err(invalid(
                 cause!("the files have no variable {name}").hint("correct --secret or --plain"),
             ));
-        } else if choices.secret.contains(name) && choices.plain.contains(name) {
+        }
+        if choices.secret.contains(name) && choices.plain.contains(name) {
             return Err(invalid(cause!("{name} cannot be both --secret and --plain")));
         }
     }
     Ok(())
 }
 
-/// Names the variables that are left out, or that may not be stored as their author meant them.
-fn remarks(
-    choices: &Choices,
-    values: &Values,
-    imports: &BTreeMap<String, Import>,
-    allowed: &[String],
-    stored: &BTreeSet<String>,
-) -> Vec<String> {
-    let mut groups = BTreeMap::<_, Vec<&str>>::new();
-    for (name, seen) in values.iter().filter(|it| !choices.except.contains(it.0)) {
-        if seen.has_dumped_references
-            && !imports.contains_key(name)
-            && seen.line.references().any(|it| imports.contains_key(it.0))
-        {
-            let remark = (
-                "these variables will not follow the stored ones that they refer to, because .env.local.php has their resolved text",
-                "store them with `cfgctl env set`, or stop using that file",
-            );
-            groups.entry(remark).or_default().push(name);
+/// Refuses a --secret that would have no effect, because its variable is stored in plaintext and is not imported.
+fn check_chosen_secrets(choices: &Choices, imports: &Imports, stored: &Variables) -> Result<(), Error> {
+    for name in &choices.secret {
+        let is_stored_plain = stored.get(name).is_some_and(|variable| !variable.is_secret());
+        if is_stored_plain && !imports.contains_key(name) {
+            return Err(invalid(
+                cause!("{name} is not part of this import, and would stay in plaintext")
+                    .hint("encrypt it with `cfgctl env set --secret`"),
+            ));
         }
-        let remark = match imports.get(name) {
-            None if check_name(name.as_bytes()).is_err() => (
-                "these names are not valid, and stay in the file",
-                "keep their lines",
-            ),
-            None if is_reserved(name, allowed) => (
-                "these names are reserved, and stay in the file",
-                "keep their lines, or run `cfgctl env allow` and import again",
-            ),
-            None if stored.contains(name) => (
-                "only the application can resolve the lines of these variables, but their stored values outrank them",
-                choices.tool.hint(
-                    "run `cfgctl env unset` to use a line, or keep the stored value with --except NAME",
-                    "delete a stored variable to use its line",
-                ),
-            ),
-            None => (
-                "only the application can resolve the $(command) or reference in these variables, so they stay in the file",
-                "keep their lines, or use `cfgctl env set`",
-            ),
-            Some(_) if seen.has_dumped_references && seen.line.source == DUMP => (
-                "these variables keep the text in .env.local.php, and will not follow the variables in that text",
-                "`cfgctl env set` can store a reference",
-            ),
-            Some(_)
-                if choices
-                    .tool
-                    .shell_variable(name)
-                    .is_some_and(|it| it != *seen.value())
-                    && seen.line.precedence < ABOVE_FILES =>
-            {
-                (
-                    "this shell has other values for these variables",
-                    "if the application gets those too, store them with `cfgctl env set`",
-                )
-            }
-            Some(it) if it.is_detached => (
-                "these variables keep today's text, because they refer to a later, overridden or reserved one",
-                "`cfgctl env set` can store a reference",
-            ),
-            Some(_) if seen.lacks_target => (
-                "these variables refer to one that the files do not define, and are stored as if it were unset",
-                "if the web server sets it, correct them with `cfgctl env set`",
-            ),
-            Some(it)
-                if [":?", ":-"].iter().any(|form| {
-                    it.text
-                        .template()
-                        .split("${$}{")
-                        .skip(1)
-                        .any(|it| it.contains(form))
-                }) =>
-            {
-                (
-                    "${NAME:-text} or ${NAME:?text} stays text in these variables",
-                    choices.tool.hint(
-                        "if Docker Compose reads the file, --reader symfony-legacy resolves both",
-                        "if Docker Compose reads the file, choose it as the framework",
-                    ),
-                )
-            }
-            Some(_) => continue,
-        };
-        groups.entry(remark).or_default().push(name);
     }
-    groups
-        .iter()
-        .map(|((what, hint), names)| format!("{what}: {}; {hint}", names.join(", ")))
-        .collect()
+    Ok(())
 }
 
-fn request(
-    choices: &Choices,
-    imports: BTreeMap<String, Import>,
-    left_out: Vec<LeftOutVariable>,
-) -> WriteVariablesRequest {
-    let variables = imports.into_iter().map(|(name, it)| {
-        let secrecy = match it.is_secret || choices.secret.contains(&name) {
-            _ if choices.plain.contains(&name) => Secrecy::Plain,
-            true => Secrecy::Secret,
-            false => Secrecy::Automatic,
+fn request(choices: &Choices, imports: Imports, left_out: Vec<LeftOutVariable>) -> WriteVariablesRequest {
+    let variables = imports.into_iter().map(|(name, import)| {
+        let secrecy = if choices.plain.contains(&name) {
+            Secrecy::Plain
+        } else if import.is_secret || choices.secret.contains(&name) {
+            Secrecy::Secret
+        } else {
+            Secrecy::Automatic
         };
         VariableWrite {
             name,
-            template: Some(it.text.template()),
+            template: Some(import.text.template()),
             secrecy: secrecy.into(),
-            precedence: it.precedence,
+            precedence: import.precedence,
             ..Default::default()
         }
     });

@@ -1,11 +1,14 @@
-//! Signs in the values that the files are not meant for an environment.
+//! Looks for signs that the imported files are not meant for their environment.
+//!
+//! A developer's `.env` in production would show secrets on error pages, or point the application to the wrong data.
+//! The signs are the variables `APP_ENV` and `APP_DEBUG`, compared with the environment's name and its stored values.
 
+use cfgstore_client::Error;
 use cfgstore_client::environment::{Name, Stored};
-use cfgstore_client::{Error, cause};
 use cfgstore_documents::Dialect;
 use cfgstore_links::app_env::{APP_ENV, DEVELOPMENT, PRODUCTION};
 
-use crate::{DUMP, Reader, Reading, Seen, Values, invalid, precedence};
+use crate::{DUMP, Reader, Reading, Seen, Values, invalid, precedence, wording};
 
 impl Reading<'_> {
     /// Returns the environment's present `APP_ENV`, if that is plain text.
@@ -18,7 +21,9 @@ impl Reading<'_> {
 
     /// Returns whether somebody has chosen this `APP_ENV`, now or before.
     pub fn is_settled(&self, app_env: &str) -> bool {
-        self.given.get(APP_ENV).is_some_and(|it| it.line.source != DUMP)
+        self.given
+            .get(APP_ENV)
+            .is_some_and(|given| given.line.source != DUMP)
             || self.stored_app_env().as_deref() == Some(app_env)
     }
 
@@ -29,51 +34,50 @@ impl Reading<'_> {
         values: &Values,
         has_production_file: bool,
     ) -> Result<Vec<String>, Error> {
-        let (tool, mut warnings) = (self.choices.tool, Vec::new());
-        let value = |name| values.get(name).map(Seen::value).unwrap_or_default();
-        let (app_env, is_symfony) = (value(APP_ENV), Reader::dialect(self.reader) == Dialect::Symfony);
-        let is_named = |names: &[&str]| {
-            environment
-                .as_str()
-                .split(['/', '-', '_', '.'])
-                .any(|it| names.contains(&it))
-        };
+        let tool = self.choices.tool;
+        let value_of = |name| values.get(name).map(Seen::value).unwrap_or_default();
+        let app_env = value_of(APP_ENV);
         let is_settled = self.is_settled(&app_env);
-        if !is_settled && DEVELOPMENT.contains(&&*app_env) && !is_named(&DEVELOPMENT) {
-            let cause = cause!(
-                "the files give {environment} APP_ENV={app_env}, but the web server may set another one"
-            )
-            .hint(tool.hint(
-                "name the one that the application runs with, as in --app-env prod",
-                "enter the APP_ENV that the application runs with",
-            ));
+        let is_production = has_word_from(environment, &PRODUCTION);
+        let mut warnings = Vec::new();
+
+        // The files are for development, but the environment's name does not say so.
+        if !is_settled && DEVELOPMENT.contains(&&*app_env) && !has_word_from(environment, &DEVELOPMENT) {
+            let message = wording::development_app_env(environment, &app_env, tool);
             // Symfony's committed .env says dev on every server.
+            let is_symfony = Reader::dialect(self.reader) == Dialect::Symfony;
             let is_default = is_symfony && values[APP_ENV].line.precedence <= precedence(".env");
-            if is_named(&PRODUCTION)
-                && (is_default || self.stored.contains_key(APP_ENV) || has_production_file)
-            {
-                return Err(invalid(cause));
+            if is_production && (is_default || self.stored.contains_key(APP_ENV) || has_production_file) {
+                return Err(invalid(message));
             }
-            warnings.push(cause.to_string());
+            warnings.push(message.to_string());
         }
-        if let Some(stored) = self
-            .stored_app_env()
-            .filter(|_| !is_settled && !app_env.is_empty() && !self.choices.overwrite)
+
+        // The files would replace the stored `APP_ENV` with another one.
+        if !is_settled
+            && !app_env.is_empty()
+            && !self.choices.overwrite
+            && let Some(stored) = self.stored_app_env()
         {
-            let cause = cause!(
-                "the files have APP_ENV={app_env} and {environment} has {stored}, so they may not be meant for it"
-            );
-            return Err(invalid(cause.hint(tool.hint(
-                "if they are, add --app-env with the value to store",
-                "if they are, enter the APP_ENV to store",
-            ))));
+            return Err(invalid(wording::other_app_env(
+                environment,
+                &app_env,
+                &stored,
+                tool,
+            )));
         }
-        if is_named(&PRODUCTION)
-            && !self.stored.contains_key("APP_DEBUG")
-            && ["1", "true", "(true)", "on", "yes"].contains(&&*value("APP_DEBUG").to_lowercase())
-        {
-            warnings.push(format!("APP_DEBUG is on, so error pages may show secrets; turn it off with `cfgctl env set {environment} APP_DEBUG=0`"));
+
+        let is_debug_on =
+            ["1", "true", "(true)", "on", "yes"].contains(&&*value_of("APP_DEBUG").to_lowercase());
+        if is_production && is_debug_on && !self.stored.contains_key("APP_DEBUG") {
+            warnings.push(wording::debug_in_production(environment));
         }
         Ok(warnings)
     }
+}
+
+/// Returns whether one of the `words` is a part of an environment's name, as `prod` is of `shop/prod-eu`.
+fn has_word_from(environment: &Name, words: &[&str]) -> bool {
+    let mut parts = environment.as_str().split(['/', '-', '_', '.']);
+    parts.any(|part| words.contains(&part))
 }

@@ -1,4 +1,10 @@
-//! Resolves references as the application's reader does, and finds those that can stay references.
+//! Works out what an application sees in its `.env` files, and how to store the same in an environment.
+//!
+//! A line such as `URL=https://${HOST}/` has a reference, whose target is `HOST`. Each library resolves references in
+//! its own way, which [`Reading::values`] imitates. `Reading::imports` then keeps each reference that gives the same
+//! text in the store, and turns the others into text.
+//!
+//! The dump is Symfony's `.env.local.php`. It has the resolved values of all files, and outranks them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,14 +22,16 @@ const UNKNOWN: &str = "\0";
 /// A shorter secret, such as `null` or `root`, is part of other values by chance.
 const MIN_SECRET_BYTES: usize = 6;
 
-/// One assignment.
+/// One line `NAME=value`.
 #[derive(Clone, Default)]
-pub struct Line {
+pub struct Assignment {
     /// The variable.
     pub name: String,
+    /// The texts, references and commands of the value. It is `None` for a line with only a name.
     pub(crate) pieces: Option<Vec<Piece>>,
     /// The name of its file, or of another origin.
     pub source: String,
+    /// The rank of that origin. A higher one overrides a lower one.
     pub(crate) precedence: u32,
 }
 
@@ -31,14 +39,31 @@ pub struct Line {
 #[derive(Clone, Default)]
 pub struct Seen {
     /// The assignment that counts.
-    pub line: Line,
-    /// What each piece gave, and whether that is a secret.
-    results: Vec<(String, bool)>,
+    pub line: Assignment,
+    /// What each piece of the line gave.
+    resolved: Vec<ResolvedPiece>,
     /// Whether its origin was encrypted.
     pub is_secret: bool,
+    /// Whether one of its references found no variable.
     pub(crate) lacks_target: bool,
     /// Whether the application reads it from a dump, in which its references have become text.
     pub(crate) has_dumped_references: bool,
+}
+
+#[derive(Clone)]
+struct ResolvedPiece {
+    text: String,
+    /// Whether the text comes from a reference to a secret.
+    is_secret: bool,
+}
+
+impl ResolvedPiece {
+    fn plain(text: &str) -> ResolvedPiece {
+        ResolvedPiece {
+            text: text.to_owned(),
+            is_secret: false,
+        }
+    }
 }
 
 /// The variables by name.
@@ -47,32 +72,36 @@ pub type Values = BTreeMap<String, Seen>;
 impl Seen {
     /// Returns an entry of [`Values`] without references.
     pub fn literal(name: &str, value: &str, source: &str, precedence: u32) -> (String, Seen) {
-        let pieces = Some(Vec::from_iter(
-            (!value.is_empty()).then(|| Piece::Text(value.to_owned())),
-        ));
-        let line = Line {
+        let pieces = if value.is_empty() {
+            Vec::new()
+        } else {
+            vec![Piece::Text(value.to_owned())]
+        };
+        let line = Assignment {
             name: name.to_owned(),
-            pieces,
+            pieces: Some(pieces),
             source: source.to_owned(),
             precedence,
         };
-        (
-            name.to_owned(),
-            Seen {
-                line,
-                results: vec![(value.to_owned(), false)],
-                ..Seen::default()
-            },
-        )
+        let seen = Seen {
+            line,
+            resolved: vec![ResolvedPiece::plain(value)],
+            ..Seen::default()
+        };
+        (name.to_owned(), seen)
     }
 
     /// Returns the resolved text.
     pub fn value(&self) -> String {
-        self.results.iter().map(|it| it.0.as_str()).collect()
+        self.resolved.iter().map(|piece| piece.text.as_str()).collect()
+    }
+
+    fn refers_to_secret(&self) -> bool {
+        self.resolved.iter().any(|piece| piece.is_secret)
     }
 }
 
-impl Line {
+impl Assignment {
     fn pieces(&self) -> &[Piece] {
         self.pieces.as_deref().unwrap_or_default()
     }
@@ -94,7 +123,7 @@ pub struct Reading<'a> {
     /// The chosen library, or the one that was found beside the files.
     pub reader: Option<Reader>,
     /// The lines of all files, in the order in which the application loads them.
-    pub lines: Vec<Line>,
+    pub lines: Vec<Assignment>,
     /// The last comment above each name, if the choices ask for descriptions.
     pub(crate) comments: BTreeMap<String, String>,
     /// The names that an export has [marked](crate::mark_secrets) in the files.
@@ -110,7 +139,7 @@ impl<'a> Reading<'a> {
     pub fn new(choices: &'a Choices, stored: &'a Variables) -> Reading<'a> {
         let app_env = choices.app_env.iter();
         let given = app_env
-            .map(|it| Seen::literal(APP_ENV, it, "--app-env", ABOVE_FILES))
+            .map(|value| Seen::literal(APP_ENV, value, "--app-env", ABOVE_FILES))
             .collect();
         Reading {
             choices,
@@ -125,118 +154,109 @@ impl<'a> Reading<'a> {
 
     /// Returns what the application sees.
     pub fn values(&self) -> Result<Values, Error> {
-        let (mut values, mut size_bytes) = (self.given.clone(), 0);
-        for line in self.order()? {
+        let mut values = self.given.clone();
+        let mut size_bytes = 0;
+        for line in self.lines_in_order_of_resolution()? {
             if self.is_ignored(line, &values) {
                 continue;
             }
-            let mut seen = self.resolve(line, &mut values)?;
+            let seen = self.resolve(line, &mut values)?;
             size_bytes += seen.value().len();
             if size_bytes > MAX_FILE_BYTES {
                 return Err(refusal(Problem::Full, "the environment"));
             }
-            let name = line.name.clone();
-            let given = self.given.get(&name);
-            let is_dumped = name != APP_ENV && given.is_some_and(|it| it.line.source == DUMP);
-            seen.has_dumped_references = is_dumped && line.references().any(|it| *it.0 != name);
-            match given {
-                // The line says the same, and may have references.
-                Some(given) if given.value() == seen.value() => {
-                    seen.is_secret = given.is_secret;
-                    // A value that somebody chose is no default, even if it equals one.
-                    if given.line.precedence == ABOVE_FILES {
-                        seen.line.precedence = line.precedence.max(precedence(".env"));
-                    }
-                    values.insert(name, seen)
-                }
-                // The dump has what one machine or the vault once gave, which must not outrank the next dump.
-                Some(_) if is_dumped && seen.value().contains(UNKNOWN) => values.insert(name, seen),
-                Some(given) => {
-                    let mut given = given.clone();
-                    given.is_secret |= is_dumped && seen.results.iter().any(|it| it.1);
-                    given.has_dumped_references = seen.has_dumped_references;
-                    values.insert(name, given)
-                }
-                None if line.pieces.is_none() => values.remove(&name),
-                None => values.insert(name, seen),
+
+            match self.given.get(&line.name) {
+                Some(given) => values.insert(line.name.clone(), combine_with_given(seen, given)),
+                None if line.pieces.is_none() => values.remove(&line.name),
+                None => values.insert(line.name.clone(), seen),
             };
         }
         Ok(values)
     }
 
     /// If a file repeats a name, CodeIgniter replaces only a value that PHP calls empty.
-    fn is_ignored(&self, line: &Line, values: &Values) -> bool {
-        self.reader == Some(Reader::Codeigniter)
-            && values
-                .get(&line.name)
-                .is_some_and(|it| it.line.source == line.source && !matches!(&*it.value(), "" | "0"))
+    fn is_ignored(&self, line: &Assignment, values: &Values) -> bool {
+        if self.reader != Some(Reader::Codeigniter) {
+            return false;
+        }
+        values.get(&line.name).is_some_and(|earlier| {
+            earlier.line.source == line.source && !matches!(&*earlier.value(), "" | "0")
+        })
     }
 
-    /// Symfony resolves only the last line of each name, whose targets may come later.
-    fn order(&self) -> Result<Vec<&Line>, Error> {
+    /// Most libraries resolve line by line. Symfony resolves only the last line of each name, whose targets may come
+    /// later, so there each line waits for its targets.
+    fn lines_in_order_of_resolution(&self) -> Result<Vec<&Assignment>, Error> {
         if self.reader != Some(Reader::Symfony) {
             return Ok(self.lines.iter().collect());
         }
-        let (mut order, mut waiting) = (
-            Vec::new(),
-            BTreeMap::from_iter(self.lines.iter().map(|it| (&it.name, it))),
-        );
-        while let Some(first) = waiting.keys().next() {
-            let is_ready = |line: &&Line| {
+
+        let mut order = Vec::new();
+        let mut waiting = BTreeMap::from_iter(self.lines.iter().map(|line| (&line.name, line)));
+        while let Some(first_name) = waiting.keys().next() {
+            let is_ready = |line: &&Assignment| {
                 line.references()
-                    .all(|(it, _)| *it == line.name || !waiting.contains_key(it))
+                    .all(|(target, _)| *target == line.name || !waiting.contains_key(target))
             };
-            let next = waiting
-                .values()
-                .copied()
-                .find(is_ready)
-                .ok_or_else(|| refusal(Problem::Cycle, first))?;
-            order.extend(waiting.remove(&next.name));
+            let Some(next) = waiting.values().copied().find(is_ready) else {
+                return Err(refusal(Problem::Cycle, first_name));
+            };
+            waiting.remove(&next.name);
+            order.push(next);
         }
         Ok(order)
     }
 
-    fn resolve(&self, line: &Line, values: &mut Values) -> Result<Seen, Error> {
-        let (mut seen, mut size_bytes) = (
-            Seen {
-                line: line.clone(),
-                ..Seen::default()
-            },
-            0,
-        );
+    /// Resolves one line against the `values` of the lines before it.
+    fn resolve(&self, line: &Assignment, values: &mut Values) -> Result<Seen, Error> {
+        let mut seen = Seen {
+            line: line.clone(),
+            ..Seen::default()
+        };
+        let mut size_bytes = 0;
+
         for piece in line.pieces() {
-            let result = match piece {
-                Piece::Text(text) => (text.clone(), false),
-                Piece::Command => (UNKNOWN.to_owned(), false),
+            let follows_dollar = seen
+                .resolved
+                .last()
+                .is_some_and(|previous| previous.text.ends_with('$'));
+            let resolved = match piece {
+                Piece::Text(text) => ResolvedPiece::plain(text),
+                Piece::Command => ResolvedPiece::plain(UNKNOWN),
                 // In `$$NAME`, Symfony's next pass takes the value for a name.
                 Piece::Reference(name, _)
                     if self.reader == Some(Reader::Symfony)
-                        && seen.results.last().is_some_and(|it| it.0.ends_with('$'))
+                        && follows_dollar
                         && (name.is_empty() || values.contains_key(name)) =>
                 {
-                    (UNKNOWN.to_owned(), false)
+                    ResolvedPiece::plain(UNKNOWN)
                 }
                 Piece::Reference(name, if_empty) => {
-                    let found = self.target(line, name, if_empty, values);
-                    seen.lacks_target |= found.is_none();
-                    let text = self.substitute(line, name, if_empty, found, values)?;
-                    let is_secret = values.get(name).is_some_and(|it| self.is_secret(it, &text));
-                    (text, is_secret)
+                    let target_value = self.value_of_target(line, name, if_empty, values);
+                    seen.lacks_target |= target_value.is_none();
+                    let text = self.substitute(line, name, if_empty, target_value, values)?;
+                    let is_secret = values
+                        .get(name)
+                        .is_some_and(|target| self.is_secret(target, &text));
+                    ResolvedPiece { text, is_secret }
                 }
             };
-            size_bytes += result.0.len();
+
+            size_bytes += resolved.text.len();
             if size_bytes > MAX_VARIABLE_BYTES {
                 return Err(refusal(Problem::TooLarge, &line.name));
             }
-            seen.results.push(result);
+            seen.resolved.push(resolved);
         }
         Ok(seen)
     }
 
+    /// Returns whether there is any reason to take a variable with this `text` for a secret.
     fn is_secret(&self, seen: &Seen, text: &str) -> bool {
         let name = &seen.line.name;
         seen.is_secret
-            || seen.results.iter().any(|it| it.1)
+            || seen.refers_to_secret()
             || self.choices.secret.contains(name)
             || self.stored.get(name).is_some_and(Stored::is_secret)
             || is_secret_variable(name, &Text::literal(text))
@@ -244,109 +264,171 @@ impl<'a> Reading<'a> {
 
     /// Marks the new values that contain a secret and come from a dump alone, where no line shows the reference.
     pub(crate) fn find_dumped_secrets(&self, values: &mut Values) {
-        let secrets = Vec::from_iter(values.iter().filter_map(|(name, seen)| {
+        let mut secrets = Vec::new();
+        for (name, seen) in values.iter() {
             let text = seen.value();
-            (text.len() >= MIN_SECRET_BYTES && self.is_secret(seen, &text)).then(|| (name.clone(), text))
-        }));
+            if text.len() >= MIN_SECRET_BYTES && self.is_secret(seen, &text) {
+                secrets.push((name.clone(), text));
+            }
+        }
+
         for (name, seen) in values {
+            if seen.line.source != DUMP || name == APP_ENV || self.stored.contains_key(name) {
+                continue;
+            }
             let text = seen.value();
-            if seen.line.source == DUMP
-                && name != APP_ENV
-                && !self.stored.contains_key(name)
-                && secrets.iter().any(|it| it.0 != *name && text.contains(&it.1))
+            if secrets
+                .iter()
+                .any(|(secret_name, secret)| secret_name != name && text.contains(secret))
             {
-                (seen.is_secret, seen.has_dumped_references) = (true, true);
+                seen.is_secret = true;
+                seen.has_dumped_references = true;
             }
         }
     }
 
-    /// Returns the value that a line finds under a name.
-    fn target(&self, line: &Line, name: &String, if_empty: &IfEmpty, values: &Values) -> Option<String> {
-        let (found, unknown) = (values.get(name), Some(UNKNOWN.to_owned()));
-        let mut definitions = self.lines.iter().filter(|it| it.name == *name);
+    /// Returns the value that a reference in `line` finds under `name`. It is [`UNKNOWN`] if only the application can
+    /// tell, and `None` if there is no such variable.
+    fn value_of_target(
+        &self,
+        line: &Assignment,
+        name: &String,
+        if_empty: &IfEmpty,
+        values: &Values,
+    ) -> Option<String> {
         if self.choices.except.contains(name) {
-            return unknown;
-        } else if self.reader == Some(Reader::Symfony) && !self.given.contains_key(name) {
-            // Symfony substitutes unresolved text in several passes. Where that matters, the line is left to it.
-            let assigns = |it: (&String, &IfEmpty)| {
-                it.0 == name && matches!(it.1, IfEmpty::Assign(_)) && it.1 != if_empty
-            };
-            let is_empty = found.is_none_or(|it| it.value().is_empty());
-            let has_side_effect = found.is_some_and(|Seen { line, .. }| {
-                line.references().any(|it| {
-                    it.0 == name && line.pieces().len() > 1 || is_empty && !if_empty.text().is_empty()
-                })
-            });
-            if has_side_effect || is_empty && self.lines.iter().flat_map(Line::references).any(assigns) {
-                return unknown;
-            } else if *name == line.name {
-                let first = definitions.clone().next().filter(|it| it.source != line.source)?;
-                return match definitions.rfind(|it| it.source == first.source)?.pieces() {
-                    [] => Some(String::new()),
-                    [Piece::Text(text)] if !text.contains('\\') => Some(text.clone()),
-                    _ => unknown,
-                };
+            return Some(UNKNOWN.to_owned());
+        }
+
+        let target = values.get(name);
+        if self.reader == Some(Reader::Symfony) && !self.given.contains_key(name) {
+            if self.depends_on_symfony_passes(name, if_empty, target) {
+                return Some(UNKNOWN.to_owned());
+            }
+            if *name == line.name {
+                return self.value_in_first_file(line);
             }
         }
-        let is_elsewhere = self.stored.contains_key(name)
+        if let Some(target) = target {
+            return Some(target.value());
+        }
+
+        // A name that no file defines may still be set when the application runs.
+        let may_be_set_elsewhere = self.stored.contains_key(name)
             || is_reserved(name, &[])
             || self.choices.tool.shell_variable(name).is_some();
-        found
-            .map(Seen::value)
-            .or_else(|| unknown.filter(|_| is_elsewhere && definitions.next().is_none()))
+        if may_be_set_elsewhere && !self.lines.iter().any(|other| other.name == *name) {
+            return Some(UNKNOWN.to_owned());
+        }
+        None
     }
 
+    /// Symfony substitutes unresolved text in several passes. This returns whether that could matter for a reference
+    /// to `name`, in which case its line is left to Symfony.
+    fn depends_on_symfony_passes(&self, name: &String, if_empty: &IfEmpty, target: Option<&Seen>) -> bool {
+        let is_empty = target.is_none_or(|target| target.value().is_empty());
+
+        if let Some(Seen { line: definition, .. }) = target {
+            let refers_to_itself = definition.references().any(|(other, _)| other == name);
+            let extends_itself = refers_to_itself && definition.pieces().len() > 1;
+            // The target is not empty as long as its own references are unresolved, so the default may not apply.
+            let has_references = definition.references().next().is_some();
+            let may_miss_default = has_references && is_empty && !if_empty.text().is_empty();
+            if extends_itself || may_miss_default {
+                return true;
+            }
+        }
+
+        // Another reference of the form `${NAME:=text}` may give an empty target a value.
+        let assigns_target = |(other, form): (&String, &IfEmpty)| {
+            other == name && matches!(form, IfEmpty::Assign(_)) && form != if_empty
+        };
+        is_empty
+            && self
+                .lines
+                .iter()
+                .flat_map(Assignment::references)
+                .any(assigns_target)
+    }
+
+    /// With Symfony, a line that refers to its own name finds the value from the first file with that name, if that is
+    /// another file. Only simple text can be predicted there.
+    fn value_in_first_file(&self, line: &Assignment) -> Option<String> {
+        let mut definitions = self.lines.iter().filter(|other| other.name == line.name);
+        let first_file = &definitions.clone().next()?.source;
+        if *first_file == line.source {
+            return None;
+        }
+
+        let last_in_first_file = definitions.rfind(|other| other.source == *first_file)?;
+        match last_in_first_file.pieces() {
+            [] => Some(String::new()),
+            [Piece::Text(text)] if !text.contains('\\') => Some(text.clone()),
+            _ => Some(UNKNOWN.to_owned()),
+        }
+    }
+
+    /// Returns the text that replaces a reference to `name`. The libraries differ if the target is empty or missing.
     fn substitute(
         &self,
-        line: &Line,
+        line: &Assignment,
         name: &str,
         if_empty: &IfEmpty,
-        found: Option<String>,
+        target_value: Option<String>,
         values: &mut Values,
     ) -> Result<String, Error> {
-        // The target is not named, because it may be the end of a password.
+        // An error does not name the target, because what looks like a reference may be the end of a password.
         let refuse = |what: &str, hint: &str| {
             Err(invalid(
                 cause!("{}: {} {what}", line.source, line.name).hint(hint),
             ))
         };
-        Ok(match (found, self.reader, if_empty) {
-            (Some(text), Some(Reader::SymfonyLegacy), _) if !text.is_empty() => text.replace("\\\\", "\\"),
-            (Some(text), ..) if !text.is_empty() => text,
-            (_, _, IfEmpty::Fail) => return refuse("requires a variable that is empty", "give that a value"),
-            (None, None, _) => {
-                return refuse(
-                    "refers to a variable that no earlier line defines",
-                    &format!("define it, or {}", self.choices.tool.reader_hint()),
-                );
+
+        match (target_value, self.reader, if_empty) {
+            (Some(text), Some(Reader::SymfonyLegacy), _) if !text.is_empty() => {
+                Ok(text.replace("\\\\", "\\"))
             }
-            (None, Some(Reader::Phpdotenv | Reader::Codeigniter), _) => format!("${{{name}}}"),
+            (Some(text), ..) if !text.is_empty() => Ok(text),
+            (_, _, IfEmpty::Fail) => refuse("requires a variable that is empty", "give that a value"),
+            (None, None, _) => refuse(
+                "refers to a variable that no earlier line defines",
+                &format!("define it, or {}", self.choices.tool.reader_hint()),
+            ),
+            // These libraries leave a reference without a target as it stands.
+            (None, Some(Reader::Phpdotenv | Reader::Codeigniter), _) => Ok(format!("${{{name}}}")),
+            // `${NAME:=text}` also sets its target.
             (_, Some(Reader::SymfonyLegacy), IfEmpty::Assign(text)) if !self.given.contains_key(name) => {
                 values.extend([Seen::literal(name, text, &line.source, line.precedence)]);
-                text.clone()
+                Ok(text.clone())
             }
-            _ => if_empty.text().to_owned(),
-        })
+            _ => Ok(if_empty.text().to_owned()),
+        }
     }
 
-    /// Returns what to store for the names that `is_wanted`, unless only the application can compute a value.
+    /// Returns what to store for each name that `is_wanted` accepts, unless only the application can compute its value.
     pub(crate) fn imports(
         &self,
         values: &Values,
         is_wanted: impl Fn(&String) -> bool,
-    ) -> BTreeMap<String, Import> {
-        let mut names = BTreeSet::from_iter(values.keys().filter(|it| is_wanted(it)));
+    ) -> BTreeMap<String, ImportedVariable> {
+        let mut names = BTreeSet::from_iter(values.keys().filter(|name| is_wanted(name)));
+        // A variable that drops out can no longer be a target, so the others are computed again until none drops out.
         loop {
             let mut imports = BTreeMap::new();
             for &name in &names {
-                let is_target = |it: &String| match values.contains_key(it) {
-                    true => names.contains(it) && !reaches(&imports, it, name),
-                    false => self.stored.contains_key(it),
+                // A target must exist in the store afterwards, and must not close a cycle.
+                let can_be_target = |target: &String| {
+                    if values.contains_key(target) {
+                        names.contains(target) && !reaches(&imports, target, name)
+                    } else {
+                        self.stored.contains_key(target)
+                    }
                 };
-                let import = Import::of(&values[name], values, is_target);
+                let import = ImportedVariable::of(&values[name], values, can_be_target);
                 imports.insert(name.clone(), import);
             }
-            names.retain(|it| !imports[*it].text.template().contains(UNKNOWN));
+
+            names.retain(|name| !imports[*name].text.template().contains(UNKNOWN));
             if names.len() == imports.len() {
                 return imports;
             }
@@ -354,9 +436,36 @@ impl<'a> Reading<'a> {
     }
 }
 
+/// Decides what counts if a line of the files sets a variable that is `given` already, and so outranks the files.
+fn combine_with_given(mut of_line: Seen, given: &Seen) -> Seen {
+    let line = &of_line.line;
+    let is_dumped = line.name != APP_ENV && given.line.source == DUMP;
+    of_line.has_dumped_references = is_dumped && line.references().any(|(target, _)| *target != line.name);
+
+    // If the line says the same, it is the better source, because it may have references.
+    if given.value() == of_line.value() {
+        of_line.is_secret = given.is_secret;
+        // A value that somebody chose is no default, even if it equals one.
+        if given.line.precedence == ABOVE_FILES {
+            of_line.line.precedence = of_line.line.precedence.max(precedence(".env"));
+        }
+        return of_line;
+    }
+
+    // The dump has what one machine or the vault once gave, which must not outrank the next dump.
+    if is_dumped && of_line.value().contains(UNKNOWN) {
+        return of_line;
+    }
+
+    let mut given = given.clone();
+    given.is_secret |= is_dumped && of_line.refers_to_secret();
+    given.has_dumped_references = of_line.has_dumped_references;
+    given
+}
+
 /// A variable as it will be stored.
 #[derive(Default)]
-pub(crate) struct Import {
+pub(crate) struct ImportedVariable {
     pub text: Text,
     pub precedence: u32,
     pub is_secret: bool,
@@ -364,50 +473,60 @@ pub(crate) struct Import {
     pub is_detached: bool,
 }
 
-impl Import {
-    fn of(seen: &Seen, values: &Values, is_target: impl Fn(&String) -> bool) -> Import {
-        let mut import = Import {
+impl ImportedVariable {
+    fn of(seen: &Seen, values: &Values, can_be_target: impl Fn(&String) -> bool) -> ImportedVariable {
+        let mut import = ImportedVariable {
             precedence: seen.line.precedence,
             is_secret: seen.is_secret,
-            ..Import::default()
+            ..ImportedVariable::default()
         };
-        let parts = seen
-            .line
-            .pieces()
-            .iter()
-            .zip(&seen.results)
-            .map(|(piece, (result, is_secret))| {
-                if let Piece::Reference(name, if_empty) = piece {
-                    let (target, default) = (values.get(name), if_empty.text().to_owned());
-                    let last = target.map_or(UNKNOWN.to_owned(), Seen::value);
-                    if result == if last.is_empty() { &default } else { &last } && is_target(name) {
-                        return Part::Reference {
-                            name: name.clone(),
-                            default,
-                        };
-                    }
-                    import.is_secret |= is_secret;
-                    import.is_detached |= target.is_some() && *name != seen.line.name;
-                    // Without the overriding file, the next import would see a reference here, and change the value.
-                    import.precedence = import.precedence.max(target.map_or(0, |it| it.line.precedence));
+
+        let mut parts = Vec::new();
+        for (piece, resolved) in seen.line.pieces().iter().zip(&seen.resolved) {
+            if let Piece::Reference(name, if_empty) = piece {
+                // In the store, a reference finds its target's final value. It stays if it found the same in the files.
+                let target = values.get(name);
+                let default = if_empty.text().to_owned();
+                let final_value = target.map_or(UNKNOWN.to_owned(), Seen::value);
+                let text_in_store = if final_value.is_empty() {
+                    &default
+                } else {
+                    &final_value
+                };
+                if resolved.text == *text_in_store && can_be_target(name) {
+                    parts.push(Part::Reference {
+                        name: name.clone(),
+                        default,
+                    });
+                    continue;
                 }
-                Part::Literal(result.clone())
-            });
-        import.text = parts.collect();
+
+                import.is_secret |= resolved.is_secret;
+                if let Some(target) = target {
+                    import.is_detached |= *name != seen.line.name;
+                    // Without the overriding file, the next import would see a reference here, and change the value.
+                    import.precedence = import.precedence.max(target.line.precedence);
+                }
+            }
+            parts.push(Part::Literal(resolved.text.clone()));
+        }
+
+        import.text = parts.into_iter().collect();
         import
     }
 }
 
-fn reaches(imports: &BTreeMap<String, Import>, from: &str, to: &str) -> bool {
-    let (mut visited, mut waiting) = (BTreeSet::from([from]), vec![from]);
+/// Returns whether `from` is `to`, or refers to it through any chain of references.
+fn reaches(imports: &BTreeMap<String, ImportedVariable>, from: &str, to: &str) -> bool {
+    let mut visited = BTreeSet::from([from]);
+    let mut waiting = vec![from];
     while let Some(name) = waiting.pop() {
-        waiting.extend(
-            imports
-                .get(name)
-                .into_iter()
-                .flat_map(|it| it.text.uses())
-                .filter(|it| visited.insert(it)),
-        );
+        let Some(import) = imports.get(name) else { continue };
+        for target in import.text.uses() {
+            if visited.insert(target) {
+                waiting.push(target);
+            }
+        }
     }
     visited.contains(to)
 }

@@ -1,4 +1,4 @@
-//! Errors. No message quotes a value, or a path in a secret.
+//! The errors of a comparison or a merge. No message quotes a value, or a path in a secret.
 
 use cfgstore_common::printable;
 use cfgstore_seal::SealError;
@@ -12,7 +12,7 @@ pub enum Error {
     /// A value cannot be decrypted.
     #[error(transparent)]
     Unopened(#[from] SealError),
-    /// The target's own list, in this key, cannot be decrypted.
+    /// The target's own list of what is not promoted, which is in this key, cannot be decrypted.
     #[error("the key {0} must list what is not promoted: {1}")]
     UnopenedList(String, SealError),
     /// The target's keyring does not cover this key.
@@ -22,6 +22,7 @@ pub enum Error {
     Plaintext(String),
 }
 
+/// Returns a key as text for a message.
 pub(crate) fn shown(name: &[u8]) -> String {
     printable(&String::from_utf8_lossy(name)).into_owned()
 }

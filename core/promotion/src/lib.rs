@@ -1,10 +1,11 @@
 //! The rules for comparing two environments and promoting one to the other. This crate performs no I/O.
 //!
+//! A promotion copies the differences of a source, such as `/shop/staging/`, to a target, such as `/shop/prod/`.
 //! `cfgctl` and the console read both [`Side`]s and the target's [`outer_keys`], build a [`Plan`], and propose the
-//! [merged](Key::merged) values as a change set.
+//! [merged](ComparedKey::merged) values for review, as a change set.
 //!
-//! This crate has the only three-way merge. `cfgctl` and the console merge edits with it, and members scheduled and
-//! reverted change sets.
+//! This crate also has the only three-way merge. `cfgctl` and the console use it to combine edits, and the members use
+//! it for change sets that are scheduled or reverted.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]
@@ -17,13 +18,14 @@ mod replay;
 mod rows;
 mod sides;
 mod undo;
+mod wording;
 
 pub use error::Error;
 pub use merge::{merge, mixes_flags};
 pub use names::outer_keys;
-pub use plan::{Key, Plan, Request};
-pub use replay::{Change, Replayed, loses_edit, overlap, replay};
-pub use rows::{Reason, Row, find, is_flag};
+pub use plan::{ComparedKey, Plan, Request};
+pub use replay::{Replayed, ValueChange, loses_edit, overlap, replay};
+pub use rows::{DifferenceRow, Reason, is_flag, value_at};
 pub use sides::{Entry, Side, check_prefixes};
 pub use undo::{is_off, is_same, keep_off, undo};
 

@@ -1,4 +1,7 @@
-//! Combines two changes of one value.
+//! The three-way merge of JSON values.
+//!
+//! Two authors have each changed the same `base`, one to `mine` and the other to `theirs`. Changes of different members
+//! are combined. Where both have changed the same member, the caller gets a result in favour of each, and chooses.
 
 use std::collections::HashMap;
 
@@ -13,45 +16,62 @@ pub fn merge(base: Option<&Value>, mine: Option<&Value>, theirs: Option<&Value>)
         _ if mine == base => [theirs.cloned(), theirs.cloned()],
         _ if theirs == base => [mine.cloned(), mine.cloned()],
         (Some(Value::Object(base)), Some(Value::Object(mine)), Some(Value::Object(theirs))) => {
-            let (in_base, in_mine, in_theirs) = (by_name(base), by_name(mine), by_name(theirs));
-            let kept = |members: &[(String, Value)], others: &HashMap<&str, &Value>| -> Vec<String> {
-                let names = members.iter().map(|(name, _)| name);
-                names
-                    .filter(|name| others.contains_key(name.as_str()))
-                    .cloned()
-                    .collect()
-            };
-            // Readers see the order of the members, so a change of it is kept too.
-            let (leading, in_leading, other) = match kept(base, &in_theirs) == kept(theirs, &in_base) {
-                true => (mine, &in_mine, theirs),
-                false => (theirs, &in_theirs, mine),
-            };
-            let rest = other
-                .iter()
-                .filter(|(name, _)| !in_leading.contains_key(name.as_str()));
-            let mut results = [Vec::new(), Vec::new()];
-            for (name, _) in leading.iter().chain(rest) {
-                let [base, mine, theirs] =
-                    [&in_base, &in_mine, &in_theirs].map(|side| side.get(name.as_str()).copied());
-                for (members, value) in results.iter_mut().zip(merge(base, mine, theirs)) {
-                    members.extend(value.map(|it| (name.clone(), it)));
-                }
-            }
-            results.map(|it| Some(Value::Object(it)))
+            merge_members(base, mine, theirs).map(|members| Some(Value::Object(members)))
         }
         _ => [mine.cloned(), theirs.cloned()],
     }
 }
 
-/// Returns whether both sides have changed a flag in different ways, other than by switching it on or off.
+type Member = (String, Value);
+
+/// Like [`merge`], for the members of three objects.
+fn merge_members(base: &[Member], mine: &[Member], theirs: &[Member]) -> [Vec<Member>; 2] {
+    let in_base = by_name(base);
+    let in_mine = by_name(mine);
+    let in_theirs = by_name(theirs);
+
+    // Readers see the order of the members, so a change of it is kept too. My order leads, unless they have changed it.
+    let theirs_keeps_order = shared_names(base, &in_theirs) == shared_names(theirs, &in_base);
+    let (leading, in_leading, other) = if theirs_keeps_order {
+        (mine, &in_mine, theirs)
+    } else {
+        (theirs, &in_theirs, mine)
+    };
+    let only_in_other = other
+        .iter()
+        .filter(|(name, _)| !in_leading.contains_key(name.as_str()));
+
+    let mut results = [Vec::new(), Vec::new()];
+    for (name, _) in leading.iter().chain(only_in_other) {
+        let [base, mine, theirs] =
+            [&in_base, &in_mine, &in_theirs].map(|side| side.get(name.as_str()).copied());
+        for (members, merged) in results.iter_mut().zip(merge(base, mine, theirs)) {
+            if let Some(value) = merged {
+                members.push((name.clone(), value));
+            }
+        }
+    }
+    results
+}
+
+/// Returns the names of those `members` that the `others` have too, in the order of the former.
+fn shared_names<'a>(members: &'a [Member], others: &HashMap<&str, &Value>) -> Vec<&'a str> {
+    let names = members.iter().map(|(name, _)| name.as_str());
+    names.filter(|name| others.contains_key(name)).collect()
+}
+
+/// Returns whether two authors have changed a feature flag in different ways, other than by switching it on or off.
+/// The `versions` are the base, mine and theirs.
 pub fn mixes_flags(key: &str, versions: [Option<&[u8]>; 3]) -> bool {
-    let [base, mine, theirs] = versions.map(|version| {
-        let mut flag = Value::of_stored(version.filter(|it| is_flag(key.as_bytes(), it))?).ok()?;
+    let rule_of = |version: Option<&[u8]>| {
+        let definition = version.filter(|value| is_flag(key.as_bytes(), value))?;
+        let mut flag = Value::of_stored(definition).ok()?;
         if let Value::Object(members) = &mut flag {
             members.retain(|(name, _)| RULE_FIELDS.contains(&name.as_str()));
         }
         Some(flag)
-    });
+    };
+    let [base, mine, theirs] = versions.map(rule_of);
     mine != base && theirs != base && mine != theirs
 }
 
@@ -69,7 +89,7 @@ mod tests {
     /// Returns the results in favour of each side.
     fn merged(texts: [&str; 3]) -> [String; 2] {
         let [base, mine, theirs] = texts.map(|text| Value::of_stored(text.as_bytes()).unwrap());
-        merge(Some(&base), Some(&mine), Some(&theirs)).map(|it| it.unwrap().to_json())
+        merge(Some(&base), Some(&mine), Some(&theirs)).map(|result| result.unwrap().to_json())
     }
 
     #[test]

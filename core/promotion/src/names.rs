@@ -1,30 +1,44 @@
-//! The names that select keys and paths: those of the options, and the stored lists of what belongs to the target.
+//! Collects the names that say which keys and paths a promotion may touch.
+//!
+//! The user gives some with `--only` and `--except`. Others come from lists in the store: the value of a folder such as
+//! `/shop/prod/` can name what belongs to the target below it, like `database.host`, and so is never promoted. A list
+//! may be at the target's prefix, below it, or above it.
 
 use bytes::Bytes;
-use cfgstore_paths::prefix::{PROMOTION_LIST_MEMBER, is_open_ended, promotion_names};
+use cfgstore_paths::prefix::{is_open_ended, promotion_names};
 use cfgstore_seal::is_envelope;
 
 use crate::error::{Error, shown};
 use crate::plan::{Plan, Request};
 use crate::sides::{Entry, Side, mentions_list};
+use crate::wording;
 
-const MAX_LISTED: usize = 1_000;
+pub(crate) const MAX_LISTED: usize = 1_000;
 
-pub struct Name {
-    pub origin: Origin,
-    /// With its prefix in the target.
+/// The name of a key, a folder or a path, from an option or a list.
+pub struct Selector {
+    pub origin: SelectorOrigin,
+    /// The name, with its prefix in the target.
     pub text: Vec<u8>,
+    /// Whether the comparison has met something with this name.
     pub is_found: bool,
-    /// It is a path in a document of the target, which a new, longer key would hide.
-    pub is_held: bool,
+    /// Whether it is a path in a document of the target. A new key with that name would hide the path from readers.
+    pub is_path_in_target: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Origin {
+pub enum SelectorOrigin {
     Only,
     Except,
     List,
+    /// An encrypted list, whose names no message may show.
     SealedList,
+}
+
+/// Why a value cannot be read as a list.
+pub(crate) enum ListFault {
+    Sealed,
+    Malformed,
 }
 
 /// Returns the keys outside the target that may hold a list for it: the folders above it, and the prefix without its
@@ -32,97 +46,116 @@ pub enum Origin {
 pub fn outer_keys(target: &[u8]) -> impl Iterator<Item = &[u8]> {
     let splits = (1..target.len()).map(|end| target.split_at(end));
     splits.filter_map(|(key, rest)| {
-        let is_inside_character = matches!(rest, [0x80..0xc0, ..]);
-        (rest == b"/" || !is_inside_character && !is_open_ended(key)).then_some(key)
+        let splits_utf8_character = matches!(rest, [0x80..0xc0, ..]);
+        let is_folder = !splits_utf8_character && !is_open_ended(key);
+        (is_folder || rest == b"/").then_some(key)
     })
 }
 
-/// Returns the names, and adds the lists' revisions and warnings to the plan.
-pub fn collect(request: &Request, plan: &mut Plan) -> Result<Vec<Name>, Error> {
-    let (target, prefix) = (request.target, &request.target.prefix);
-    let lists = target.entries.iter().filter(|kv| target.is_list(kv));
-    let mut places = Vec::from_iter(lists.map(|kv| (&kv.key, Some(kv))));
-    if !prefix.is_empty() && places.first().is_none_or(|(key, _)| *key != prefix) {
-        places.push((prefix, None));
-    }
-    for (key, stored) in request.outer {
-        if !is_open_ended(key) {
-            places.push((key, stored.as_ref()));
-        } else if stored
-            .as_ref()
-            .is_some_and(|kv| promotion_names(&kv.value).is_some())
-        {
-            // The commands add a missing slash to their arguments, but `put` does not.
-            let key = shown(key);
-            return Err(Error::Invalid(format!(
-                "the list in the key {key} protects nothing without a last slash; put it at {key}/, and delete {key}"
-            )));
-        }
-    }
-    let mut names = Vec::new();
-    let mut add = |origin, prefix: &Bytes, texts: &[String]| {
-        (request.budget)(texts.len() * (size_of::<Name>() + prefix.len()))?;
-        names.extend(texts.iter().map(|text| Name {
+/// Returns the selectors of a request, and adds the lists' revisions and warnings to the plan.
+pub fn collect(request: &Request, plan: &mut Plan) -> Result<Vec<Selector>, Error> {
+    let target = request.target;
+    let places = places_of_lists(request)?;
+
+    let mut selectors = Vec::new();
+    let mut add = |origin, prefix: &Bytes, names: &[String]| {
+        (request.budget)(names.len() * (size_of::<Selector>() + prefix.len()))?;
+        selectors.extend(names.iter().map(|name| Selector {
             origin,
-            text: [prefix, text.as_bytes()].concat(),
+            text: [prefix, name.as_bytes()].concat(),
             is_found: false,
-            is_held: false,
+            is_path_in_target: false,
         }));
         Ok::<(), Error>(())
     };
-    add(Origin::Only, prefix, request.only)?;
-    add(Origin::Except, prefix, request.except)?;
+    add(SelectorOrigin::Only, &target.prefix, request.only)?;
+    add(SelectorOrigin::Except, &target.prefix, request.except)?;
+
     for (key, stored) in places {
-        plan.lists.push((key.clone(), stored.map_or(0, |kv| kv.revision)));
-        if let Some(kv) = stored.filter(|kv| !kv.is_declaration()) {
-            let origin = if is_envelope(&kv.value) {
-                Origin::SealedList
+        plan.lists
+            .push((key.clone(), stored.map_or(0, |entry| entry.revision)));
+        // The folder of an environment's variables holds its declaration instead of a list.
+        if let Some(entry) = stored
+            && !entry.is_declaration()
+        {
+            let origin = if is_envelope(&entry.value) {
+                SelectorOrigin::SealedList
             } else {
-                Origin::List
+                SelectorOrigin::List
             };
-            add(origin, key, &list(target, kv, &mut plan.warnings)?)?;
+            add(origin, key, &read_list(target, entry, &mut plan.warnings)?)?;
         }
     }
-    Ok(names)
+    Ok(selectors)
 }
 
-fn list(target: &Side, kv: &Entry, warnings: &mut Vec<String>) -> Result<Vec<String>, Error> {
-    let (key, is_own) = (shown(&kv.key), kv.key == target.prefix);
-    let subject = format!("the key {key} must list what is not promoted");
-    let value = match target.open(kv) {
-        Err(error) if is_own => return Err(Error::UnopenedList(key, error)),
-        opened => opened.unwrap_or_else(|_| kv.value.clone()),
-    };
-    // An empty value is how Consul's clients make a folder.
-    let names = promotion_names(&value).or(value.is_empty().then(Vec::new));
-    if names.is_none() && !is_own && !mentions_list(&value) {
-        let why = match is_envelope(&value) {
-            true => "is sealed, and no --keyring decrypts it",
-            false => "is no list of what is not promoted",
-        };
-        warnings.push(format!("the key {key} {why}, so it protects nothing"));
-        return Ok(Vec::new());
+/// Returns the keys that hold a list for the target or could get one, each with its entry if it exists.
+fn places_of_lists<'a>(request: &Request<'a>) -> Result<Vec<(&'a Bytes, Option<&'a Entry>)>, Error> {
+    let target = request.target;
+    let lists = target.entries.iter().filter(|entry| target.is_list(entry));
+    let mut places = Vec::from_iter(lists.map(|entry| (&entry.key, Some(entry))));
+
+    let has_own_list = places.first().is_some_and(|(key, _)| **key == target.prefix);
+    if !target.prefix.is_empty() && !has_own_list {
+        places.push((&target.prefix, None));
     }
-    names.filter(|names| names.len() <= MAX_LISTED).ok_or_else(|| {
-        Error::Invalid(match is_envelope(&value) {
-            true => format!("{subject}, but is sealed; name its keyring with cfgctl's --keyring"),
-            false => format!(
-                "{subject}, but is damaged; put a value such as {{\"{PROMOTION_LIST_MEMBER}\": [\"database.host\"]}}, \
-                 with at most {MAX_LISTED} names, each without the prefix"
-            ),
-        })
-    })
+
+    for (key, stored) in request.outer {
+        if !is_open_ended(key) {
+            places.push((key, stored.as_ref()));
+        } else if let Some(entry) = stored
+            && promotion_names(&entry.value).is_some()
+        {
+            // The commands add a missing slash to their arguments, but `put` does not.
+            return Err(wording::list_without_slash(key));
+        }
+    }
+    Ok(places)
 }
 
-/// A typo in an option would promote too much or too little. A list may also name what does not exist yet.
-pub fn report_unknown(names: &[Name], prefix: &[u8], warnings: &mut Vec<String>) -> Result<(), Error> {
-    for Name { origin, text, .. } in names.iter().filter(|name| !name.is_found) {
-        let problem = format!("{} matches no key or path on either side", shown(text));
-        if matches!(origin, Origin::Only | Origin::Except) {
-            let remedy = "--only and --except take a name without the prefix, as `cfgctl compare` prints it";
-            return Err(Error::Invalid(format!("{problem}; {remedy}")));
-        } else if *origin == Origin::List && text.starts_with(prefix) {
-            warnings.push(format!("{problem}, but is listed as not promoted"));
+/// Returns the names in a list. The value at the target's own prefix must be a list. Another folder may hold something
+/// else, which gets only a warning unless it looks like a damaged list.
+fn read_list(target: &Side, entry: &Entry, warnings: &mut Vec<String>) -> Result<Vec<String>, Error> {
+    let is_own = entry.key == target.prefix;
+    let value = match target.open(entry) {
+        Ok(plaintext) => plaintext,
+        Err(error) if is_own => return Err(Error::UnopenedList(shown(&entry.key), error)),
+        Err(_) => entry.value.clone(),
+    };
+
+    let fault = if is_envelope(&value) {
+        ListFault::Sealed
+    } else {
+        ListFault::Malformed
+    };
+    match promotion_names(&value) {
+        Some(names) if names.len() <= MAX_LISTED => Ok(names),
+        // An empty value is how Consul's clients make a folder.
+        None if value.is_empty() => Ok(Vec::new()),
+        None if !is_own && !mentions_list(&value) => {
+            warnings.push(wording::ignored_list(&entry.key, fault));
+            Ok(Vec::new())
+        }
+        _ => Err(wording::unusable_list(&entry.key, fault)),
+    }
+}
+
+/// Reports the selectors that have matched nothing. In an option that is an error, because a typo would promote too
+/// much or too little. In a list it is a warning, because a list may name what does not exist yet.
+pub fn report_unknown(
+    selectors: &[Selector],
+    prefix: &[u8],
+    warnings: &mut Vec<String>,
+) -> Result<(), Error> {
+    for Selector { origin, text, .. } in selectors.iter().filter(|selector| !selector.is_found) {
+        match origin {
+            SelectorOrigin::Only | SelectorOrigin::Except => {
+                return Err(wording::unknown_name_in_option(text));
+            }
+            SelectorOrigin::List if text.starts_with(prefix) => {
+                warnings.push(wording::unknown_name_in_list(text))
+            }
+            SelectorOrigin::List | SelectorOrigin::SealedList => {}
         }
     }
     Ok(())

@@ -1,4 +1,7 @@
-//! Compares all keys of the two sides, and merges the differences.
+//! Compares all keys of a source and a target, and merges the differences into the target's values.
+//!
+//! The keys of both sides are paired by their names below the prefixes. Each pair gets rows, one for each difference.
+//! A row may be skipped, for example because it is secret or belongs to the target. The others make up the new value.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +10,13 @@ use cfgstore_seal::is_envelope;
 
 use crate::Budget;
 use crate::error::{Error, shown};
-use crate::names::{self, Name, Origin};
-use crate::rows::{self, Path, Reason, Row, Scope};
+use crate::names::{self, Selector, SelectorOrigin};
+use crate::rows::{self, DifferenceRow, KeyScope, MemberPath, Reason};
 use crate::sides::{Entry, Side};
+use crate::wording;
 
-/// Each path costs a pass over its document.
-const MAX_PATHS_PER_KEY: usize = 2_000;
+/// A merge takes at most this many paths of a key, because each costs a pass over its document.
+pub(crate) const MAX_PATHS_PER_KEY: usize = 2_000;
 
 /// What to compare.
 pub struct Request<'a> {
@@ -24,7 +28,7 @@ pub struct Request<'a> {
     pub outer: &'a [(Bytes, Option<Entry>)],
     /// The keys, folders and paths to compare, without the prefix. An empty list selects everything.
     pub only: &'a [String],
-    /// Names that count as if they were in the target's list.
+    /// Names that count as if they were in the target's list of what is not promoted.
     pub except: &'a [String],
     /// Whether secrets are decrypted and compared, instead of skipped.
     pub secrets: bool,
@@ -36,7 +40,7 @@ pub struct Request<'a> {
 #[derive(Default)]
 pub struct Plan {
     /// The keys of both sides, in ascending order.
-    pub keys: Vec<Key>,
+    pub keys: Vec<ComparedKey>,
     /// The keys that hold a list or could get one, and the revisions that they must still have at the proposal.
     pub lists: Vec<(Bytes, i64)>,
     /// Likely mistakes that do not stop a promotion.
@@ -44,47 +48,72 @@ pub struct Plan {
 }
 
 /// A key that at least one side has.
-pub struct Key {
+pub struct ComparedKey {
     /// The name in the target.
     pub key: Bytes,
-    /// Neither its values nor its paths may be shown.
+    /// Whether it is a secret. Then neither its values nor its paths may be shown.
     pub is_secret: bool,
     /// The differences. A caller may remove or skip some, but must keep their order.
-    pub rows: Vec<Row>,
-    /// That of the target's key, or 0 if there is none.
+    pub rows: Vec<DifferenceRow>,
+    /// The revision of the target's key, or 0 if there is none.
     pub revision: i64,
-    is_covered: bool,
+    /// Whether a secret would be encrypted again when it is written to the target.
+    target_encrypts: bool,
+    /// The target's value, decrypted if secrets are compared.
     before: Option<Bytes>,
+    /// The source's value, likewise.
     after: Option<Bytes>,
 }
+
+/// What the two sides have under one name.
+#[derive(Clone, Copy, Default)]
+struct EntryPair<'a> {
+    in_target: Option<&'a Entry>,
+    in_source: Option<&'a Entry>,
+}
+
+/// A selector that applies to a key, with the path that it names in the key's document.
+type Match<'a> = (&'a mut Selector, MemberPath);
 
 impl Plan {
     /// Compares the two sides.
     pub fn new(request: &Request) -> Result<Plan, Error> {
         let Request { source, target, .. } = *request;
-        if source.entries.iter().all(|kv| kv.is_leased || source.is_list(kv)) {
+        if source
+            .entries
+            .iter()
+            .all(|entry| entry.is_leased || source.is_list(entry))
+        {
             return Err(Error::Invalid(format!(
                 "the source {:?} has no permanent keys; check the prefix",
                 shown(&source.prefix)
             )));
         }
         let mut plan = Plan::default();
-        let mut names = names::collect(request, &mut plan)?;
-        let mut pairs = BTreeMap::<_, [Option<&Entry>; 2]>::new();
-        for (at, side) in [target, source].into_iter().enumerate() {
-            for kv in &side.entries {
-                pairs.entry(side.name(kv)).or_default()[at] = Some(kv);
-            }
+        let mut selectors = names::collect(request, &mut plan)?;
+
+        let mut pairs = BTreeMap::<_, EntryPair>::new();
+        for entry in &target.entries {
+            pairs.entry(target.name(entry)).or_default().in_target = Some(entry);
         }
-        for (name, [old, new]) in pairs {
-            if !old.is_some_and(|kv| target.is_list(kv)) && !new.is_some_and(|kv| source.is_list(kv)) {
-                (request.budget)(size_of::<Key>() + target.prefix.len())?;
-                let key = [&target.prefix, name].concat().into();
-                plan.keys
-                    .push(Key::compare(request, key, [old, new], &mut names)?);
-            }
+        for entry in &source.entries {
+            pairs.entry(source.name(entry)).or_default().in_source = Some(entry);
         }
-        names::report_unknown(&names, &target.prefix, &mut plan.warnings)?;
+
+        for (name, pair) in pairs {
+            // The lists of what is not promoted are never promoted themselves.
+            let is_list = pair.in_target.is_some_and(|entry| target.is_list(entry))
+                || pair.in_source.is_some_and(|entry| source.is_list(entry));
+            if is_list {
+                continue;
+            }
+            (request.budget)(size_of::<ComparedKey>() + target.prefix.len())?;
+            let key = [&target.prefix, name].concat().into();
+            plan.keys
+                .push(ComparedKey::compare(request, key, pair, &mut selectors)?);
+        }
+
+        names::report_unknown(&selectors, &target.prefix, &mut plan.warnings)?;
         if target.entries.is_empty() {
             plan.warnings
                 .push(format!("the target {:?} has no keys", shown(&target.prefix)));
@@ -93,128 +122,179 @@ impl Plan {
     }
 
     /// Returns the keys with a difference that is not skipped.
-    pub fn changed(&self) -> impl Iterator<Item = &Key> {
-        self.keys.iter().filter(|key| key.taken().next().is_some())
+    pub fn changed(&self) -> impl Iterator<Item = &ComparedKey> {
+        self.keys
+            .iter()
+            .filter(|key| key.promoted_rows().next().is_some())
     }
 }
 
-impl Key {
+impl ComparedKey {
     fn compare(
         request: &Request,
         key: Bytes,
-        [old, new]: [Option<&Entry>; 2],
-        names: &mut [Name],
-    ) -> Result<Key, Error> {
-        let mut scope = Scope {
-            key: &key,
-            budget: request.budget,
-            only: Vec::from_iter(request.only.is_empty().then(Path::new)),
-            kept: Vec::new(),
-        };
-        let mut named = Vec::new();
-        for name in names {
-            let Some(path) = rows::path_in(&name.text, &key) else {
-                continue;
-            };
-            (request.budget)(rows::size_bytes(&path))?;
-            match name.origin {
-                Origin::Only => scope.only.push(path.clone()),
-                // The keys are in order, so the shorter key that holds the path has been seen.
-                _ if old.is_none() && name.is_held => scope.kept.push(Path::new()),
-                _ => scope.kept.push(path.clone()),
-            }
-            named.push((name, path));
-        }
-        let stored = || old.into_iter().chain(new);
-        let is_covered = request.target.seals(&key);
-        let is_secret = stored().any(|kv| is_envelope(&kv.value)) || is_covered;
-        let is_variable = request.target.variable(&key).is_some();
-        let is_named = named
+        pair: EntryPair,
+        selectors: &mut [Selector],
+    ) -> Result<ComparedKey, Error> {
+        let EntryPair { in_target, in_source } = pair;
+        let (scope, matches) = scope_of(request, &key, in_target.is_some(), selectors)?;
+        let is_selected = !scope.only.is_empty();
+        let is_named_exactly = matches
             .iter()
-            .any(|(name, _)| name.origin == Origin::Only && name.text == key);
-        let skipped = match () {
-            () if !is_variable && new.is_some_and(|kv| request.source.variable(&kv.key).is_some()) => {
-                Some(Reason::UNDECLARED)
-            }
-            () if is_variable && new.is_none() => Some(Reason::OWN_VARIABLE),
-            () if stored().any(|kv| kv.is_leased) => Some(Reason::LEASED),
-            () if is_secret && scope.kept.iter().any(Path::is_empty) => Some(Reason::KEPT),
-            () => (is_secret && !request.secrets).then_some(Reason::SEALED),
+            .any(|(selector, _)| selector.origin == SelectorOrigin::Only && selector.text == key);
+
+        // Decide whether the key as a whole stays out.
+        let target_seals = request.target.seals(&key);
+        let is_secret = pair.entries().any(|entry| is_envelope(&entry.value)) || target_seals;
+        let is_variable = request.target.variable(&key).is_some();
+        let is_variable_in_source =
+            in_source.is_some_and(|entry| request.source.variable(&entry.key).is_some());
+        let skipped = if !is_variable && is_variable_in_source {
+            Some(Reason::UNDECLARED)
+        } else if is_variable && in_source.is_none() {
+            Some(Reason::OWN_VARIABLE)
+        } else if pair.entries().any(|entry| entry.is_leased) {
+            Some(Reason::LEASED)
+        } else if is_secret && scope.keeps_whole_key() {
+            Some(Reason::KEPT)
+        } else if is_secret && !request.secrets {
+            Some(Reason::SEALED)
+        } else {
+            None
         };
-        let [mut before, mut after] = [old, new].map(|kv| kv.map(|kv| kv.value.clone()));
-        let opens = is_secret && skipped.is_none() && !scope.only.is_empty();
-        if opens {
-            before = old.map(|kv| request.target.open(kv)).transpose()?;
-            after = new.map(|kv| request.source.open(kv)).transpose()?;
+
+        // A secret is decrypted only if it may be promoted.
+        let mut before = in_target.map(|entry| entry.value.clone());
+        let mut after = in_source.map(|entry| entry.value.clone());
+        let must_open = is_secret && skipped.is_none() && is_selected;
+        if must_open {
+            before = in_target.map(|entry| request.target.open(entry)).transpose()?;
+            after = in_source.map(|entry| request.source.open(entry)).transpose()?;
         }
-        if !named.is_empty() {
-            let documents = [&before, &after].map(|value| value.as_deref().map(rows::document));
-            let is_unopened = is_secret && !opens;
-            for (name, path) in named {
-                (request.budget)(0)?;
-                let [in_old, in_new] = documents
-                    .each_ref()
-                    .map(|it| rows::find(it.iter().flatten().next(), &path).is_some());
-                let skips_text = name.origin != Origin::Only && documents.contains(&Some(None));
-                name.is_found |= path.is_empty() || is_unopened || in_old || in_new || skips_text;
-                name.is_held |= !path.is_empty() && (in_old || is_unopened && old.is_some());
+        let is_unopened = is_secret && !must_open;
+        record_matches(
+            matches,
+            before.as_deref(),
+            after.as_deref(),
+            is_unopened,
+            request.budget,
+        )?;
+
+        let rows = if before == after || !is_selected {
+            Vec::new()
+        } else if let Some(reason) = skipped {
+            vec![DifferenceRow::for_skipped_key(reason)]
+        } else if is_variable {
+            let mut row = DifferenceRow::new(&[], before.clone(), after.clone(), scope.keeps_whole_key());
+            // Most variables differ on purpose, such as the database's name. So the target keeps its own by default.
+            if row.skipped.is_none() && in_target.is_some() && !is_named_exactly {
+                row.skipped = Some(Reason::VARIABLE);
             }
-        }
-        let rows = match skipped {
-            _ if before == after || scope.only.is_empty() => Vec::new(),
-            Some(_) => vec![Row {
-                path: Path::new(),
-                before: None,
-                after: None,
-                skipped,
-                parts: Vec::new(),
-            }],
-            // Most variables differ on purpose, such as the database's name.
-            None if is_variable => {
-                let mut row = rows::row(
-                    &[],
-                    before.clone(),
-                    after.clone(),
-                    scope.kept.iter().any(Path::is_empty),
-                );
-                row.skipped = row
-                    .skipped
-                    .or((old.is_some() && !is_named).then_some(Reason::VARIABLE));
-                vec![row]
-            }
-            None => scope.rows(before.as_ref(), after.as_ref())?,
+            vec![row]
+        } else {
+            scope.rows(before.as_ref(), after.as_ref())?
         };
-        Ok(Key {
-            revision: old.map_or(0, |kv| kv.revision),
+
+        Ok(ComparedKey {
+            revision: in_target.map_or(0, |entry| entry.revision),
             key,
             is_secret,
             rows,
-            is_covered: is_covered || is_variable,
+            target_encrypts: target_seals || is_variable,
             before,
             after,
         })
     }
 
-    fn taken(&self) -> impl Iterator<Item = &Row> {
+    fn promoted_rows(&self) -> impl Iterator<Item = &DifferenceRow> {
         self.rows.iter().filter(|row| row.skipped.is_none())
     }
 
     /// Returns the new value in plaintext, or `None` to delete the key. It takes the rows that are not skipped.
     pub fn merged(&self, budget: Budget) -> Result<Option<Vec<u8>>, Error> {
-        let rows = self.taken().flat_map(|row| match &row.parts[..] {
+        // The row of a feature flag's rule stands for several fields.
+        let rows = Vec::from_iter(self.promoted_rows().flat_map(|row| match &row.parts[..] {
             [] => std::slice::from_ref(row),
             parts => parts,
-        });
-        let (rows, key) = (Vec::from_iter(rows), shown(&self.key));
+        }));
         if rows.len() > MAX_PATHS_PER_KEY {
-            return Err(Error::Invalid(format!(
-                "nothing is proposed: more than {MAX_PATHS_PER_KEY} paths of {key} differ; promote them in parts with \
-                 --only, or replace the key with `cfgctl cp --force --propose`"
-            )));
+            return Err(wording::too_many_paths(&self.key));
         }
-        match rows::merge(self.before.as_deref(), self.after.as_deref(), &rows, 0, budget)? {
-            Some(_) if self.is_secret && !self.is_covered => Err(Error::Plaintext(key)),
-            merged => Ok(merged),
+
+        let merged = rows::merge(self.before.as_deref(), self.after.as_deref(), &rows, 0, budget)?;
+        if merged.is_some() && self.is_secret && !self.target_encrypts {
+            return Err(Error::Plaintext(shown(&self.key)));
         }
+        Ok(merged)
     }
+}
+
+impl<'a> EntryPair<'a> {
+    fn entries(self) -> impl Iterator<Item = &'a Entry> {
+        self.in_target.into_iter().chain(self.in_source)
+    }
+}
+
+/// Works out which paths of a key are selected, and which belong to the target. Also returns the selectors that apply.
+fn scope_of<'k, 's>(
+    request: &Request<'k>,
+    key: &'k [u8],
+    is_in_target: bool,
+    selectors: &'s mut [Selector],
+) -> Result<(KeyScope<'k>, Vec<Match<'s>>), Error> {
+    let mut scope = KeyScope {
+        key,
+        budget: request.budget,
+        only: Vec::new(),
+        kept: Vec::new(),
+    };
+    if request.only.is_empty() {
+        scope.only.push(MemberPath::new());
+    }
+
+    let mut matches = Vec::new();
+    for selector in selectors {
+        let Some(path) = rows::path_in(&selector.text, key) else {
+            continue;
+        };
+        (request.budget)(rows::size_bytes(&path))?;
+        if selector.origin == SelectorOrigin::Only {
+            scope.only.push(path.clone());
+        } else if !is_in_target && selector.is_path_in_target {
+            // A new key would hide the kept path, so all of it stays out. The keys are compared in order, which means
+            // that the shorter key with that path has been seen.
+            scope.kept.push(MemberPath::new());
+        } else {
+            scope.kept.push(path.clone());
+        }
+        matches.push((selector, path));
+    }
+    Ok((scope, matches))
+}
+
+/// Notes in each selector whether its path exists in a key's values. A path counts as found where nobody can tell.
+fn record_matches(
+    matches: Vec<Match<'_>>,
+    before: Option<&[u8]>,
+    after: Option<&[u8]>,
+    is_unopened: bool,
+    budget: Budget,
+) -> Result<(), Error> {
+    if matches.is_empty() {
+        return Ok(());
+    }
+    let old = before.and_then(rows::document);
+    let new = after.and_then(rows::document);
+    let has_opaque_value = (before.is_some() && old.is_none()) || (after.is_some() && new.is_none());
+
+    for (selector, path) in matches {
+        budget(0)?;
+        let is_in_old = rows::value_at(old.as_ref(), &path).is_some();
+        let is_in_new = rows::value_at(new.as_ref(), &path).is_some();
+        // A value that is no document stays behind as a whole if any path in it is to be kept.
+        let keeps_opaque_value = selector.origin != SelectorOrigin::Only && has_opaque_value;
+        selector.is_found |= path.is_empty() || is_unopened || is_in_old || is_in_new || keeps_opaque_value;
+        selector.is_path_in_target |= !path.is_empty() && (is_in_old || (is_unopened && before.is_some()));
+    }
+    Ok(())
 }

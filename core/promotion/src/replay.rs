@@ -1,4 +1,9 @@
 //! Applies a stored change to a value that may have been edited since.
+//!
+//! A scheduled change was written against the value of its day. When it starts, [`replay`] merges it with the key's
+//! current value. [`overlap`] and [`loses_edit`] tell beforehand whether such a merge is going to cause trouble.
+
+use std::collections::HashMap;
 
 use bytes::Bytes;
 use cfgstore_documents::{Value, diff};
@@ -8,7 +13,7 @@ use crate::merge::{by_name, merge, mixes_flags};
 use crate::rows::{RULE_FIELDS, is_flag};
 
 /// The value of a key before and after a change. `None` means that the key does not exist.
-pub type Change<'a> = [&'a Option<Bytes>; 2];
+pub type ValueChange<'a> = [&'a Option<Bytes>; 2];
 
 /// The result of [`replay`].
 pub struct Replayed {
@@ -22,114 +27,140 @@ pub struct Replayed {
 /// A list, the rule of a flag, a sealed value and anything but a JSON object each count as one field.
 pub fn replay(
     key: &[u8],
-    [before, after]: Change<'_>,
+    [before, after]: ValueChange<'_>,
     current: &Option<Bytes>,
     overwrites: bool,
 ) -> Replayed {
-    let whole = |value: &Option<Bytes>, conflicts| Replayed {
+    let result = |value: &Option<Bytes>, conflicts| Replayed {
         value: value.clone(),
         conflicts,
     };
     if current == before || current == after {
-        return whole(after, Vec::new());
+        return result(after, Vec::new());
     }
     if before == after {
-        return whole(current, Vec::new());
+        return result(current, Vec::new());
     }
+
+    // From here on, the change is "mine", and the later edit is "theirs".
     let sides = [before, after, current];
     let [Some(base), Some(mine), Some(theirs)] = sides.map(document) else {
-        return whole(if overwrites { after } else { current }, vec![String::new()]);
+        let winner = if overwrites { after } else { current };
+        return result(winner, vec![String::new()]);
     };
-    let is_mixed = mixes_flags(&String::from_utf8_lossy(key), sides.map(Option::as_deref));
     let [mut with_mine, mut with_theirs] =
-        merge(Some(&base), Some(&mine), Some(&theirs)).map(|it| it.unwrap_or(Value::Null));
-    if is_mixed {
+        merge(Some(&base), Some(&mine), Some(&theirs)).map(|merged| merged.unwrap_or(Value::Null));
+    if mixes_flags(&String::from_utf8_lossy(key), sides.map(Option::as_deref)) {
         copy_rule(&mine, &mut with_mine);
         copy_rule(&theirs, &mut with_theirs);
     }
+
+    // The conflicts are where it matters in whose favour the merge is.
     let differences = diff(&with_mine, &with_theirs).into_iter();
     let conflicts = differences
-        .filter(|it| !it.is_order())
-        .map(|it| it.path)
+        .filter(|difference| !difference.is_order())
+        .map(|difference| difference.path)
         .collect();
-    // A value that stays as it was keeps its bytes.
-    match if overwrites { &with_mine } else { &with_theirs } {
-        merged if *merged == theirs => whole(current, conflicts),
-        merged if *merged == mine => whole(after, conflicts),
-        merged => whole(&Some(merged.to_json().into()), conflicts),
+
+    // A result that equals one of the stored values keeps the bytes of that value.
+    let merged = if overwrites { with_mine } else { with_theirs };
+    if merged == theirs {
+        result(current, conflicts)
+    } else if merged == mine {
+        result(after, conflicts)
+    } else {
+        result(&Some(merged.to_json().into()), conflicts)
     }
 }
 
 /// Returns whether a change that overwrites `current` would undo more than a simple value or the percentage of a flag,
 /// such as a new item of a list. Its author has not chosen that.
-pub fn loses_edit(key: &[u8], change: Change<'_>, current: &Option<Bytes>) -> bool {
+pub fn loses_edit(key: &[u8], change: ValueChange<'_>, current: &Option<Bytes>) -> bool {
     if replay(key, change, current, true).conflicts.is_empty() {
         return false;
     }
-    let sides = [change[0], change[1], current];
+
+    let [before, after] = change;
+    let sides = [before, after, current];
     let documents = sides.map(document);
-    if sides
+    let has_unreadable_side = sides
         .iter()
         .zip(&documents)
-        .any(|(side, it)| side.is_some() && it.is_none())
-    {
+        .any(|(side, document)| side.is_some() && document.is_none());
+    if has_unreadable_side {
         return true;
     }
-    if !sides.into_iter().flatten().any(|it| is_flag(key, it)) {
+    if !sides.into_iter().flatten().any(|value| is_flag(key, value)) {
         return loses_part(documents.each_ref().map(Option::as_ref));
     }
-    let [before, after, current] = [0, 1, 2].map(|side: usize| {
+
+    // Of a flag's rule, everything but the percentage counts.
+    let rule_without_share = |side: usize| {
         let form = Form::read(sides[side].as_ref()?)?;
-        let variants = by_name(members(documents[side].as_ref()?)?)
-            .get("variants")
-            .copied();
-        Some((form.users, form.conditions, variants))
-    });
-    current.is_none() || after.is_none() || current != before && current != after
+        let fields = by_name(members(documents[side].as_ref()?)?);
+        Some((form.users, form.conditions, fields.get("variants").copied()))
+    };
+    let [before, after, current] = [0, 1, 2].map(rule_without_share);
+    current.is_none() || after.is_none() || (current != before && current != after)
 }
 
+/// Returns whether a change and a later edit have both set a list, an object as a whole, or a text of several lines.
 fn loses_part(sides: [Option<&Value>; 3]) -> bool {
-    if sides[0] == sides[1] || sides[..2].contains(&sides[2]) {
+    let [before, after, current] = sides;
+    if before == after || current == before || current == after {
         return false;
     }
-    let [Some(a), Some(b), Some(c)] = sides.map(|side| side.and_then(members).map(by_name)) else {
-        return sides.into_iter().flatten().any(|it| match it {
+
+    let [Some(before), Some(after), Some(current)] = sides.map(members_by_name) else {
+        return sides.into_iter().flatten().any(|value| match value {
             Value::String(text) => text.trim_end().contains('\n'),
             other => matches!(other, Value::Array(_) | Value::Object(_)),
         });
     };
-    let mut names = a.keys().chain(b.keys().filter(|name| !a.contains_key(*name)));
-    names.any(|name| loses_part([&a, &b, &c].map(|side| side.get(name).copied())))
+    names_in_either(&before, &after)
+        .any(|name| loses_part([&before, &after, &current].map(|side| side.get(name).copied())))
 }
 
 /// Returns whether two changes of a key set a common field.
-pub fn overlap(key: &[u8], changes: [Change<'_>; 2]) -> bool {
+pub fn overlap(key: &[u8], changes: [ValueChange<'_>; 2]) -> bool {
     if changes.iter().any(|[before, after]| before == after) {
         return false;
     }
-    let [[Some(a), Some(b)], [Some(c), Some(d)]] = changes.map(|change| change.map(document)) else {
+    let documents = changes.map(|change| change.map(document));
+    let [
+        [Some(before), Some(after)],
+        [Some(other_before), Some(other_after)],
+    ] = &documents
+    else {
         return true;
     };
-    let has_flag = |value: &&Option<Bytes>| value.as_ref().is_some_and(|it| is_flag(key, it));
-    changes.as_flattened().iter().any(has_flag) && rule(&a) != rule(&b) && rule(&c) != rule(&d)
-        || share_field([&a, &b, &c, &d].map(Some))
+
+    // The whole rule of a flag counts as one field.
+    let mut values = changes.into_iter().flatten().flatten();
+    let has_flag = values.any(|value| is_flag(key, value));
+    let both_change_rule = has_flag && rule(before) != rule(after) && rule(other_before) != rule(other_after);
+    both_change_rule || share_field([before, after, other_before, other_after].map(Some))
 }
 
+/// Takes the values before and after one change, and those before and after another.
 fn share_field(sides: [Option<&Value>; 4]) -> bool {
-    if sides[0] == sides[1] || sides[2] == sides[3] {
+    let [before, after, other_before, other_after] = sides;
+    if before == after || other_before == other_after {
         return false;
     }
-    let [Some(a), Some(b), Some(c), Some(d)] = sides.map(|side| side.and_then(members).map(by_name)) else {
+
+    let [Some(before), Some(after), Some(other_before), Some(other_after)] = sides.map(members_by_name)
+    else {
         return true;
     };
-    let mut names = a.keys().chain(b.keys().filter(|name| !a.contains_key(*name)));
-    names.any(|name| share_field([&a, &b, &c, &d].map(|side| side.get(name).copied())))
+    let objects = [&before, &after, &other_before, &other_after];
+    names_in_either(&before, &after).any(|name| share_field(objects.map(|side| side.get(name).copied())))
 }
 
+/// Parses a value, unless it is missing or encrypted.
 pub(crate) fn document(value: &Option<Bytes>) -> Option<Value> {
-    Value::of_stored(value.as_ref()?)
-        .ok()
-        .filter(|it| !it.is_sealed())
+    let parsed = Value::of_stored(value.as_ref()?).ok();
+    parsed.filter(|document| !document.is_sealed())
 }
 
 fn members(value: &Value) -> Option<&[(String, Value)]> {
@@ -139,17 +170,35 @@ fn members(value: &Value) -> Option<&[(String, Value)]> {
     }
 }
 
-fn rule(flag: &Value) -> [Option<&Value>; 3] {
-    RULE_FIELDS.map(|field| members(flag)?.iter().find(|it| it.0 == field).map(|it| &it.1))
+/// Returns `None` unless the value is an object.
+fn members_by_name(value: Option<&Value>) -> Option<HashMap<&str, &Value>> {
+    members(value?).map(by_name)
 }
 
-/// A mixture of two rules could give the flag to users whom neither author chose.
+/// Returns each name once that one of two objects has.
+fn names_in_either<'a>(
+    one: &'a HashMap<&str, &Value>,
+    other: &'a HashMap<&str, &Value>,
+) -> impl Iterator<Item = &'a str> {
+    let only_in_other = other.keys().filter(|name| !one.contains_key(*name));
+    one.keys().chain(only_in_other).copied()
+}
+
+/// Returns the values of a flag's [`RULE_FIELDS`].
+fn rule(flag: &Value) -> [Option<&Value>; 3] {
+    RULE_FIELDS.map(|field| {
+        let (_, value) = members(flag)?.iter().find(|(name, _)| name == field)?;
+        Some(value)
+    })
+}
+
+/// Gives `target` the whole rule of `source`. A mixture of two rules could reach users whom neither author chose.
 fn copy_rule(source: &Value, target: &mut Value) {
     let Value::Object(members) = target else {
         return;
     };
     for (field, value) in RULE_FIELDS.into_iter().zip(rule(source)) {
-        match (members.iter().position(|it| it.0 == field), value) {
+        match (members.iter().position(|(name, _)| name == field), value) {
             (Some(index), Some(value)) => members[index].1 = value.clone(),
             (Some(index), None) => drop(members.remove(index)),
             (None, value) => members.extend(value.map(|value| (field.to_owned(), value.clone()))),

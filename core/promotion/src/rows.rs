@@ -1,4 +1,8 @@
-//! The rules for one key: where its two values differ, and what taking some of the differences gives.
+//! Compares the two values of one key, and merges some of their differences.
+//!
+//! The old value is the target's, and the new one the source's. JSON objects are compared member by member, and each
+//! difference becomes a row, which the user can promote or leave. Lists, other values and the rule of a feature flag
+//! are never divided. [`merge`] then applies the chosen rows to the target's text.
 
 use std::collections::HashMap;
 
@@ -8,10 +12,11 @@ use cfgstore_flags::FOLDER;
 use cfgstore_paths::{edit, json, path, sealed};
 
 use crate::Budget;
-use crate::error::{Error, shown};
+use crate::error::Error;
+use crate::wording;
 
 /// The names of the members that lead into a document. The whole key has none.
-pub type Path = Vec<String>;
+pub type MemberPath = Vec<String>;
 
 /// The fields of a flag that refer to each other, and together decide who gets what.
 pub(crate) const RULE_FIELDS: [&str; 3] = ["variants", "defaultVariant", "targeting"];
@@ -24,7 +29,7 @@ impl Reason {
     pub(crate) const KEPT: Reason = Reason("kept", "belongs to the target");
     pub(crate) const LEASED: Reason = Reason("leased", "has a lease");
     pub(crate) const SEALED: Reason = Reason("sealed", "is sealed; --secrets includes it");
-    /// Naming the variable lifts this one.
+    /// The target has its own value of a variable. This does not apply if the user names the variable.
     pub const VARIABLE: Reason = Reason(
         "variable",
         "is a variable of the target; --only with its name includes it",
@@ -45,7 +50,7 @@ impl Reason {
 }
 
 /// A difference. It has no values if a lease or a seal is the reason to skip it.
-pub struct Row {
+pub struct DifferenceRow {
     /// The names of the members that lead to it. It is empty for the whole key.
     pub path: Vec<String>,
     /// The target's value.
@@ -55,10 +60,51 @@ pub struct Row {
     /// Why it is not promoted.
     pub skipped: Option<Reason>,
     /// If there are any, the row stands for only these fields of a flag, which move together.
-    pub(crate) parts: Vec<Row>,
+    pub(crate) parts: Vec<DifferenceRow>,
 }
 
-impl Row {
+impl DifferenceRow {
+    /// Creates a row, and decides whether it is skipped. It `is_kept` if the path belongs to the target.
+    pub(crate) fn new(
+        path: &[String],
+        mut before: Option<Bytes>,
+        mut after: Option<Bytes>,
+        is_kept: bool,
+    ) -> DifferenceRow {
+        // A seal is bound to the name of a key, so a copy of one inside a document could not be opened.
+        let has_seal = before.iter().chain(&after).any(|value| sealed::occurs_in(value));
+        if has_seal {
+            // The plaintext opposite a seal may be the same secret, so neither side is shown.
+            before = None;
+            after = None;
+        }
+
+        let skipped = if is_kept {
+            Some(Reason::KEPT)
+        } else if has_seal {
+            Some(Reason::SEALED_PART)
+        } else if path.iter().any(String::is_empty) {
+            Some(Reason::UNNAMED)
+        } else {
+            None
+        };
+        DifferenceRow {
+            path: path.to_vec(),
+            before,
+            after,
+            skipped,
+            parts: Vec::new(),
+        }
+    }
+
+    /// Creates the only row of a key that is skipped as a whole. It has no values.
+    pub(crate) fn for_skipped_key(reason: Reason) -> DifferenceRow {
+        DifferenceRow {
+            skipped: Some(reason),
+            ..DifferenceRow::new(&[], None, None, false)
+        }
+    }
+
     /// Returns the key followed by the path, in dot notation.
     pub fn name(&self, key: &[u8]) -> Bytes {
         let dot = if self.path.is_empty() { "" } else { "." };
@@ -71,187 +117,282 @@ impl Row {
 /// Returns whether a key holds a feature flag. The rules of two flags must not be merged: the result may be invalid, or
 /// reach an audience that neither had.
 pub fn is_flag(key: &[u8], value: &[u8]) -> bool {
-    key.windows(FOLDER.len()).any(|it| it == FOLDER.as_bytes()) && json::find(value, b"variants").is_some()
+    let is_in_folder = key.windows(FOLDER.len()).any(|part| part == FOLDER.as_bytes());
+    is_in_folder && json::find(value, b"variants").is_some()
 }
 
+/// Estimates the memory that a path takes.
 pub fn size_bytes(path: &[String]) -> usize {
     path.iter().map(|name| size_of::<String>() + name.len()).sum()
 }
 
-/// Returns what `name` selects in `key`. Both have their prefix.
-pub fn path_in(name: &[u8], key: &[u8]) -> Option<Path> {
-    let start = name.strip_suffix(b"*").unwrap_or(name);
-    // Readers take the key `a.b` for a path in `a`, and a tree has `a/b` there too.
-    if !(start.iter().zip(key)).all(|pair| pair.0 == pair.1 || pair == (&b'.', &b'/')) {
+/// Returns the path that `name` selects in `key`, or `None` if it is about another key. Both have their prefix.
+pub fn path_in(name: &[u8], key: &[u8]) -> Option<MemberPath> {
+    let stem = name.strip_suffix(b"*").unwrap_or(name);
+    // A dot in the name also matches a slash. Readers take the key `a.b` for a path in `a`, and a tree has `a/b` there
+    // too.
+    let bytes_match =
+        |(in_name, in_key): (&u8, &u8)| in_name == in_key || (*in_name == b'.' && *in_key == b'/');
+    if !stem.iter().zip(key).all(bytes_match) {
         return None;
     }
-    if let Some(rest) = key.get(start.len()..) {
-        return (matches!(name, [.., b'*' | b'/']) || matches!(rest, [] | [b'/' | b'.', ..])).then(Path::new);
+
+    // A name that is no longer than the key selects all of it, unless it ends in the middle of a segment.
+    if let Some(rest_of_key) = key.get(stem.len()..) {
+        let is_at_boundary =
+            matches!(name, [.., b'*' | b'/']) || matches!(rest_of_key, [] | [b'/' | b'.', ..]);
+        return is_at_boundary.then(MemberPath::new);
     }
+
     let segments = path::segments(name[key.len()..].strip_prefix(b".")?);
-    let mut path = Path::from_iter(segments.map(|it| String::from_utf8_lossy(&it).into()));
+    let mut path = MemberPath::from_iter(segments.map(|segment| String::from_utf8_lossy(&segment).into()));
     path.pop_if(|last| last == "*");
     Some(path)
 }
 
+/// Spells a path in dot notation.
 fn path_text(path: &[String]) -> String {
     let escape = |name: &String| name.replace('\\', r"\\").replace('.', r"\.");
     Vec::from_iter(path.iter().map(escape)).join(".")
 }
 
-/// Returns `None` for text, binary data, and JSON with a repeated name.
+/// Parses a value. Returns `None` for an opaque one: text, binary data, and JSON with a repeated name.
 pub fn document(value: &[u8]) -> Option<Value> {
-    json::parse(value).and_then(|_| Value::of_stored(value).ok())
+    json::parse(value)?;
+    Value::of_stored(value).ok()
 }
 
-/// Returns the part of a document at the path of a [`Row`].
-pub fn find<'a>(document: Option<&'a Value>, path: &[String]) -> Option<&'a Value> {
-    path.iter().try_fold(document?, |value, name| match value {
-        Value::Object(members) => members.iter().find(|it| it.0 == *name).map(|it| &it.1),
-        Value::Array(items) => items.get(path::index(name.as_bytes())?),
+/// Returns the part of a document at the path of a [`DifferenceRow`].
+pub fn value_at<'a>(document: Option<&'a Value>, path: &[String]) -> Option<&'a Value> {
+    path.iter().try_fold(document?, |parent, segment| match parent {
+        Value::Object(members) => members
+            .iter()
+            .find(|(name, _)| name == segment)
+            .map(|(_, member)| member),
+        Value::Array(items) => items.get(path::index(segment.as_bytes())?),
         _ => None,
     })
 }
 
-/// The paths of one key that are selected, and those that belong to the target.
-pub struct Scope<'a> {
+/// What a promotion may touch of one key. The empty path stands for the whole key.
+pub struct KeyScope<'a> {
     pub key: &'a [u8],
     pub budget: Budget<'a>,
-    pub only: Vec<Path>,
-    pub kept: Vec<Path>,
+    /// The selected paths. A difference elsewhere gets no row.
+    pub only: Vec<MemberPath>,
+    /// The paths that belong to the target. A difference there gets a row that is skipped.
+    pub kept: Vec<MemberPath>,
 }
 
-impl Scope<'_> {
-    pub fn rows(&self, before: Option<&Bytes>, after: Option<&Bytes>) -> Result<Vec<Row>, Error> {
-        let mut rows = Vec::new();
-        let [old, new] = [before, after].map(|value| value.map(|value| document(value)));
-        let is_opaque = matches!(old, Some(None)) || matches!(new, Some(None));
-        let (old, new) = (old.flatten(), new.flatten());
-        if !is_opaque && before.into_iter().chain(after).any(|it| is_flag(self.key, it)) {
-            rows = self.flag_rows(old.as_ref(), new.as_ref())?;
-        } else if !is_opaque {
-            self.walk(&mut Path::new(), old.as_ref(), new.as_ref(), &mut rows)?;
-        } else if self.only.iter().any(Path::is_empty) {
-            // Nobody can tell whether such a value has a path that is kept.
-            let is_kept = !self.kept.is_empty();
-            rows.extend((before != after).then(|| row(&[], before.cloned(), after.cloned(), is_kept)));
-        } else if (self.only.iter()).any(|path| find(old.as_ref().or(new.as_ref()), path).is_some()) {
-            return Err(self.indivisible());
+impl KeyScope<'_> {
+    fn selects_whole_key(&self) -> bool {
+        self.only.iter().any(MemberPath::is_empty)
+    }
+
+    pub fn keeps_whole_key(&self) -> bool {
+        self.kept.iter().any(MemberPath::is_empty)
+    }
+
+    /// Returns the differences between the target's value and the source's.
+    pub fn rows(&self, before: Option<&Bytes>, after: Option<&Bytes>) -> Result<Vec<DifferenceRow>, Error> {
+        let old = before.and_then(|value| document(value));
+        let new = after.and_then(|value| document(value));
+        let has_opaque_value = (before.is_some() && old.is_none()) || (after.is_some() && new.is_none());
+        if has_opaque_value {
+            return self.opaque_rows(before, after, old.as_ref().or(new.as_ref()));
+        }
+
+        if before
+            .into_iter()
+            .chain(after)
+            .any(|value| is_flag(self.key, value))
+        {
+            return self.flag_rows(old.as_ref(), new.as_ref());
+        }
+        self.member_rows(old.as_ref(), new.as_ref())
+    }
+
+    /// Compares two values as a whole, because one of them is no document. The other may be the `document`.
+    fn opaque_rows(
+        &self,
+        before: Option<&Bytes>,
+        after: Option<&Bytes>,
+        document: Option<&Value>,
+    ) -> Result<Vec<DifferenceRow>, Error> {
+        if !self.selects_whole_key() {
+            if self.only.iter().any(|path| value_at(document, path).is_some()) {
+                return Err(wording::indivisible_value(self.key));
+            }
+            return Ok(Vec::new());
+        }
+        if before == after {
+            return Ok(Vec::new());
+        }
+
+        // Nobody can tell whether such a value has a path that is kept.
+        let is_kept = !self.kept.is_empty();
+        Ok(vec![DifferenceRow::new(
+            &[],
+            before.cloned(),
+            after.cloned(),
+            is_kept,
+        )])
+    }
+
+    /// A feature flag moves whole, unless a selected or kept path divides it. Its [`RULE_FIELDS`] are then still one
+    /// row.
+    fn flag_rows(&self, old: Option<&Value>, new: Option<&Value>) -> Result<Vec<DifferenceRow>, Error> {
+        let field_rows = self.member_rows(old, new)?;
+        if field_rows.iter().all(|row| row.path.is_empty()) {
+            return Ok(field_rows);
+        }
+        let has_kept = |rows: &[DifferenceRow]| rows.iter().any(|row| row.skipped == Some(Reason::KEPT));
+        let whole_flag = |is_kept| Ok(vec![DifferenceRow::new(&[], to_json(old), to_json(new), is_kept)]);
+        if self.selects_whole_key() && !has_kept(&field_rows) {
+            return whole_flag(false);
+        }
+
+        // A flag that is created or deleted must not end up as a fragment, so its state moves with its rule.
+        let is_one_sided = old.is_none() || new.is_none();
+        let mut rule_fields = RULE_FIELDS.to_vec();
+        if is_one_sided {
+            rule_fields.push("state");
+        }
+        let (in_rule, mut rows): (Vec<_>, Vec<_>) = field_rows
+            .into_iter()
+            .partition(|row| rule_fields.contains(&&*row.path[0]));
+        if in_rule.is_empty() && old.is_some() {
+            return Ok(rows);
+        }
+        if (is_one_sided && has_kept(&in_rule)) || (new.is_none() && has_kept(&rows)) {
+            return whole_flag(true);
+        }
+
+        if let Some(rule_row) = self.rule_row(old, new, &rule_fields, has_kept(&in_rule))? {
+            rows.insert(0, rule_row);
         }
         Ok(rows)
     }
 
-    /// A flag moves whole, unless a name divides it. Its `RULE_FIELDS` are then still one row.
-    fn flag_rows(&self, old: Option<&Value>, new: Option<&Value>) -> Result<Vec<Row>, Error> {
-        let mut fields = Vec::new();
-        self.walk(&mut Path::new(), old, new, &mut fields)?;
-        if fields.iter().all(|it| it.path.is_empty()) {
-            return Ok(fields);
-        }
-        let has_kept = |rows: &[Row]| rows.iter().any(|it| it.skipped == Some(Reason::KEPT));
-        let whole = |is_kept| Ok(vec![row(&[], text(old), text(new), is_kept)]);
-        if self.only.iter().any(Path::is_empty) && !has_kept(&fields) {
-            return whole(false);
-        }
-        // A flag that is created or deleted must not end up as a fragment.
-        let is_one_sided = old.is_none() || new.is_none();
-        let names = Vec::from_iter(RULE_FIELDS.into_iter().chain(is_one_sided.then_some("state")));
-        let (rule, mut rows): (Vec<_>, Vec<_>) =
-            fields.into_iter().partition(|it| names.contains(&&*it.path[0]));
-        if rule.is_empty() && old.is_some() {
-            return Ok(rows);
-        } else if is_one_sided && has_kept(&rule) || new.is_none() && has_kept(&rows) {
-            return whole(true);
-        }
-        let all = Scope {
-            only: names.iter().map(|&name| vec![name.to_owned()]).collect(),
+    /// Returns one row for all `rule_fields` of a flag, if they differ. Fails if only some of their differences are
+    /// selected.
+    fn rule_row(
+        &self,
+        old: Option<&Value>,
+        new: Option<&Value>,
+        rule_fields: &[&str],
+        is_kept: bool,
+    ) -> Result<Option<DifferenceRow>, Error> {
+        let whole_rule = KeyScope {
+            only: rule_fields.iter().map(|&name| vec![name.to_owned()]).collect(),
             kept: Vec::new(),
             ..*self
         };
-        let mut parts = Vec::new();
-        all.walk(&mut Path::new(), old, new, &mut parts)?;
-        if !parts
-            .iter()
-            .all(|part| self.only.iter().any(|it| part.path.starts_with(it)))
-        {
-            return Err(self.indivisible());
+        let mut differences = whole_rule.member_rows(old, new)?;
+        if differences.is_empty() {
+            return Ok(None);
         }
+        if !differences.iter().all(|row| is_covered(&row.path, &self.only)) {
+            return Err(wording::indivisible_value(self.key));
+        }
+
         let [before, after] = [old, new].map(|flag| {
-            let members = members(Some(flag?))?.iter().filter(|it| names.contains(&&*it.0));
-            text(Some(&Value::Object(members.cloned().collect())))
+            let members = divisible_members(Some(flag?))?.iter();
+            let rule = members.filter(|(name, _)| rule_fields.contains(&name.as_str()));
+            to_json(Some(&Value::Object(rule.cloned().collect())))
         });
-        // Whole fields, because a member with an empty name has no path.
-        parts.dedup_by(|a, b| a.path[0] == b.path[0]);
-        let parts = Vec::from_iter(parts.iter().map(|it| row(&it.path[..1], None, None, false)));
-        if !parts.is_empty() {
-            rows.insert(
-                0,
-                Row {
-                    parts,
-                    ..row(&[], before, after, has_kept(&rule))
-                },
-            );
-        }
+        // The parts are whole fields of the flag, because a deeper member may have an empty name, and so no path.
+        differences.dedup_by(|one, other| one.path[0] == other.path[0]);
+        let parts = differences
+            .iter()
+            .map(|row| DifferenceRow::new(&row.path[..1], None, None, false));
+        Ok(Some(DifferenceRow {
+            parts: parts.collect(),
+            ..DifferenceRow::new(&[], before, after, is_kept)
+        }))
+    }
+
+    fn member_rows(&self, old: Option<&Value>, new: Option<&Value>) -> Result<Vec<DifferenceRow>, Error> {
+        let mut rows = Vec::new();
+        self.walk(&mut MemberPath::new(), old, new, &mut rows)?;
         Ok(rows)
     }
 
-    fn indivisible(&self) -> Error {
-        Error::Invalid(format!(
-            "--only names a part of a value in {} that is promoted whole, because it is a flag's rule (variants, \
-             defaultVariant and targeting), a new flag, or not an object on both sides; name the whole list, flag or value",
-            shown(self.key)
-        ))
-    }
-
+    /// Adds the rows for the values at `path`, and descends into objects.
     fn walk(
         &self,
-        path: &mut Path,
+        path: &mut MemberPath,
         old: Option<&Value>,
         new: Option<&Value>,
-        rows: &mut Vec<Row>,
+        rows: &mut Vec<DifferenceRow>,
     ) -> Result<(), Error> {
         if old == new {
             return Ok(());
         }
         (self.budget)(0)?;
-        let covers = |paths: &[Path]| paths.iter().any(|it| path.starts_with(it));
-        let differs_inside = |paths: &[Path]| {
-            let mut inside = paths.iter().filter_map(|it| it.strip_prefix(&path[..]));
-            inside.try_fold(false, |differs, rest| {
-                (self.budget)(0).map(|()| differs || !rest.is_empty() && find(old, rest) != find(new, rest))
-            })
-        };
-        let (is_selected, keeps_part) = (covers(&self.only), differs_inside(&self.kept)?);
-        if !is_selected && !differs_inside(&self.only)? {
+        let is_selected = is_covered(path, &self.only);
+        let keeps_part = self.differ_below(path, old, new, &self.kept)?;
+        if !is_selected && !self.differ_below(path, old, new, &self.only)? {
             return Ok(());
         }
+
         // An object that only one side has is one difference, unless a part of it must stay behind.
-        let divides = old.is_some() && new.is_some() || !is_selected || keeps_part;
-        let Some((old_members, new_members)) = members(old).zip(members(new)).filter(|_| divides) else {
-            if !is_selected {
-                return Err(self.indivisible());
+        let divides = (old.is_some() && new.is_some()) || !is_selected || keeps_part;
+        if divides
+            && let (Some(old_members), Some(new_members)) = (divisible_members(old), divisible_members(new))
+        {
+            // Each name is removed at its first visit, so that a second one finds nothing to compare.
+            let [mut old_by_name, mut new_by_name] = [old_members, new_members]
+                .map(|members| HashMap::<_, _>::from_iter(members.iter().map(|(name, value)| (name, value))));
+            for (name, _) in old_members.iter().chain(new_members) {
+                path.push(name.clone());
+                self.walk(path, old_by_name.remove(name), new_by_name.remove(name), rows)?;
+                path.pop();
             }
-            (self.budget)(size_of::<Row>() + self.key.len() + size_bytes(path))?;
-            rows.push(row(path, text(old), text(new), keeps_part || covers(&self.kept)));
             return Ok(());
-        };
-        let [mut olds, mut news] = [old_members, new_members]
-            .map(|members| HashMap::<_, _>::from_iter(members.iter().map(|(name, value)| (name, value))));
-        for (name, _) in old_members.iter().chain(new_members) {
-            path.push(name.clone());
-            self.walk(path, olds.remove(name), news.remove(name), rows)?;
-            path.pop();
         }
+
+        if !is_selected {
+            return Err(wording::indivisible_value(self.key));
+        }
+        (self.budget)(size_of::<DifferenceRow>() + self.key.len() + size_bytes(path))?;
+        let is_kept = keeps_part || is_covered(path, &self.kept);
+        rows.push(DifferenceRow::new(path, to_json(old), to_json(new), is_kept));
         Ok(())
+    }
+
+    /// Returns whether the values at `path` differ at one of those `candidates` that lie below it.
+    fn differ_below(
+        &self,
+        path: &[String],
+        old: Option<&Value>,
+        new: Option<&Value>,
+        candidates: &[MemberPath],
+    ) -> Result<bool, Error> {
+        let mut differ = false;
+        for rest in candidates
+            .iter()
+            .filter_map(|candidate| candidate.strip_prefix(path))
+        {
+            (self.budget)(0)?;
+            differ = differ || (!rest.is_empty() && value_at(old, rest) != value_at(new, rest));
+        }
+        Ok(differ)
     }
 }
 
-fn text(value: Option<&Value>) -> Option<Bytes> {
+/// Returns whether a path is one of the `parents`, or lies below one.
+fn is_covered(path: &[String], parents: &[MemberPath]) -> bool {
+    parents.iter().any(|parent| path.starts_with(parent))
+}
+
+fn to_json(value: Option<&Value>) -> Option<Bytes> {
     value.map(|value| value.to_json().into())
 }
 
+/// Returns the members into which a value can be divided. A missing value counts as an empty object.
 /// Lists are not divided: after an insertion, the same position means another item.
-fn members(value: Option<&Value>) -> Option<&[(String, Value)]> {
+fn divisible_members(value: Option<&Value>) -> Option<&[(String, Value)]> {
     match value {
         None => Some(&[]),
         Some(object @ Value::Object(members)) if !object.is_sealed() => Some(members),
@@ -259,31 +400,13 @@ fn members(value: Option<&Value>) -> Option<&[(String, Value)]> {
     }
 }
 
-pub(crate) fn row(path: &[String], before: Option<Bytes>, after: Option<Bytes>, is_kept: bool) -> Row {
-    // A seal is bound to the name of a key, so a copy of one inside a document could not be opened.
-    let is_secret = before.iter().chain(&after).any(|it| sealed::occurs_in(it));
-    let skipped = match () {
-        () if is_kept => Some(Reason::KEPT),
-        () if is_secret => Some(Reason::SEALED_PART),
-        () => path.iter().any(String::is_empty).then_some(Reason::UNNAMED),
-    };
-    Row {
-        path: path.to_vec(),
-        // The plaintext opposite a seal may be the same secret.
-        before: before.filter(|_| !is_secret),
-        after: after.filter(|_| !is_secret),
-        skipped,
-        parts: Vec::new(),
-    }
-}
-
-/// Returns the target's value with these rows of the source's. Every other byte stays.
+/// Returns the target's value with these rows of the source's, or `None` if they delete it. Every other byte stays.
 ///
 /// The values lie at `depth` in their documents. Each parent is read and written once, however many rows it has.
 pub fn merge(
     old: Option<&[u8]>,
     new: Option<&[u8]>,
-    rows: &[&Row],
+    rows: &[&DifferenceRow],
     depth: usize,
     budget: Budget,
 ) -> Result<Option<Vec<u8>>, Error> {
@@ -293,17 +416,20 @@ pub fn merge(
     // The rows come from these documents, so no edit fails. Its error could quote a name in a secret.
     let failed = |_| Error::Invalid("nothing is proposed: the values cannot be merged".to_owned());
     budget(old.map_or(0, <[u8]>::len))?;
-    let (mut merged, mut removed) = (old.unwrap_or(b"{}").to_vec(), Vec::new());
-    for rows in rows.chunk_by(|a, b| a.path[depth] == b.path[depth]) {
+
+    let mut merged = old.unwrap_or(b"{}").to_vec();
+    let mut removed = Vec::new();
+    for rows_of_member in rows.chunk_by(|one, next| one.path[depth] == next.path[depth]) {
         budget(0)?;
-        let name = path_text(&rows[0].path[depth..=depth]);
-        let [old, new] = [old, new].map(|value| json::find(value?, name.as_bytes()));
-        match merge(old, new, rows, depth + 1, budget)? {
+        let name = path_text(&rows_of_member[0].path[depth..=depth]);
+        let [old_member, new_member] = [old, new].map(|value| json::find(value?, name.as_bytes()));
+        match merge(old_member, new_member, rows_of_member, depth + 1, budget)? {
             Some(value) => merged = edit::set(&merged, name.as_bytes(), &value).map_err(failed)?,
             None => removed.push(name),
         }
     }
-    // These come last, because a new member takes its indentation from the one before it.
+
+    // Removals come last, because a new member takes its indentation from the one before it.
     for name in removed {
         budget(0)?;
         merged = edit::remove(&merged, name.as_bytes()).map_err(failed)?;

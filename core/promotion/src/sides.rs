@@ -1,4 +1,6 @@
-//! The source and the target, as the caller has read them.
+//! The two sides of a comparison, as the caller has read them: the source, which has the new values, and the target.
+//!
+//! Besides ordinary keys, a side may have lists of what is not promoted, and the variables of declared environments.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -38,7 +40,7 @@ pub struct Side {
 
 /// Fails if a prefix is reserved, or if the two overlap in one store.
 pub fn check_prefixes(source: &[u8], target: &[u8], is_one_store: bool) -> Result<(), Error> {
-    if let Some(prefix) = [source, target].into_iter().find(|it| is_reserved(it)) {
+    if let Some(prefix) = [source, target].into_iter().find(|prefix| is_reserved(prefix)) {
         return Err(Error::Invalid(format!(
             "the keys below {:?} are cfgstore's own; name the prefix of an application",
             shown(prefix)
@@ -54,42 +56,52 @@ pub fn check_prefixes(source: &[u8], target: &[u8], is_one_store: bool) -> Resul
     Ok(())
 }
 
+/// Returns whether a value seems to be meant as a list of what is not promoted, valid or not.
 pub(crate) fn mentions_list(value: &[u8]) -> bool {
     String::from_utf8_lossy(value).contains(PROMOTION_LIST_MEMBER)
 }
 
 impl Entry {
+    /// Returns whether this key declares its folder as an environment.
     pub(crate) fn is_declaration(&self) -> bool {
         Declaration::is_entry(&self.key, &self.value)
     }
 }
 
 impl Side {
+    /// Returns an entry's key without the prefix.
     pub(crate) fn name<'a>(&self, entry: &'a Entry) -> &'a [u8] {
         entry.key.strip_prefix(&self.prefix[..]).unwrap_or(&entry.key)
     }
 
-    /// The keys of the prefix and its folders count whatever they hold, because a list in them may be damaged.
+    /// Returns whether an entry is a list of what is not promoted. The keys of the prefix and of its folders count
+    /// whatever they hold, because a list in them may be damaged.
     pub(crate) fn is_list(&self, entry: &Entry) -> bool {
-        matches!(self.name(entry), [] | [.., b'/'])
-            || !is_open_ended(&entry.key) && mentions_list(&entry.value)
+        let is_folder = matches!(self.name(entry), [] | [.., b'/']);
+        is_folder || (!is_open_ended(&entry.key) && mentions_list(&entry.value))
     }
 
     /// Returns the environment and the name of a key that is a variable, or would be one.
     pub fn variable<'a>(&self, key: &'a [u8]) -> Option<(Name, &'a [u8])> {
-        Name::of_key(key).filter(|(environment, _)| {
-            let folder = environment.folder();
-            let at = self
-                .entries
-                .binary_search_by(|kv| kv.key[..].cmp(folder.as_bytes()));
-            at.is_ok_and(|at| self.entries[at].is_declaration())
-        })
+        let (environment, name) = Name::of_key(key)?;
+        let folder = environment.folder();
+        let index = self
+            .entries
+            .binary_search_by(|entry| entry.key[..].cmp(folder.as_bytes()))
+            .ok()?;
+        if !self.entries[index].is_declaration() {
+            return None;
+        }
+        Some((environment, name))
     }
 
     /// Returns the plaintext, or without a keyring the value as it is stored.
     pub(crate) fn open(&self, Entry { key, value, .. }: &Entry) -> Result<Bytes, SealError> {
+        // Only the server can decrypt a variable.
+        if self.variable(key).is_some() {
+            return Ok(self.revealed.get(key).unwrap_or(value).clone());
+        }
         match &self.keyring {
-            _ if self.variable(key).is_some() => Ok(self.revealed.get(key).unwrap_or(value).clone()),
             Some(keyring) if is_envelope(value) => keyring.open(key, value).map(Bytes::from),
             Some(keyring) if keyring.requires_sealed() && keyring.covers(key) => {
                 Err(SealError::NotSealed { key: quoted_key(key) })
@@ -98,6 +110,7 @@ impl Side {
         }
     }
 
+    /// Returns whether the keyring encrypts what is written to a key. Variables are left to the server.
     pub(crate) fn seals(&self, key: &[u8]) -> bool {
         self.keyring.as_ref().is_some_and(|keyring| keyring.covers(key)) && self.variable(key).is_none()
     }

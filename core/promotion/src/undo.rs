@@ -1,16 +1,19 @@
 //! Takes a published change back, and keeps the edits that came after it.
+//!
+//! That is the reverse change, merged field by field. A feature flag needs more care, because its whole rule is one
+//! field. If the rule has the simple [`Form`] of users, conditions and a percentage, those three are undone separately.
 
 use std::collections::HashSet;
 
 use bytes::Bytes;
-use cfgstore_flags::{Form, switch};
+use cfgstore_flags::{Condition, Form, switch};
 use cfgstore_paths::json;
 
-use crate::replay::{Change, Replayed, document, replay};
+use crate::replay::{Replayed, ValueChange, document, replay};
 use crate::rows::is_flag;
 
 /// Undoes a change in `current`, field by field. Unlike in [`replay`], a flag's users count apart from its percentage.
-pub fn undo(key: &[u8], [before, after]: Change<'_>, current: &Option<Bytes>) -> Replayed {
+pub fn undo(key: &[u8], [before, after]: ValueChange<'_>, current: &Option<Bytes>) -> Replayed {
     let undone = replay(key, [after, before], current, false);
     if undone.conflicts.is_empty() {
         return undone;
@@ -18,42 +21,86 @@ pub fn undo(key: &[u8], [before, after]: Change<'_>, current: &Option<Bytes>) ->
     undo_flag(key, [before, after, current]).unwrap_or(undone)
 }
 
+/// Whom a flag reaches besides its named users.
+#[derive(Clone, Copy, PartialEq)]
+struct Audience<'a> {
+    conditions: &'a [Condition],
+    /// The percentage of those who meet the conditions.
+    share: f64,
+}
+
+impl Audience<'_> {
+    fn of(form: &Form) -> Audience<'_> {
+        Audience {
+            conditions: &form.conditions,
+            share: share(form),
+        }
+    }
+}
+
+/// Takes the values before the change, after it, and now. Returns `None` unless all are flags with a simple form.
 fn undo_flag(key: &[u8], sides: [&Option<Bytes>; 3]) -> Option<Replayed> {
-    let [before, after, current] = sides.map(|it| Form::read(it.as_ref().filter(|it| is_flag(key, it))?));
-    let (before, after, current) = (before?, after?, current?);
-    let [had, got, has] = [&before, &after, &current].map(|it| HashSet::<&String>::from_iter(&it.users));
-    let stayed = current
-        .users
-        .iter()
-        .filter(|it| had.contains(it) || !got.contains(it));
-    let returned = before
-        .users
-        .iter()
-        .filter(|it| !got.contains(it) && !has.contains(it));
-    let [usual, temporary, edited] = [&before, &after, &current].map(|it| (&it.conditions, share(it)));
-    // One author's conditions with the other's higher percentage would reach users whom neither chose.
-    let (conditions, wanted) = match () {
-        () if edited == temporary => usual,
-        () if edited.1 == temporary.1 => (edited.0, edited.1.min(usual.1)),
-        () => edited,
+    let read_form = |value: &Option<Bytes>| Form::read(value.as_ref().filter(|value| is_flag(key, value))?);
+    let [Some(before), Some(after), Some(current)] = sides.map(read_form) else {
+        return None;
     };
+
+    // One author's conditions with the other's higher percentage would reach users whom neither chose.
+    let [usual, temporary, edited] = [&before, &after, &current].map(Audience::of);
+    let wanted = if edited == temporary {
+        usual
+    } else if edited.share == temporary.share {
+        Audience {
+            conditions: edited.conditions,
+            share: edited.share.min(usual.share),
+        }
+    } else {
+        edited
+    };
+
     let mut form = Form {
-        users: stayed.chain(returned).cloned().collect(),
-        conditions: conditions.clone(),
+        users: users_after_undo(&before, &after, &current),
+        conditions: wanted.conditions.to_vec(),
         share: before.share,
     };
-    if share(&form) != wanted || form == Form::default() {
-        form.share = Some(wanted);
+    // The percentage stays implicit if it was, unless that would mean another one, or leave no rule at all.
+    if share(&form) != wanted.share || form == Form::default() {
+        form.share = Some(wanted.share);
     }
-    if form.users == current.users && (conditions, wanted) == edited {
+    if form.users == current.users && wanted == edited {
         form = current.clone();
     }
-    let [before, after, current] = sides.map(|it| Some(Some(form.write(it.as_ref()?).ok()?.into())));
-    let mut undone = replay(key, [&after?, &before?], &current?, false);
-    if ![temporary.0, conditions].contains(&usual.0) || ![temporary.1, wanted].contains(&usual.1) {
+
+    // With the same rule in all three values, an ordinary merge undoes the other fields.
+    let with_new_rule = |value: &Option<Bytes>| Some(Bytes::from(form.write(value.as_ref()?).ok()?));
+    let [before, after, current] = sides.map(with_new_rule);
+    if before.is_none() || after.is_none() || current.is_none() {
+        return None;
+    }
+    let mut undone = replay(key, [&after, &before], &current, false);
+
+    // It is a conflict if the change has set something that does not return to its usual value.
+    let conditions_stay = temporary.conditions != usual.conditions && wanted.conditions != usual.conditions;
+    let share_stays = temporary.share != usual.share && wanted.share != usual.share;
+    if conditions_stay || share_stays {
         undone.conflicts.push("targeting".to_owned());
     }
     Some(undone)
+}
+
+/// Returns the current users without those whom the change has added, and with those whom it has removed.
+fn users_after_undo(before: &Form, after: &Form, current: &Form) -> Vec<String> {
+    let [in_before, in_after, in_current] =
+        [before, after, current].map(|form| HashSet::<&String>::from_iter(&form.users));
+    let staying = current
+        .users
+        .iter()
+        .filter(|user| in_before.contains(user) || !in_after.contains(user));
+    let returning = before
+        .users
+        .iter()
+        .filter(|user| !in_after.contains(user) && !in_current.contains(user));
+    staying.chain(returning).cloned().collect()
 }
 
 /// Returns the percentage of those who meet the conditions, also where the form only implies it.
@@ -64,9 +111,8 @@ fn share(form: &Form) -> f64 {
 
 /// Returns whether a value is a flag that is turned off.
 pub fn is_off(key: &[u8], value: &Option<Bytes>) -> bool {
-    value
-        .as_ref()
-        .is_some_and(|it| is_flag(key, it) && json::find(it, b"state") == Some(b"\"DISABLED\""))
+    let Some(value) = value else { return false };
+    is_flag(key, value) && json::find(value, b"state") == Some(b"\"DISABLED\"")
 }
 
 /// Returns `next`, but turned off if `current` is a flag that is off.
@@ -74,15 +120,19 @@ pub fn keep_off(key: &[u8], current: &Option<Bytes>, next: Option<Bytes>) -> Opt
     if !is_off(key, current) || is_off(key, &next) {
         return next;
     }
-    let switched = next
-        .filter(|it| is_flag(key, it))
-        .and_then(|it| switch(&it, false).ok());
-    switched.map(Bytes::from).or_else(|| current.clone())
+    if let Some(next) = next
+        && is_flag(key, &next)
+        && let Ok(switched_off) = switch(&next, false)
+    {
+        return Some(switched_off.into());
+    }
+    // The next value cannot be turned off, so the flag stays as it is.
+    current.clone()
 }
 
 /// Returns whether two values are equal apart from their formatting.
 pub fn is_same(one: &Option<Bytes>, other: &Option<Bytes>) -> bool {
-    one == other || document(one).is_some_and(|it| Some(it) == document(other))
+    one == other || document(one).is_some_and(|parsed| Some(parsed) == document(other))
 }
 
 #[cfg(test)]

@@ -1,5 +1,11 @@
-//! Applies the rules of `cfgctl promote`. `/console/compare` takes the keys from its request, and reaches no store. The
-//! page of 0.3.0 calls it, also on a member that was upgraded meanwhile.
+//! Compares two environments for the page, with the rules of `cfgctl promote`.
+//!
+//! A comparison has a source and a target prefix. Each difference is a row, and the rows that the user selects are
+//! merged into writes to the target. Two calls offer this:
+//!
+//! - `/console/differences`, in `stored.rs`, reads both prefixes from the store.
+//! - `/console/compare`, in this file, takes the keys from its request, and reaches no store. The page of 0.3.0 calls
+//!   it, also on a member that was upgraded while the page was open.
 
 mod stored;
 
@@ -26,16 +32,17 @@ use crate::calls::{off_thread, read_bytes};
 pub(crate) use stored::differences;
 
 const MAX_BODY_BYTES: usize = 32 << 20;
-/// A parsed value takes many times its size.
+/// A single value has a lower limit, because parsing it takes many times its size in memory.
 const MAX_VALUE_BYTES: usize = 4 << 20;
 const MAX_RESULT_BYTES: usize = 32 << 20;
 const MAX_DURATION: Duration = Duration::from_secs(30);
 const TOO_LARGE: &str =
     "the comparison is too large for the console; use longer prefixes, or `cfgctl compare`";
 
-/// Further requests wait, with their bodies unread.
+/// Limits the comparisons that run at once. Further ones wait, with their bodies unread.
 static RUNNING: Semaphore = Semaphore::const_new(2);
 
+/// Bytes that are in base64 in JSON.
 #[derive(PartialEq, Eq, Hash)]
 struct Base64(Bytes);
 
@@ -55,6 +62,7 @@ impl<'de> Deserialize<'de> for Base64 {
     }
 }
 
+/// The page asks three times: with the prefixes alone, then with their keys, and last with the selected rows too.
 #[derive(Deserialize)]
 struct Question {
     source: Base64,
@@ -65,10 +73,12 @@ struct Question {
     selected: Option<HashSet<(Base64, Base64)>>,
 }
 
+/// The keys that the page has read.
 #[derive(Deserialize)]
 struct Stored {
     source: Vec<StoredKey>,
     target: Vec<StoredKey>,
+    /// The keys above the target that may list what is not promoted, each with its content if it exists.
     outer: Vec<(Base64, Option<StoredKey>)>,
 }
 
@@ -79,16 +89,19 @@ struct StoredKey(Base64, Base64, bool);
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Answer {
+    /// The prefixes and the outer keys that the page must read.
     Reads {
         source: Base64,
         target: Base64,
         outer: Vec<Base64>,
     },
+    /// The differences, and the keys of the lists that must not change before the proposal.
     Rows {
-        rows: Vec<Row>,
+        rows: Vec<RowJson>,
         lists: Vec<Base64>,
         warnings: Vec<String>,
     },
+    /// The new value of each key. `None` deletes it.
     Writes {
         writes: Vec<(Base64, Option<Base64>)>,
     },
@@ -98,7 +111,7 @@ enum Answer {
 }
 
 #[derive(Serialize)]
-struct Row {
+struct RowJson {
     key: Base64,
     name: Base64,
     before: Option<Base64>,
@@ -113,24 +126,24 @@ pub(crate) async fn compare(
     let permit = RUNNING.acquire().await;
     let request = read_bytes(body, MAX_BODY_BYTES).await;
     let request = request.ok_or_else(|| Status::invalid_argument(TOO_LARGE))?;
+
     let text = off_thread(move || {
-        // The work goes on if the browser disconnects.
+        // The work goes on if the browser disconnects, so it holds the permit.
         let _permit = permit;
-        let answer = answer(
-            serde_json::from_slice(&request)?,
-            keyring.and_then(|it| it.for_reading()),
-        );
-        serde_json::to_string(&answer.unwrap_or_else(|error| Answer::Problem {
+        let question = serde_json::from_slice(&request)?;
+        let keyring = keyring.and_then(|keyring| keyring.for_reading());
+        let answer = answer(question, keyring).unwrap_or_else(|error| Answer::Problem {
             problem: error.to_string(),
-        }))
-    });
-    let text = text
-        .await?
-        .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        });
+        serde_json::to_string(&answer)
+    })
+    .await?;
+    let text = text.map_err(|error| Status::invalid_argument(error.to_string()))?;
     Ok(response::json(StatusCode::OK, text))
 }
 
-fn closed(Base64(prefix): Base64) -> Result<Bytes, Error> {
+/// Checks the length of a prefix. It also turns `/shop/prod` into `/shop/prod/`, which leaves out `/shop/production`.
+fn closed_prefix(Base64(prefix): Base64) -> Result<Bytes, Error> {
     match prefix.len() {
         1..MAX_KEY_BYTES if is_open_ended(&prefix) => Ok([&prefix[..], b"/"].concat().into()),
         1..MAX_KEY_BYTES => Ok(prefix),
@@ -149,23 +162,28 @@ fn entry(StoredKey(Base64(key), Base64(value), is_leased): StoredKey) -> Entry {
     }
 }
 
-fn prefixes(source: Base64, target: Base64) -> Result<[Bytes; 2], Error> {
-    let (source, target) = (closed(source)?, closed(target)?);
-    check_prefixes(&source, &target, true).map(|()| [source, target])
+fn checked_prefixes(source: Base64, target: Base64) -> Result<[Bytes; 2], Error> {
+    let source = closed_prefix(source)?;
+    let target = closed_prefix(target)?;
+    check_prefixes(&source, &target, true)?;
+    Ok([source, target])
 }
 
-fn budget() -> impl Fn(usize) -> Result<(), Error> {
-    let (start, used_bytes) = (Instant::now(), Cell::new(0));
+/// Starts a [`Budget`], which ends a comparison once that has taken too much memory or time.
+fn new_budget() -> impl Fn(usize) -> Result<(), Error> {
+    let start = Instant::now();
+    let used_bytes = Cell::new(0);
     move |bytes| {
         used_bytes.set(used_bytes.get() + bytes);
-        match used_bytes.get() <= MAX_RESULT_BYTES && start.elapsed() <= MAX_DURATION {
-            true => Ok(()),
-            false => Err(Error::Invalid(TOO_LARGE.to_owned())),
+        if used_bytes.get() > MAX_RESULT_BYTES || start.elapsed() > MAX_DURATION {
+            return Err(Error::Invalid(TOO_LARGE.to_owned()));
         }
+        Ok(())
     }
 }
 
-/// The source comes first.
+/// Compares the `sides`, which are the prefix and the keys of the source, and then those of the target.
+/// If any keys are `named`, without their prefix, the plan has only those.
 fn plan(
     sides: [(Bytes, Vec<Entry>); 2],
     outer: &[(Bytes, Option<Entry>)],
@@ -191,62 +209,75 @@ fn plan(
 
     if !named.is_empty() {
         plan.keys
-            .retain(|key| named.contains(&key.key[target.prefix.len()..]));
+            .retain(|compared| named.contains(&compared.key[target.prefix.len()..]));
         // As with `cfgctl promote --only`, a named variable is promoted even if the target has its own value.
-        for row in plan.keys.iter_mut().flat_map(|key| &mut key.rows) {
+        for row in plan.keys.iter_mut().flat_map(|compared| &mut compared.rows) {
             row.skipped.take_if(|reason| *reason == Reason::VARIABLE);
         }
     }
 
     // A warning must not use up the budget of the comparison.
-    let carried = carried_data(&plan, source, target, &self::budget());
+    let carried = carried_data(&plan, source, target, &new_budget());
     plan.warnings.extend(carried);
     Ok(plan)
 }
 
 fn answer(question: Question, keyring: Option<Arc<Keyring>>) -> Result<Answer, Error> {
-    let [source, target] = prefixes(question.source, question.target)?;
+    let [source, target] = checked_prefixes(question.source, question.target)?;
     let Some(stored) = question.stored else {
+        let outer = outer_keys(&target)
+            .map(|key| Base64(target.slice_ref(key)))
+            .collect();
         return Ok(Answer::Reads {
-            outer: outer_keys(&target)
-                .map(|key| Base64(target.slice_ref(key)))
-                .collect(),
             source: Base64(source),
             target: Base64(target),
+            outer,
         });
     };
+
     let sides = [(source, stored.source), (target.clone(), stored.target)];
     let sides = sides.map(|(prefix, keys)| (prefix, keys.into_iter().map(entry).collect()));
     let outer = stored
         .outer
         .into_iter()
-        .map(|(key, found)| (key.0, found.map(entry)));
-    let budget = budget();
-    let mut plan = plan(sides, &Vec::from_iter(outer), &HashSet::new(), keyring, &budget)?;
-    let Some(selected) = question.selected else {
-        return Ok(rows(plan, &target));
-    };
-    for key in &mut plan.keys {
-        let name = &key.key[target.len()..];
-        key.rows
-            .retain(|row| selected.contains(&(Base64(key.key.clone()), Base64(row.name(name)))));
+        .map(|(Base64(key), content)| (key, content.map(entry)));
+    let budget = new_budget();
+    let plan = plan(sides, &Vec::from_iter(outer), &HashSet::new(), keyring, &budget)?;
+
+    match question.selected {
+        Some(selected) => writes(plan, &target, &selected, &budget),
+        None => Ok(rows(plan, &target)),
     }
+}
+
+/// Merges the `selected` rows into the target's values.
+fn writes(
+    mut plan: Plan,
+    target: &[u8],
+    selected: &HashSet<(Base64, Base64)>,
+    budget: Budget,
+) -> Result<Answer, Error> {
+    for compared in &mut plan.keys {
+        let name = &compared.key[target.len()..];
+        compared
+            .rows
+            .retain(|row| selected.contains(&(Base64(compared.key.clone()), Base64(row.name(name)))));
+    }
+
     let mut writes = Vec::new();
-    for key in plan.changed() {
-        writes.push((
-            Base64(key.key.clone()),
-            key.merged(&budget)?.map(|it| Base64(it.into())),
-        ));
+    for compared in plan.changed() {
+        let value = compared.merged(budget)?.map(|value| Base64(value.into()));
+        writes.push((Base64(compared.key.clone()), value));
     }
     Ok(Answer::Writes { writes })
 }
 
 fn rows(plan: Plan, target: &[u8]) -> Answer {
     let mut rows = Vec::new();
-    for key in plan.keys {
-        rows.extend(key.rows.into_iter().map(|row| Row {
-            key: Base64(key.key.clone()),
-            name: Base64(row.name(&key.key[target.len()..])),
+    for compared in plan.keys {
+        rows.extend(compared.rows.into_iter().map(|row| RowJson {
+            key: Base64(compared.key.clone()),
+            name: Base64(row.name(&compared.key[target.len()..])),
             before: row.before.map(Base64),
             after: row.after.map(Base64),
             skipped: row.skipped.map(|reason| reason.0),

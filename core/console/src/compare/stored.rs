@@ -1,4 +1,8 @@
-//! `/console/differences` reads two prefixes with the user's rights, so that the page gets only what it shows.
+//! The call `/console/differences`, which compares a source and a target prefix in the store.
+//!
+//! It reads both with the user's rights, so that the page gets only what it shows. The first answer has a row for each
+//! difference, with unencrypted secrets masked. The page then asks again with the ids of the rows that the user has
+//! selected, and gets the writes that would promote them to the target.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -11,7 +15,7 @@ use cfgstore_client::seal::is_managed;
 use cfgstore_common::namespace::RESERVED_PREFIX;
 use cfgstore_common::{prefix_range_end, quoted_key};
 use cfgstore_gateway::response;
-use cfgstore_promotion::{Entry, Error, Key, Plan, Row, find, outer_keys};
+use cfgstore_promotion::{ComparedKey, DifferenceRow, Entry, Error, Plan, Reason, outer_keys, value_at};
 use cfgstore_proto::etcdserverpb::RangeRequest;
 use cfgstore_proto::mvccpb::KeyValue;
 use cfgstore_write_warnings::{SealedParts, Store, hide_likely_secrets, mark, may_read};
@@ -21,9 +25,11 @@ use serde_json::{Value, json};
 use tonic::Status;
 use tonic::body::Body;
 
-use super::{Base64, MAX_BODY_BYTES, MAX_VALUE_BYTES, RUNNING, TOO_LARGE, budget, plan, prefixes};
+use super::{
+    Base64, MAX_BODY_BYTES, MAX_VALUE_BYTES, RUNNING, TOO_LARGE, checked_prefixes, new_budget, plan,
+};
 use crate::calls::{invalid, off_thread, read_question};
-use crate::counterparts::{Sealed, in_environments};
+use crate::counterparts::{SealedByKey, sealed_in_other_environments};
 use crate::store::UserStore;
 
 const MAX_KEYS: i64 = 20_000;
@@ -44,10 +50,17 @@ struct Question {
     selected: Option<HashSet<String>>,
 }
 
-struct Sides {
+/// The two prefixes, and all their keys as they were read.
+struct ComparedPrefixes {
     source: Bytes,
     target: Bytes,
     stored: HashMap<Bytes, KeyValue>,
+}
+
+/// The keys below one prefix, and the store's revision when they were read.
+struct PrefixContent {
+    keys: Vec<KeyValue>,
+    revision: i64,
 }
 
 pub(crate) async fn differences(
@@ -57,92 +70,102 @@ pub(crate) async fn differences(
 ) -> Result<Response<Body>, Status> {
     let permit = RUNNING.acquire().await;
     let question: Question = read_question(body).await?;
-    let [source, target] = prefixes(question.source, question.target).map_err(invalid)?;
-    let ((from, revision), (to, _)) = (read(&store, &source).await?, read(&store, &target).await?);
-    let outer = read_outer(&store, &target).await?;
+    let [source, target] = checked_prefixes(question.source, question.target).map_err(invalid)?;
     let named = question.named.into_iter().chain(question.only);
     let named: HashSet<Bytes> = named.map(|Base64(name)| name).collect();
+
+    let in_source = read_prefix(&store, &source).await?;
+    let in_target = read_prefix(&store, &target).await?;
+    let outer = read_outer_keys(&store, &target).await?;
+    let revision = in_source.revision;
+
     // The work goes on if the browser disconnects, so it holds the permit.
-    let (planned, sides, permit) = off_thread(move || {
-        let both = [(&source, &from), (&target, &to)]
-            .map(|(prefix, all)| (prefix.clone(), all.iter().map(entry).collect()));
+    let (planned, prefixes, permit) = off_thread(move || {
+        let sides = [(&source, &in_source), (&target, &in_target)]
+            .map(|(prefix, content)| (prefix.clone(), content.keys.iter().map(entry).collect()));
         let keyring = keyring.and_then(|keyring| keyring.for_reading());
-        let planned = plan(both, &outer, &named, keyring, &budget());
-        let stored = from
-            .into_iter()
-            .chain(to)
-            .map(|it| (it.key.clone(), it))
-            .collect();
-        (
-            planned,
-            Sides {
-                source,
-                target,
-                stored,
-            },
-            permit,
-        )
+        let planned = plan(sides, &outer, &named, keyring, &new_budget());
+
+        let all_keys = in_source.keys.into_iter().chain(in_target.keys);
+        let stored = all_keys.map(|kv| (kv.key.clone(), kv)).collect();
+        let prefixes = ComparedPrefixes {
+            source,
+            target,
+            stored,
+        };
+        (planned, prefixes, permit)
     })
     .await?;
     let mut plan = planned.map_err(invalid)?;
-    plan.keys.retain(|key| !key.rows.is_empty());
-    let keys = BTreeSet::from_iter(plan.keys.iter().flat_map(|it| sides.keys(it)));
-    let sealed = match question.reveals || question.selected.is_some() {
-        true => None,
-        false => Some(in_environments(&store, keys).await?),
+    plan.keys.retain(|compared| !compared.rows.is_empty());
+
+    // Masking must know what other environments encrypt, because plaintext at such a place may be the same secret.
+    let must_mask = !question.reveals && question.selected.is_none();
+    let sealed = if must_mask {
+        let keys = BTreeSet::from_iter(plan.keys.iter().flat_map(|compared| prefixes.both_keys(compared)));
+        Some(sealed_in_other_environments(&store, keys).await?)
+    } else {
+        None
     };
+
     let text = off_thread(move || {
         let _permit = permit;
         let answer = match question.selected {
-            Some(selected) => sides.writes(plan, selected),
-            None => sides.rows(&plan, revision, sealed),
+            Some(selected) => prefixes.writes(plan, selected),
+            None => prefixes.rows(&plan, revision, sealed),
         };
-        answer.map(|it| it.to_string()).map_err(invalid)
+        answer.map(|answer| answer.to_string()).map_err(invalid)
     });
     Ok(response::json(StatusCode::OK, text.await??))
 }
 
-async fn read(store: &UserStore<'_>, prefix: &Bytes) -> Result<(Vec<KeyValue>, i64), Status> {
+async fn read_prefix(store: &UserStore<'_>, prefix: &Bytes) -> Result<PrefixContent, Status> {
     if RESERVED_PREFIX.starts_with(prefix) {
         return Err(invalid(
             "a prefix includes cfgstore's own keys; name the prefix of an application",
         ));
     }
+
     let request = RangeRequest {
         key: prefix.clone(),
         range_end: prefix_range_end(prefix),
         limit: MAX_KEYS,
         ..Default::default()
     };
-    let Some(found) = store.range(request).await? else {
+    let Some(response) = store.range(request).await? else {
         return Err(Status::permission_denied(format!(
             "you may not read all of {}; try a longer prefix",
             quoted_key(prefix)
         )));
     };
-    let mut sizes = found.kvs.iter().map(|it| it.key.len() + it.value.len());
-    if found.more || sizes.clone().sum::<usize>() > MAX_BODY_BYTES || sizes.any(|it| it > MAX_VALUE_BYTES) {
+
+    let mut sizes = response.kvs.iter().map(|kv| kv.key.len() + kv.value.len());
+    let total_bytes: usize = sizes.clone().sum();
+    if response.more || total_bytes > MAX_BODY_BYTES || sizes.any(|bytes| bytes > MAX_VALUE_BYTES) {
         return Err(invalid(TOO_LARGE));
     }
-    Ok((found.kvs, found.header.unwrap_or_default().revision))
+    Ok(PrefixContent {
+        keys: response.kvs,
+        revision: response.header.unwrap_or_default().revision,
+    })
 }
 
-async fn read_outer(store: &UserStore<'_>, target: &Bytes) -> Result<Vec<(Bytes, Option<Entry>)>, Status> {
+/// Reads the keys above the target that may list what is not promoted, as far as the user may read them.
+async fn read_outer_keys(
+    store: &UserStore<'_>,
+    target: &Bytes,
+) -> Result<Vec<(Bytes, Option<Entry>)>, Status> {
     let identity = store.identity().await?;
     let reads = outer_keys(target).map(|key| RangeRequest {
         key: target.slice_ref(key),
         ..Default::default()
     });
-    let keys = Vec::from_iter(
-        reads
-            .filter(|it| may_read(identity.as_ref(), it))
-            .map(|it| it.key),
-    );
+    let allowed = reads.filter(|read| may_read(identity.as_ref(), read));
+    let keys = Vec::from_iter(allowed.map(|read| read.key));
+
     let stored = store.get_all(&keys).await?;
-    Ok(keys
-        .into_iter()
-        .zip(stored.iter().map(|it| it.as_ref().map(entry)))
-        .collect())
+    let entries = stored.iter().map(|kv| kv.as_ref().map(entry));
+    Ok(keys.into_iter().zip(entries).collect())
 }
 
 fn entry(kv: &KeyValue) -> Entry {
@@ -154,127 +177,158 @@ fn entry(kv: &KeyValue) -> Entry {
     }
 }
 
-impl Sides {
-    fn name<'a>(&self, key: &'a Key) -> &'a [u8] {
-        &key.key[self.target.len()..]
+impl ComparedPrefixes {
+    /// Returns a key without its prefix.
+    fn name<'a>(&self, compared: &'a ComparedKey) -> &'a [u8] {
+        &compared.key[self.target.len()..]
     }
 
-    /// The target comes first.
-    fn keys(&self, key: &Key) -> [Bytes; 2] {
-        [key.key.clone(), [&self.source, self.name(key)].concat().into()]
+    /// Returns the full key in the target, and that in the source.
+    fn both_keys(&self, compared: &ComparedKey) -> [Bytes; 2] {
+        let in_source = [&self.source, self.name(compared)].concat();
+        [compared.key.clone(), in_source.into()]
     }
 
-    fn both(&self, key: &Key) -> [Option<&KeyValue>; 2] {
-        self.keys(key).map(|it| self.stored.get(&it))
+    /// Returns what the target has under a key, and what the source has.
+    fn both_stored(&self, compared: &ComparedKey) -> [Option<&KeyValue>; 2] {
+        self.both_keys(compared).map(|key| self.stored.get(&key))
     }
 
-    /// It changes with either key, so that a selection never stands for values that nobody has seen.
-    fn id(&self, key: &Key, row: &Row) -> String {
-        let [old, new] = self.both(key).map(|it| it.map_or(0, |it| it.mod_revision));
-        let name = BASE64_STANDARD.encode(row.name(self.name(key)));
-        format!("{name} {} {old} {new}", row.path.len())
+    /// A row's id changes with the key on either side, so that a selection never stands for values that nobody has
+    /// seen.
+    fn row_id(&self, compared: &ComparedKey, row: &DifferenceRow) -> String {
+        let [target_revision, source_revision] = self
+            .both_stored(compared)
+            .map(|stored| stored.map_or(0, |kv| kv.mod_revision));
+        let name = BASE64_STANDARD.encode(row.name(self.name(compared)));
+        format!("{name} {} {target_revision} {source_revision}", row.path.len())
     }
 
-    fn rows(&self, plan: &Plan, revision: i64, mut sealed: Option<Sealed>) -> Result<Value, Error> {
-        let (mut rows, budget) = (Vec::new(), budget());
-        for key in &plan.keys {
-            let values = self.both(key).map(|it| it.map(|it| &it.value[..]));
-            let of_secret = match (values.map(|it| it.is_some_and(is_managed)), values) {
-                // Each environment has its own encryption key, so two secrets always differ.
-                ([true, true], _) => continue,
-                ([false, false], _) => "sealed",
-                (_, [None, _]) => "missing_secret",
-                (_, [_, None]) => "own_variable",
-                _ => "variable",
+    /// Returns the answer with the rows. Their values are masked, unless `sealed` is `None`.
+    fn rows(&self, plan: &Plan, revision: i64, mut sealed: Option<SealedByKey>) -> Result<Value, Error> {
+        let budget = new_budget();
+        let mut rows = Vec::new();
+        for compared in &plan.keys {
+            let [target_value, source_value] = self
+                .both_stored(compared)
+                .map(|stored| stored.map(|kv| &kv.value[..]));
+            let Some(reason_if_sealed) = reason_to_skip_secret(target_value, source_value) else {
+                continue;
             };
-            let keys = self.keys(key);
-            let masks = sealed.as_mut().map(|sealed| {
-                [0, 1].map(|at| {
-                    Mask::new(
-                        &keys[at],
-                        values[at],
-                        values[0].filter(|_| at > 0),
-                        sealed.remove(&keys[at]).unwrap_or_default(),
-                    )
-                })
-            });
-            for row in &key.rows {
-                budget(key.key.len())?;
-                let [before, after] = [(0, &row.before), (1, &row.after)].map(|(at, value)| {
-                    let value = value.as_ref()?;
-                    let old = row.before.as_deref().filter(|_| at > 0);
-                    let hidden = masks.as_ref().and_then(|it| it[at].apply(&row.path, value, old));
-                    Some(Base64(hidden.map_or(value.clone(), |it| it.to_json().into())))
+
+            let mut target_mask = None;
+            let mut source_mask = None;
+            let [target_key, source_key] = self.both_keys(compared);
+            if let Some(sealed) = &mut sealed {
+                let mut parts_of = |key| sealed.remove(key).unwrap_or_default();
+                target_mask = Mask::new(&target_key, target_value, None, parts_of(&target_key));
+                source_mask = Mask::new(&source_key, source_value, target_value, parts_of(&source_key));
+            }
+
+            for row in &compared.rows {
+                budget(compared.key.len())?;
+                let shown = |part: &Option<Bytes>, mask: &Option<Mask<'_>>, old: Option<&[u8]>| {
+                    let part = part.as_ref()?;
+                    let masked = mask.as_ref().and_then(|mask| mask.apply(&row.path, part, old));
+                    Some(Base64(
+                        masked.map_or(part.clone(), |masked| masked.to_json().into()),
+                    ))
+                };
+                let skipped = row.skipped.map(|Reason(name, _)| match name {
+                    "sealed" => reason_if_sealed,
+                    other => other,
                 });
                 rows.push(json!({
-                    "id": self.id(key, row),
-                    "key": Base64(key.key.clone()),
-                    "name": Base64(row.name(self.name(key))),
-                    "before": before,
-                    "after": after,
-                    "skipped": row.skipped.map(|it| if it.0 == "sealed" { of_secret } else { it.0 }),
+                    "id": self.row_id(compared, row),
+                    "key": Base64(compared.key.clone()),
+                    "name": Base64(row.name(self.name(compared))),
+                    "before": shown(&row.before, &target_mask, None),
+                    "after": shown(&row.after, &source_mask, row.before.as_deref()),
+                    "skipped": skipped,
                 }));
             }
         }
-        let [source, target] = [&self.source, &self.target].map(|it| Base64(it.clone()));
-        let (revision, warnings) = (revision.to_string(), &plan.warnings);
-        Ok(
-            json!({ "source": source, "target": target, "revision": revision, "rows": rows, "warnings": warnings }),
-        )
+
+        Ok(json!({
+            "source": Base64(self.source.clone()),
+            "target": Base64(self.target.clone()),
+            "revision": revision.to_string(),
+            "rows": rows,
+            "warnings": plan.warnings,
+        }))
     }
 
+    /// Returns the answer with the writes that promote the `selected` rows.
     fn writes(&self, mut plan: Plan, mut selected: HashSet<String>) -> Result<Value, Error> {
-        for key in &mut plan.keys {
-            let mut rows = std::mem::take(&mut key.rows);
-            rows.retain(|row| row.skipped.is_none() && selected.remove(&self.id(key, row)));
-            key.rows = rows;
+        for compared in &mut plan.keys {
+            let mut rows = std::mem::take(&mut compared.rows);
+            rows.retain(|row| row.skipped.is_none() && selected.remove(&self.row_id(compared, row)));
+            compared.rows = rows;
         }
+        // An id that is left over belongs to a row whose key has been written since.
         if !selected.is_empty() {
             return Err(Error::Invalid(
                 "a selected value has just changed; check it, and select it again".to_owned(),
             ));
         }
-        let (mut writes, budget) = (Vec::new(), budget());
-        for key in plan.changed() {
+
+        let budget = new_budget();
+        let mut writes = Vec::new();
+        for compared in plan.changed() {
             writes.push(json!({
-                "key": Base64(key.key.clone()),
-                "value": key.merged(&budget)?.map(|it| Base64(it.into())),
-                "base": self.stored.get(&key.key).map(|it| Base64(it.value.clone())),
-                "revision": key.revision.to_string(),
+                "key": Base64(compared.key.clone()),
+                "value": compared.merged(&budget)?.map(|value| Base64(value.into())),
+                "base": self.stored.get(&compared.key).map(|kv| Base64(kv.value.clone())),
+                "revision": compared.revision.to_string(),
             }));
         }
-        let lists = Vec::from_iter(
-            plan.lists
-                .into_iter()
-                .map(|(key, revision)| (Base64(key), revision.to_string())),
-        );
+
+        let lists = plan.lists.into_iter();
+        let lists = Vec::from_iter(lists.map(|(key, revision)| (Base64(key), revision.to_string())));
         Ok(json!({ "writes": writes, "lists": lists }))
     }
 }
 
-/// A field is masked within its document, because the names around it tell whether it is a secret.
+/// A comparison skips every encrypted value as "sealed". This returns a more exact reason for the secret variable of
+/// an environment, or `None` if the key is to have no row at all.
+fn reason_to_skip_secret(in_target: Option<&[u8]>, in_source: Option<&[u8]>) -> Option<&'static str> {
+    match (in_target.map(is_managed), in_source.map(is_managed)) {
+        // Each environment has its own encryption key, so two secrets always differ.
+        (Some(true), Some(true)) => None,
+        (None, Some(true)) => Some("missing_secret"),
+        (Some(true), None) => Some("own_variable"),
+        (Some(true), Some(false)) | (Some(false), Some(true)) => Some("variable"),
+        (None | Some(false), None | Some(false)) => Some("sealed"),
+    }
+}
+
+/// Hides the secrets in the rows of one side's value. A field is masked within its whole document, because the names
+/// around it tell whether it is a secret.
 struct Mask<'a> {
     key: &'a [u8],
     sealed: SealedParts,
-    document: Option<Document>,
+    masked_document: Document,
 }
 
 impl<'a> Mask<'a> {
-    fn new(key: &'a [u8], value: Option<&[u8]>, old: Option<&[u8]>, sealed: SealedParts) -> Mask<'a> {
-        let document = value.and_then(|it| hide_likely_secrets(key, it, old, &sealed));
-        Mask {
+    /// Returns `None` if there is no value, or nothing to hide in it.
+    fn new(key: &'a [u8], value: Option<&[u8]>, old: Option<&[u8]>, sealed: SealedParts) -> Option<Mask<'a>> {
+        let masked_document = hide_likely_secrets(key, value?, old, &sealed)?;
+        Some(Mask {
             key,
             sealed,
-            document,
-        }
+            masked_document,
+        })
     }
 
+    /// Returns the masked form of the `part` at a path, or `None` if the part can be shown as it is.
     fn apply(&self, path: &[String], part: &[u8], old: Option<&[u8]>) -> Option<Document> {
-        let document = self.document.as_ref()?;
-        match path {
-            // Such a row may have only some fields of a flag.
-            [] => hide_likely_secrets(self.key, part, old, &self.sealed),
-            _ => Some(find(Some(document), path).cloned().unwrap_or_else(|| mark(false))),
+        // A row without a path may have only some fields of a feature flag, so it is masked on its own.
+        if path.is_empty() {
+            return hide_likely_secrets(self.key, part, old, &self.sealed);
         }
+        // The path is missing from the masked document if one of its parents is hidden.
+        let masked_part = value_at(Some(&self.masked_document), path);
+        Some(masked_part.cloned().unwrap_or_else(|| mark(false)))
     }
 }

@@ -1,4 +1,7 @@
-//! The entrance of `cfgctl ui`: a port that lends its user's rights to whoever has a one-time code.
+//! The console that `cfgctl ui` serves on the user's own machine.
+//!
+//! It prints an address with a one-time code, which the page exchanges for the token of a session (`sessions`). Whoever
+//! has such a token acts with the rights and the keyring of the user who runs the command (`relay` and `sealing`).
 
 mod relay;
 mod sealing;
@@ -84,7 +87,7 @@ impl Local {
     }
 
     async fn serve_connection(self: Arc<Local>, stream: TcpStream) {
-        // Without this option, events only arrive later.
+        // A failure is harmless: without this option, the events of a watch only arrive later.
         let _ = stream.set_nodelay(true);
         let console = Console {
             page: &self.page,
@@ -108,7 +111,8 @@ impl Local {
         }
     }
 
-    /// A member has no such call, because it serves the console only with authentication.
+    /// Turns on the store's authentication. A member's console has no such call, because it is served only once
+    /// authentication is on.
     async fn enable_auth(&self) -> Result<Value, Status> {
         let steps = async {
             let client = Client::new(self.options.clone())?;
@@ -130,12 +134,12 @@ impl Local {
             .map(|token| token.as_bytes())
             .unwrap_or_default();
         let token = token.strip_prefix(b"Bearer ").unwrap_or(token);
-        match self.sessions.lock().ignore_poison().has_token(token) {
-            true => Ok(()),
-            false => Err(Status::unauthenticated(format!(
+        if !self.sessions.lock().ignore_poison().has_token(token) {
+            return Err(Status::unauthenticated(format!(
                 "the request belongs to no session: {NEW_ADDRESS}"
-            ))),
+            )));
         }
+        Ok(())
     }
 }
 
@@ -150,20 +154,21 @@ impl Entrance for Local {
         let ok = |value: Value| response::json(StatusCode::OK, value.to_string());
         Box::pin(async move {
             if head.uri.path() == "/console/session" {
-                return self
-                    .start_session(&read_json(body, MAX_LOGIN_BYTES).await?)
-                    .map(ok);
+                let request = read_json(body, MAX_LOGIN_BYTES).await?;
+                return self.start_session(&request).map(ok);
             }
             self.check_session(&head)?;
-            let (operation, keyring): (sealing::Operation, _) = match (head.uri.path(), &self.options.keyring)
-            {
-                ("/console/open", Some(keyring)) => (LiveKeyring::open, keyring),
-                ("/console/seal", Some(keyring)) => (LiveKeyring::seal, keyring),
-                ("/console/enable-auth", _) => return self.enable_auth().await.map(ok),
-                (_, keyring) => return respond_to_user(&self.gateway, &head, body, keyring.clone()).await,
-            };
-            let request = read_json(body, MAX_BODY_BYTES).await?;
-            sealing::apply(operation, keyring.clone(), &request).await.map(ok)
+
+            match (head.uri.path(), &self.options.keyring) {
+                ("/console/open", Some(keyring)) => sealing::apply(LiveKeyring::open, keyring.clone(), body)
+                    .await
+                    .map(ok),
+                ("/console/seal", Some(keyring)) => sealing::apply(LiveKeyring::seal, keyring.clone(), body)
+                    .await
+                    .map(ok),
+                ("/console/enable-auth", _) => self.enable_auth().await.map(ok),
+                (_, keyring) => respond_to_user(&self.gateway, &head, body, keyring.clone()).await,
+            }
         })
     }
 }

@@ -1,4 +1,6 @@
-//! Makes the page's calls with the credentials of the user who runs `cfgctl ui`.
+//! Passes the page's calls on to the store, with the credentials of the user who runs `cfgctl ui`.
+//!
+//! The page speaks JSON. A [`Gateway`] translates each call to gRPC, and sends it through [`relay`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,19 +22,18 @@ use super::MAX_BODY_BYTES;
 use crate::calls::off_thread;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// Exceeds the time after which a member gives up on a call, because its error says more than ours.
+/// This exceeds the time after which a member gives up on a call, because the member's error says more than ours.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) fn gateway(options: &Options) -> Gateway {
-    let (forwarder, patience) = (
-        Forwarder::new(options, &ClusterPin::default()),
-        options.call_timeout,
-    );
+    let forwarder = Forwarder::new(options, &ClusterPin::default());
+    let patience = options.call_timeout;
     let channel = tower::service_fn(move |request| relay(forwarder.clone(), patience, request));
     Gateway::new(channel, Arc::new(OwnProcess), MAX_BODY_BYTES)
 }
 
-/// The forwarder renews its token and tries each member once. This also waits for a server that is restarting.
+/// Sends one call. The forwarder renews its token and tries each member once. If none could be reached, as while a
+/// server restarts, this tries again until its `patience` is over.
 async fn relay(
     forwarder: Forwarder,
     patience: Duration,
@@ -43,10 +44,13 @@ async fn relay(
     head.headers.remove(AUTHORIZATION);
     head.headers.remove("token");
     let rpc = rpc::properties(head.uri.path());
-    let (path, headers) = (&PathAndQuery::from_static(rpc.path), &head.headers);
+    let path = &PathAndQuery::from_static(rpc.path);
+    let headers = &head.headers;
+
     // A browser sends its whole request before it reads, even for a stream.
     let messages = Limited::new(body, MAX_BODY_BYTES).collect().await;
     let messages = messages.map_err(Status::from_error)?.to_bytes();
+
     let began = Instant::now();
     loop {
         let response = if rpc.long_running {
@@ -59,6 +63,7 @@ async fn relay(
                 .await
                 .map_err(|_| no_response(rpc))?
         };
+
         let Some(status) = Status::from_header_map(response.headers()).filter(is_not_sent) else {
             return Ok(response);
         };
@@ -75,12 +80,14 @@ async fn relay(
 }
 
 fn no_response(rpc: &Rpc) -> Status {
-    Status::deadline_exceeded(match rpc.retryable {
-        true => "the server did not respond; it is overloaded, stuck, or has no leader",
-        false => "the server did not respond; the change may have happened: read before you write again",
+    Status::deadline_exceeded(if rpc.retryable {
+        "the server did not respond; it is overloaded, stuck, or has no leader"
+    } else {
+        "the server did not respond; the change may have happened: read before you write again"
     })
 }
 
+/// Gives the gateway the memory and the threads of this process, without further limits.
 struct OwnProcess;
 
 impl Resources for OwnProcess {

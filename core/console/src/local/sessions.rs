@@ -1,15 +1,17 @@
-//! One-time codes and the tokens that they buy. Every local user can reach the port, so only these protect it.
+//! The sessions of `cfgctl ui`. The address that it prints has a one-time code, which the page exchanges for a token.
+//!
+//! Every local user can reach the port, so only these secrets protect it.
 
 use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use ring::digest::{SHA256, digest};
+use ring::digest::{Digest, SHA256, digest};
 use tokio::time::Instant;
 
 const CODE_LIFETIME: Duration = Duration::from_secs(3_600);
-/// Limits the unused codes, and the tokens. One more ends the oldest.
+/// Limits the unused codes, and likewise the tokens. A secret beyond this number replaces the oldest.
 const MAX_SECRETS: usize = 256;
 
 #[derive(Default)]
@@ -25,9 +27,13 @@ impl Sessions {
 
     /// Returns a token, or `None` if the code is wrong, used or expired.
     pub fn redeem(&mut self, code: &[u8]) -> io::Result<Option<String>> {
-        let found = self.codes.position(code).and_then(|at| self.codes.0.remove(at));
-        let fresh = found.filter(|(_, issued)| issued.elapsed() < CODE_LIFETIME);
-        fresh.map(|_| self.tokens.issue()).transpose()
+        let Some(issued) = self.codes.take(code) else {
+            return Ok(None);
+        };
+        if issued.at.elapsed() >= CODE_LIFETIME {
+            return Ok(None);
+        }
+        self.tokens.issue().map(Some)
     }
 
     pub fn has_token(&self, token: &[u8]) -> bool {
@@ -35,9 +41,15 @@ impl Sessions {
     }
 }
 
-/// Keeps hashes, so that the time of a comparison says nothing about a secret.
+/// The valid secrets, the newest first.
 #[derive(Default)]
-struct Secrets(VecDeque<(ring::digest::Digest, Instant)>);
+struct Secrets(VecDeque<IssuedSecret>);
+
+struct IssuedSecret {
+    /// Only hashes are compared, so that the time of a comparison says nothing about a secret.
+    hash: Digest,
+    at: Instant,
+}
 
 impl Secrets {
     fn issue(&mut self) -> io::Result<String> {
@@ -45,16 +57,23 @@ impl Secrets {
         getrandom::fill(&mut random).map_err(|error| io::Error::other(error.to_string()))?;
         let secret = BASE64_URL_SAFE_NO_PAD.encode(random);
         self.0.truncate(MAX_SECRETS - 1);
-        self.0
-            .push_front((digest(&SHA256, secret.as_bytes()), Instant::now()));
+        self.0.push_front(IssuedSecret {
+            hash: digest(&SHA256, secret.as_bytes()),
+            at: Instant::now(),
+        });
         Ok(secret)
+    }
+
+    fn take(&mut self, secret: &[u8]) -> Option<IssuedSecret> {
+        let index = self.position(secret)?;
+        self.0.remove(index)
     }
 
     fn position(&self, secret: &[u8]) -> Option<usize> {
         let given = digest(&SHA256, secret);
         self.0
             .iter()
-            .position(|(hash, _)| hash.as_ref() == given.as_ref())
+            .position(|issued| issued.hash.as_ref() == given.as_ref())
     }
 }
 

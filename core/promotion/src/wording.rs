@@ -1,0 +1,66 @@
+//! The longer messages of a comparison. No message quotes a value, or a path in a secret.
+//!
+//! A list is a stored value that names the keys and paths which belong to the target, and so are not promoted.
+
+use cfgstore_paths::prefix::PROMOTION_LIST_MEMBER;
+
+use crate::error::{Error, shown};
+use crate::names::{ListFault, MAX_LISTED};
+use crate::plan::MAX_PATHS_PER_KEY;
+
+/// Returns the warning about a value that is ignored, although it is where a list could be.
+pub(crate) fn ignored_list(key: &[u8], fault: ListFault) -> String {
+    let why = match fault {
+        ListFault::Sealed => "is sealed, and no --keyring decrypts it",
+        ListFault::Malformed => "is no list of what is not promoted",
+    };
+    format!("the key {} {why}, so it protects nothing", shown(key))
+}
+
+/// Returns the error for a value that must be a list, and cannot be read as one.
+pub(crate) fn unusable_list(key: &[u8], fault: ListFault) -> Error {
+    let subject = format!("the key {} must list what is not promoted", shown(key));
+    Error::Invalid(match fault {
+        ListFault::Sealed => format!("{subject}, but is sealed; name its keyring with cfgctl's --keyring"),
+        ListFault::Malformed => format!(
+            "{subject}, but is damaged; put a value such as {{\"{PROMOTION_LIST_MEMBER}\": [\"database.host\"]}}, \
+             with at most {MAX_LISTED} names, each without the prefix"
+        ),
+    })
+}
+
+pub(crate) fn list_without_slash(key: &[u8]) -> Error {
+    let key = shown(key);
+    Error::Invalid(format!(
+        "the list in the key {key} protects nothing without a last slash; put it at {key}/, and delete {key}"
+    ))
+}
+
+pub(crate) fn unknown_name_in_option(name: &[u8]) -> Error {
+    let remedy = "--only and --except take a name without the prefix, as `cfgctl compare` prints it";
+    Error::Invalid(format!("{}; {remedy}", matches_nothing(name)))
+}
+
+pub(crate) fn unknown_name_in_list(name: &[u8]) -> String {
+    format!("{}, but is listed as not promoted", matches_nothing(name))
+}
+
+fn matches_nothing(name: &[u8]) -> String {
+    format!("{} matches no key or path on either side", shown(name))
+}
+
+pub(crate) fn indivisible_value(key: &[u8]) -> Error {
+    Error::Invalid(format!(
+        "--only names a part of a value in {} that is promoted whole, because it is a flag's rule (variants, \
+         defaultVariant and targeting), a new flag, or not an object on both sides; name the whole list, flag or value",
+        shown(key)
+    ))
+}
+
+pub(crate) fn too_many_paths(key: &[u8]) -> Error {
+    Error::Invalid(format!(
+        "nothing is proposed: more than {MAX_PATHS_PER_KEY} paths of {} differ; promote them in parts with \
+         --only, or replace the key with `cfgctl cp --force --propose`",
+        shown(key)
+    ))
+}
