@@ -1,4 +1,8 @@
-//! What a member knows of another cluster that a restore has split from its own. `features/join/split.rs` finds it.
+//! Stops writes and warns when a restore has split the cluster in two.
+//!
+//! A restore from a backup always begins a new cluster. If members of the old one still run, both could accept writes,
+//! and their data would drift apart. `features/join/split.rs` detects that, and this file holds and uses what it has
+//! found.
 
 use std::time::{Duration, Instant};
 
@@ -20,15 +24,17 @@ const ANNOUNCEMENT_LASTS: Duration = Duration::from_secs(30);
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Successor {
     pub name: String,
-    /// The key of its identity's record. Its removal from this cluster deletes that, and so lets writes resume.
+    /// The key of the record of that member's identity. Removing the member from this cluster deletes the record, and
+    /// so lets writes resume.
     pub record: String,
 }
 
+/// What this member has noticed of another cluster with the same origin.
 #[derive(Default)]
 pub(crate) struct Split {
-    /// As this member has seen it. Storing it takes a majority.
+    /// The successor that this member has seen itself. It is kept here too, because storing it takes a majority.
     pub successor: Option<Successor>,
-    /// On a restored member: the former members that still run.
+    /// If this member was restored, these are the addresses of the former members that still run.
     pub remnants: Vec<String>,
     /// Where a restored member has last announced itself, and when.
     pub copy: Option<(String, Instant)>,
@@ -39,24 +45,28 @@ impl Context {
         self.member.state().get(successor.record.as_bytes()).is_some()
     }
 
+    /// Returns the successor that the store names, unless it has been removed from this cluster.
     pub(crate) fn stored_successor(&self) -> Option<Successor> {
-        let stored = serde_json::from_slice(self.member.state().get(SUCCESSOR_KEY)?.value());
-        stored.ok().filter(|it| self.is_registered(it))
+        let successor = serde_json::from_slice(self.member.state().get(SUCCESSOR_KEY)?.value()).ok();
+        successor.filter(|successor| self.is_registered(successor))
     }
 
+    /// Returns the restored member that has superseded this cluster, if there is one.
     pub(crate) fn successor(&self) -> Option<Successor> {
-        // A cluster that is set up by hand may have the records of a restored snapshot.
+        // A cluster that is set up by hand, without tokens, may have the records of a restored snapshot. They do not
+        // count.
         self.config.node.as_ref()?;
         let seen = self.split.lock().ignore_poison().successor.clone();
         self.stored_successor()
-            .or(seen.filter(|it| self.is_registered(it)))
+            .or(seen.filter(|successor| self.is_registered(successor)))
     }
 
     pub(crate) fn refuse_if_superseded(&self, code: Code) -> Result<(), Status> {
-        self.superseded_finding().map_or(Ok(()), |it| {
-            let hint = "run `sudo cfgctl cluster status` on a member";
-            Err(cause!("{}", it.message).hint(hint).into_status(code))
-        })
+        let Some(finding) = self.superseded_finding() else {
+            return Ok(());
+        };
+        let hint = "run `sudo cfgctl cluster status` on a member";
+        Err(cause!("{}", finding.message).hint(hint).into_status(code))
     }
 
     /// A superseded cluster still lets people log in, release locks, withdraw rights and remove members.
@@ -68,6 +78,7 @@ impl Context {
         }
     }
 
+    /// Returns the problem for the status of a cluster that has been superseded.
     pub(crate) fn superseded_finding(&self) -> Option<Finding> {
         let name = self.successor()?.name;
         let message =
@@ -80,6 +91,7 @@ impl Context {
         Some(Topic::Restore.problem(message, &remedy))
     }
 
+    /// Returns a finding for the status if another cluster with the same origin runs, and both accept writes.
     pub(crate) fn split_finding(&self) -> Option<Finding> {
         let split = self.split.lock().ignore_poison();
         let remedy = "if one is a test copy, stop it or cut it off. Otherwise run `cfgctl backup create` and `cfgctl join \
@@ -90,10 +102,12 @@ impl Context {
             let message = format!("members from before the restore run as another cluster at {at}");
             return Some(Topic::Restore.problem(message, remedy));
         }
-        let (at, _) = split
-            .copy
-            .as_ref()
-            .filter(|it| it.1.elapsed() < ANNOUNCEMENT_LASTS)?;
+
+        let (at, announced) = split.copy.as_ref()?;
+        if announced.elapsed() >= ANNOUNCEMENT_LASTS {
+            return None;
+        }
+
         let message = format!("another cluster, restored from a backup of this one, runs at {at}");
         Some(Topic::Restore.warning(message, remedy))
     }

@@ -1,7 +1,11 @@
-//! Checks environment variables before they are proposed.
+//! Checks writes of environment variables before they are proposed to the cluster.
 //!
-//! The store checks their form and references. These checks need an encryption key, or lists that grow from release to
-//! release. They also keep a refused password out of the log.
+//! A variable is a key in an environment's folder, and a secret is a variable whose value is encrypted. The checks here
+//! keep a secret from being stored as plaintext by accident, or shown through a reference such as `${DB_PASSWORD}`.
+//!
+//! The store itself checks the form and the references of variables. These checks cannot run there, because they need
+//! an encryption key, or lists that grow from release to release. Running first also keeps a refused password out of
+//! the log.
 
 use std::collections::BTreeSet;
 use std::iter::successors;
@@ -20,7 +24,7 @@ use tonic::{Code, Status};
 
 use super::Context;
 use crate::errors;
-use crate::secrets::{Lacking, locked};
+use crate::secrets::{LackingKeys, Secrets, locked};
 
 pub(crate) fn refusal(error: Error) -> Status {
     errors::of_command(error.into())
@@ -34,27 +38,42 @@ pub(crate) fn may_not_reveal(action: &str, environment: &Name) -> Status {
         .into_status(Code::PermissionDenied)
 }
 
+/// Returns the reserved names that an administrator has allowed for the variables of an environment.
 pub(crate) fn allowed_names(state: &State, environment: &Name) -> Vec<String> {
     let record = state.get(environment.folder().as_bytes());
     record
-        .and_then(|it| Declaration::parse(it.value()))
-        .map_or(Vec::new(), |it| it.allowed)
+        .and_then(|record| Declaration::parse(record.value()))
+        .map_or(Vec::new(), |declaration| declaration.allowed)
 }
 
-/// One caller's writes in one environment.
-pub(crate) struct Writer<'a> {
+/// One caller in one environment, with the keys and rights that decide what it may write there.
+pub(crate) struct VariableWriter<'a> {
     pub state: &'a State,
     pub caller: &'a Caller,
     pub environment: &'a Name,
-    /// Plain variables can be written while the secrets are locked.
+    /// This is an error while the secrets are locked. It is returned only on use, so plain variables can still be
+    /// written.
     pub keyring: Result<Arc<Keyring>, Status>,
-    pub lacking: Lacking,
+    pub lacking: LackingKeys,
     pub may_reveal: bool,
     /// The reserved names that will be allowed before the writes.
     pub to_allow: Vec<String>,
 }
 
-impl Writer<'_> {
+impl<'a> VariableWriter<'a> {
+    fn new(secrets: &Secrets, state: &'a State, caller: &'a Caller, environment: &'a Name) -> Self {
+        let (keyring, lacking) = secrets.data_keys(state, environment);
+        VariableWriter {
+            state,
+            caller,
+            environment,
+            keyring,
+            lacking,
+            may_reveal: secrets.may_reveal(state, caller, environment),
+            to_allow: Vec::new(),
+        }
+    }
+
     /// Makes all checks, also those that the store repeats.
     pub fn check(&self, writes: &[Write<'_>], intent: Intent) -> Result<(), Status> {
         self.check_puts(writes, intent)?;
@@ -63,32 +82,39 @@ impl Writer<'_> {
             .map_err(refusal)
     }
 
+    /// Returns the text of a value, and decrypts it if it is a secret.
     pub fn open(&self, name: &str, value: Stored) -> Result<Text, Status> {
-        let keyring = value.is_secret().then(|| self.keyring.clone()).transpose()?;
+        let keyring = if value.is_secret() {
+            Some(self.keyring.clone()?)
+        } else {
+            None
+        };
         let opened = value.open(self.environment.key(name).as_bytes(), keyring.as_deref());
         opened.map_err(|problem| match problem {
-            Problem::NoKey if self.lacking != Lacking::Nothing => refusal(Problem::Locked.of(name)),
+            Problem::NoKey if self.lacking != LackingKeys::Nothing => refusal(Problem::Locked.of(name)),
             Problem::NoKey => refusal(Problem::Undecryptable.of(name)),
             other => refusal(other.of(name)),
         })
     }
 
-    /// Returns the keys if they may encrypt.
+    /// Returns the keys with which to encrypt. That fails unless this member has the newest one.
     pub fn sealing_keys(&self) -> Result<Arc<Keyring>, Status> {
-        if self.lacking == Lacking::Newest {
-            Err(locked())
-        } else {
-            self.keyring.clone()
+        if self.lacking == LackingKeys::Newest {
+            return Err(locked());
         }
+        self.keyring.clone()
     }
 
+    /// Returns the present value of a variable.
     pub fn stored(&self, name: &str) -> Option<Stored> {
-        Stored::parse(self.state.get(self.environment.key(name).as_bytes())?.value()).ok()
+        let record = self.state.get(self.environment.key(name).as_bytes())?;
+        Stored::parse(record.value()).ok()
     }
 
+    /// Returns the values in a variable's history, the newest first.
     fn history(&self, name: &str) -> impl Iterator<Item = &[u8]> {
         let last = self.state.last_change(self.environment.key(name).as_bytes());
-        successors(last, |it| self.state.change_before(it)).map(|it| it.record.value())
+        successors(last, |change| self.state.change_before(change)).map(|change| change.record.value())
     }
 
     /// Returns whether a variable was a secret before its last change, such as its deletion.
@@ -101,33 +127,36 @@ impl Writer<'_> {
         fn application(environment: &Name) -> Option<&str> {
             Some(environment.as_str().rsplit_once('/')?.0)
         }
-        let own = application(self.environment);
-        let others = self
+        let own_application = application(self.environment);
+        let siblings = self
             .state
             .environments()
-            .filter(|it| own.is_some() && application(it) == own);
-        let mut counterparts = others.filter_map(|it| self.state.get(it.key(name).as_bytes()));
-        self.was_secret(name) || counterparts.any(|it| is_managed(it.value()))
+            .filter(|other| own_application.is_some() && application(other) == own_application);
+        let mut counterparts = siblings.filter_map(|sibling| self.state.get(sibling.key(name).as_bytes()));
+        self.was_secret(name) || counterparts.any(|record| is_managed(record.value()))
     }
 
     /// Returns whether a variable is absent, empty, or Laravel's placeholder `null`.
     pub fn awaits_value(&self, name: &str) -> bool {
-        self.stored(name)
-            .is_none_or(|it| it.is_empty() || matches!(it, Stored::Plain(text) if text.template() == "null"))
+        self.stored(name).is_none_or(|value| {
+            value.is_empty() || matches!(value, Stored::Plain(text) if text.template() == "null")
+        })
     }
 
-    /// Refuses plaintext as the first value of a known secret. Puts and proposals get this check, but not Apply, with
-    /// which a backup brings a rightly plain value into a store that lacks its history.
+    /// Refuses plaintext as the first value of a known secret.
+    ///
+    /// Puts and proposals get this check. The call Apply does not, because a backup uses it to bring a value that is
+    /// rightly plain into a store that lacks its history.
     pub fn check_first_values(&self, writes: &[Write<'_>]) -> Result<(), Status> {
-        for (name, value) in writes
-            .iter()
-            .filter_map(|it| Some((Name::of_key(it.0)?.1, it.1?)))
-        {
+        for &(key, value) in writes {
+            let (Some((_, name)), Some(value)) = (Name::of_key(key), value) else {
+                continue;
+            };
             let name = check_name(name).map_err(refusal)?;
             if self.awaits_value(name)
-                && Stored::parse(value).is_ok_and(|it| !it.is_secret() && !it.is_empty())
+                && Stored::parse(value).is_ok_and(|new| !new.is_secret() && !new.is_empty())
                 && self.is_known_secret(name)
-                && self.history(name).all(|it| it != value)
+                && self.history(name).all(|earlier| earlier != value)
             {
                 return Err(refusal(Problem::LikelySecret.of(name)));
             }
@@ -135,91 +164,107 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// The puts may be in different branches of a transaction.
+    /// Makes the checks that the store does not repeat. The puts may be in different branches of a transaction.
     pub fn check_puts(&self, writes: &[Write<'_>], intent: Intent) -> Result<(), Status> {
-        let (folder, allowed) = (
-            self.environment.folder(),
-            allowed_names(self.state, self.environment),
-        );
+        let folder = self.environment.folder();
+        let allowed = allowed_names(self.state, self.environment);
         // Each of the two branches may write every variable.
         if writes.len() > 2 * MAX_VARIABLES {
             return Err(refusal(Problem::Full.of(self.environment.as_str())));
         }
+
         let mut written = Vec::new();
-        for (name, value) in writes
-            .iter()
-            .filter_map(|it| it.0.strip_prefix(folder.as_bytes()).zip(it.1))
-        {
-            let name = check_name(name).map_err(refusal)?;
-            let (refuse, old) = (|problem: Problem| refusal(problem.of(name)), self.stored(name));
-            let is_accident = intent < Intent::Explicit && !is_envelope(value);
-            if is_reserved(name, &allowed) && is_reserved(name, &self.to_allow) {
-                return Err(refuse(Problem::Reserved));
-            } else if is_accident
-                && old
-                    .as_ref()
-                    .map_or_else(|| self.was_secret(name), Stored::is_secret)
-            {
-                return Err(refuse(Problem::Plaintext));
-            }
-            let new = Stored::parse(value).map_err(refuse)?;
-            let text = self.open(name, new.clone())?;
-            // A rollback may bring back a value that somebody chose not to encrypt.
-            let is_known = || {
-                old.as_ref()
-                    .is_some_and(|old| *old == new || self.history(name).any(|it| it == value))
+        for &(key, value) in writes {
+            let (Some(name), Some(value)) = (key.strip_prefix(folder.as_bytes()), value) else {
+                continue;
             };
-            if is_accident && is_secret_variable(name, &text) && !is_known() {
-                return Err(refuse(Problem::LikelySecret));
+            let name = check_name(name).map_err(refusal)?;
+            if is_reserved(name, &allowed) && is_reserved(name, &self.to_allow) {
+                return Err(refusal(Problem::Reserved.of(name)));
             }
-            written.push((name, new));
+            written.push((name, self.check_value(name, value, intent)?));
         }
         self.check_references(written)
     }
 
-    /// `APP_NAME=${DB_PASSWORD}` would put the password on every page.
+    /// Parses the new value of a variable. It must be readable, and must not be a secret in plaintext by accident.
+    fn check_value(&self, name: &str, value: &[u8], intent: Intent) -> Result<Stored, Status> {
+        let refuse = |problem: Problem| refusal(problem.of(name));
+        let old = self.stored(name);
+        let is_unchosen_plaintext = intent < Intent::Explicit && !is_envelope(value);
+        let replaces_secret = || match &old {
+            Some(old) => old.is_secret(),
+            None => self.was_secret(name),
+        };
+        if is_unchosen_plaintext && replaces_secret() {
+            return Err(refuse(Problem::Plaintext));
+        }
+
+        let new = Stored::parse(value).map_err(refuse)?;
+        let text = self.open(name, new.clone())?;
+
+        // A rollback may bring back a value that somebody chose not to encrypt.
+        let was_stored_before = || {
+            old.as_ref()
+                .is_some_and(|old| *old == new || self.history(name).any(|earlier| earlier == value))
+        };
+        if is_unchosen_plaintext && is_secret_variable(name, &text) && !was_stored_before() {
+            return Err(refuse(Problem::LikelySecret));
+        }
+        Ok(new)
+    }
+
+    /// Refuses a new reference to a secret, unless the caller may see secrets anyway. `APP_NAME=${DB_PASSWORD}` would
+    /// put the password on every page.
     fn check_references(&self, written: Vec<(&str, Stored)>) -> Result<(), Status> {
         if self.may_reveal {
             return Ok(());
         }
-        let mut seen = BTreeSet::new();
+        let mut harmless = BTreeSet::new();
         for (name, new) in &written {
             let old = self.stored(name);
-            let known = old.as_ref().map(Stored::uses).unwrap_or_default();
-            if let Some(target) = new
-                .uses()
-                .into_iter()
-                .find(|it| !known.contains(it) && self.reaches_secret(it, &written, &mut seen))
-            {
-                return Err(may_not_reveal(
-                    &format!("the reference from {name} to {target}"),
-                    self.environment,
-                ));
+            let old_targets = old.as_ref().map(Stored::uses).unwrap_or_default();
+            for target in new.uses() {
+                if !old_targets.contains(&target) && self.reaches_secret(target, &written, &mut harmless) {
+                    let action = format!("the reference from {name} to {target}");
+                    return Err(may_not_reveal(&action, self.environment));
+                }
             }
         }
         Ok(())
     }
 
-    /// Earlier values count too, because a rollback brings them back. `seen` has the names that reach no secret.
-    fn reaches_secret(&self, name: &str, written: &[(&str, Stored)], seen: &mut BTreeSet<String>) -> bool {
+    /// Returns whether a variable is a secret, or leads to one through its references. `harmless` collects the names
+    /// that do not, so that several calls visit each name only once.
+    fn reaches_secret(
+        &self,
+        name: &str,
+        written: &[(&str, Stored)],
+        harmless: &mut BTreeSet<String>,
+    ) -> bool {
         let mut waiting = vec![name.to_owned()];
         while let Some(name) = waiting.pop() {
             let key = self.environment.key(&name).into_bytes();
-            let new = written.iter().filter(|it| it.0 == name).map(|it| it.1.clone());
-            if !seen.insert(name.clone()) {
+            if !harmless.insert(name.clone()) {
                 continue;
             }
-            let candidate = self
-                .state
-                .get(&canary_key(&key))
-                .and_then(|it| Candidate::decode(it.value())?.value);
+
+            // A gradual release may be trying out a value. Earlier values count too, because a rollback brings them
+            // back.
+            let release = self.state.get(&canary_key(&key));
+            let candidate = release.and_then(|record| Candidate::decode(record.value())?.value);
             if self.history(&name).chain(candidate).any(is_envelope) {
                 return true;
             }
-            for value in new
+
+            let new_values = written
+                .iter()
+                .filter(|(written_name, _)| *written_name == name)
+                .map(|(_, value)| value.clone());
+            let values = new_values
                 .chain(self.stored(&name))
-                .chain(candidate.and_then(|it| Stored::parse(it).ok()))
-            {
+                .chain(candidate.and_then(|value| Stored::parse(value).ok()));
+            for value in values {
                 if value.is_secret() {
                     return true;
                 }
@@ -241,6 +286,7 @@ pub(super) fn puts_of(state: &State, command: &Command) -> Vec<Put> {
             }
         }
     }
+
     let mut puts = Vec::new();
     let mut add = |put: &Put| {
         let is_variable = !put.ignore_value && state.environment_of(KeyRange::Single(&put.key)).is_some();
@@ -256,9 +302,10 @@ pub(super) fn puts_of(state: &State, command: &Command) -> Vec<Put> {
     puts
 }
 
-/// A copy of an environment's keys would look like one, but lack its checks and its encryption keys.
+/// Refuses a write of the record that declares an environment. A plain copy of an environment's keys would then look
+/// like an environment, but lack its checks and its encryption keys.
 fn check_no_declaration<'a>(mut writes: impl Iterator<Item = Write<'a>>) -> Result<(), Status> {
-    match writes.find(|it| Declaration::is_entry(it.0, it.1.unwrap_or_default())) {
+    match writes.find(|(key, value)| Declaration::is_entry(key, value.unwrap_or_default())) {
         Some((key, _)) => Err(refusal(Problem::Declaration.of(&String::from_utf8_lossy(key)))),
         None => Ok(()),
     }
@@ -270,20 +317,11 @@ impl Context {
         state: &'a State,
         caller: &'a Caller,
         environment: &'a Name,
-    ) -> Writer<'a> {
-        let (keyring, lacking) = self.secrets.data_keys(state, environment);
-        Writer {
-            state,
-            caller,
-            environment,
-            keyring,
-            lacking,
-            may_reveal: self.secrets.may_reveal(state, caller, environment),
-            to_allow: Vec::new(),
-        }
+    ) -> VariableWriter<'a> {
+        VariableWriter::new(&self.secrets, state, caller, environment)
     }
 
-    /// Checks the planned writes of one revision. The caller must be on a worker.
+    /// Checks the planned writes of one revision. This can take long, so it must run on a worker thread.
     pub(crate) fn check_variables<'a>(
         &self,
         state: &State,
@@ -301,27 +339,18 @@ impl Context {
     /// Checks the result of [`puts_of`].
     pub(super) async fn check_puts(&self, caller: &Caller, puts: Vec<Put>) -> Result<(), Status> {
         self.linearizable().await?;
-        let (state, secrets, caller) = (self.member.state(), self.secrets.clone(), caller.clone());
+        let state = self.member.state();
+        let secrets = self.secrets.clone();
+        let caller = caller.clone();
         let check = move || {
-            let writes = puts.iter().map(|it| (&it.key[..], Some(&it.value[..])));
+            let writes = puts.iter().map(|put| (&put.key[..], Some(&put.value[..])));
             check_no_declaration(writes.clone())?;
-            state
-                .by_environment(writes)
-                .iter()
-                .try_for_each(|(environment, writes)| {
-                    let (keyring, lacking) = secrets.data_keys(&state, environment);
-                    let writer = Writer {
-                        state: &state,
-                        caller: &caller,
-                        environment,
-                        keyring,
-                        lacking,
-                        may_reveal: secrets.may_reveal(&state, &caller, environment),
-                        to_allow: Vec::new(),
-                    };
-                    writer.check_puts(writes, Intent::Ordinary)?;
-                    writer.check_first_values(writes)
-                })
+            let groups = state.by_environment(writes);
+            groups.iter().try_for_each(|(environment, writes)| {
+                let writer = VariableWriter::new(&secrets, &state, &caller, environment);
+                writer.check_puts(writes, Intent::Ordinary)?;
+                writer.check_first_values(writes)
+            })
         };
         self.short_work.run(check).await?
     }

@@ -1,19 +1,24 @@
-//! Who may use an environment's secrets.
+//! Decides who may use the secrets of an environment, which is one application's set of variables.
 //!
-//! A grant is a role's permission on exactly one reserved key, which never exists. A range that contains the key does not
-//! count, so a role for all keys implies nothing. Grants thus end with their users and roles, and backups have them.
+//! Secrets are stored encrypted, so the permission to read their keys shows nothing. A reader also needs a [`Grant`].
+//!
+//! A grant is a role's permission on exactly one reserved key, which never exists. A range that contains the key does
+//! not count, so a role for all keys implies no grant. Because grants are ordinary permissions, they end with their
+//! users and roles, and backups contain them.
 
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
 use cfgstore_store::{Auth, Caller, KeyRange, SiteRole, State, prefix_range_end};
 
+/// A right to the secrets of one environment.
 #[derive(Clone, Copy)]
 pub(crate) enum Grant {
-    /// An agent gets the data keys.
+    /// A host's agent gets the data keys, and so decrypts by itself.
     Decrypt,
-    /// A host that has the keys offers them to an access rule. A person or a CI job with the same role gains nothing.
+    /// A host that has the data keys offers them to the local processes whose access rule names this role. A person or
+    /// a CI job with the same role gains nothing.
     Offer,
-    /// A member decrypts values for the caller.
+    /// A member decrypts values for the caller, who gets no keys.
     Reveal,
 }
 
@@ -26,6 +31,7 @@ impl Grant {
         }
     }
 
+    /// Returns the reserved key whose permission stands for this grant.
     pub fn key(self, environment: &Name) -> Bytes {
         format!("/_cfgstore/env/{}/{environment}", self.name()).into()
     }
@@ -35,46 +41,52 @@ impl Grant {
         format!("cfgstore:{}:{environment}", self.name())
     }
 
+    /// Returns whether one of the roles has this grant. The role of a site's unix user never counts.
     pub fn is_held(self, auth: &Auth, roles: &[impl AsRef<str>], environment: &Name) -> bool {
         let key = self.key(environment);
         let mut permissions = roles
             .iter()
-            .filter(|it| SiteRole::parse(it.as_ref()).is_none())
-            .filter_map(|it| auth.role(it.as_ref()))
-            .flat_map(|it| it.permissions());
-        permissions.any(|it| it.range_end.is_empty() && it.key == key)
+            .filter(|name| SiteRole::parse(name.as_ref()).is_none())
+            .filter_map(|name| auth.role(name.as_ref()))
+            .flat_map(|role| role.permissions());
+        permissions.any(|permission| permission.range_end.is_empty() && permission.key == key)
     }
 
-    /// Returns whether a caller has this grant, or needs none because authentication is disabled.
+    /// Returns whether a caller has this grant. While authentication is disabled, a local caller that may read the
+    /// variables needs none.
     pub fn admits(self, auth: &Auth, caller: &Caller, environment: &Name) -> bool {
-        match auth.is_enabled() {
-            true => auth
-                .access(caller)
-                .is_ok_and(|it| self.is_held(auth, it.roles(), environment)),
-            false => is_local(caller) && may_read(auth, caller, environment),
+        if !auth.is_enabled() {
+            return is_local(caller) && may_read_variables(auth, caller, environment);
         }
+        auth.access(caller)
+            .is_ok_and(|access| self.is_held(auth, access.roles(), environment))
     }
 }
 
 /// Returns whether a caller may see an environment's secrets without having its keys.
 pub(crate) fn is_granted_reveal(state: &State, caller: &Caller, environment: &Name) -> bool {
     let auth = state.auth();
-    let is_identified = is_local(caller) || auth.is_enabled() && !caller.internal;
-    is_identified
-        && (auth.access(caller).is_ok_and(|it| it.is_root())
-            || Grant::Reveal.admits(auth, caller, environment))
+    let is_identified = is_local(caller) || (auth.is_enabled() && !caller.internal);
+    if !is_identified {
+        return false;
+    }
+    let is_root = auth.access(caller).is_ok_and(|access| access.is_root());
+    is_root || Grant::Reveal.admits(auth, caller, environment)
 }
 
 /// Returns whether a call came through a unix socket, or from the member itself. The gateway, the console and Consul's
 /// API keep their client's address, even where they act with a local process's rights.
 pub(crate) fn is_local(caller: &Caller) -> bool {
-    caller
-        .address
-        .as_ref()
-        .map_or(caller.internal, |it| it.starts_with("unix:"))
+    match &caller.address {
+        Some(address) => address.starts_with("unix:"),
+        None => caller.internal,
+    }
 }
 
-/// Returns whether an access rule with this role gets the keys that its host has.
+/// Returns whether the local processes under an access rule with this role get the data keys that their host has.
+///
+/// A site's role gets those of its own environment. Any other role needs a grant if `needs_grant` is set, and otherwise
+/// only the permission to read the variables.
 pub(crate) fn is_offered(auth: &Auth, role: &str, environment: &Name, needs_grant: bool) -> bool {
     if let Some(site) = SiteRole::parse(role) {
         return site.environment == environment.as_str();
@@ -82,17 +94,17 @@ pub(crate) fn is_offered(auth: &Auth, role: &str, environment: &Name, needs_gran
     if needs_grant {
         return [Grant::Offer, Grant::Decrypt]
             .iter()
-            .any(|it| it.is_held(auth, &[role], environment));
+            .any(|grant| grant.is_held(auth, &[role], environment));
     }
     let caller = Caller {
         roles: Some(vec![role.to_owned()]),
         ..Caller::internal()
     };
-    may_read(auth, &caller, environment)
+    may_read_variables(auth, &caller, environment)
 }
 
-/// Returns whether the server's group may read a member's main mirror, which has all keys. On a host that has joined, the
-/// group acts as the host's user.
+/// Returns whether the server's unix group may read a member's main mirror, the copy of the whole store in shared
+/// memory. On a host that has joined a cluster, the group acts as the host's user.
 pub(crate) fn group_may_read(auth: &Auth, host_user: Option<&str>) -> bool {
     let caller = Caller {
         user: host_user.map(str::to_owned),
@@ -102,23 +114,24 @@ pub(crate) fn group_may_read(auth: &Auth, host_user: Option<&str>) -> bool {
         .is_ok_and(|access| access.may_read(KeyRange::From(b"\0")))
 }
 
-/// Returns whether that mirror has an environment's keys, where grants are needed.
+/// Returns whether a member's main mirror gets the data keys of an environment, in a cluster where grants are needed.
 pub(crate) fn member_decrypts(
     auth: &Auth,
     host_user: Option<&str>,
     has_rules: bool,
     environment: &Name,
 ) -> bool {
-    // Root and the server's user can read the master key anyway.
+    // Only root and the server's user can read a private mirror, and they can read the master key anyway.
     let is_private = has_rules || !group_may_read(auth, host_user);
-    is_private
-        || host_user
-            .and_then(|it| auth.user(it))
-            .is_some_and(|it| Grant::Decrypt.is_held(auth, &it.roles, environment))
+    if is_private {
+        return true;
+    }
+    let user = host_user.and_then(|name| auth.user(name));
+    user.is_some_and(|user| Grant::Decrypt.is_held(auth, &user.roles, environment))
 }
 
-fn may_read(auth: &Auth, caller: &Caller, environment: &Name) -> bool {
+fn may_read_variables(auth: &Auth, caller: &Caller, environment: &Name) -> bool {
     let folder = environment.folder().into_bytes();
     auth.access(caller)
-        .is_ok_and(|it| it.may_read(KeyRange::new(&folder, &prefix_range_end(&folder))))
+        .is_ok_and(|access| access.may_read(KeyRange::new(&folder, &prefix_range_end(&folder))))
 }

@@ -1,4 +1,11 @@
-//! A member's master keys, and the data keys that they open. [`cfgstore_client::seal::master`] describes their formats.
+//! Holds a member's master keys, and the data keys that they open.
+//!
+//! Each environment's secrets are encrypted with its *data keys*, which the store has in one record, one on each line.
+//! Those are in turn encrypted with a *master key*, which is a file on each member and never in the store. The store
+//! has only a *check* for each master key, by which a member recognises it. The *recovery key* is the administrator's
+//! copy of the master keys. [`cfgstore_client::seal::master`] describes the formats.
+//!
+//! A member can lack a master key, for example after a restore. The secrets that depend on it are then *locked*.
 
 pub(crate) mod grants;
 
@@ -20,7 +27,7 @@ use tonic::{Code, Status};
 use crate::config::Config;
 use crate::errors;
 
-/// It is put with every change of keys or grants, so that one lookup notices them.
+/// Every change of encryption keys or grants also writes this key, so that one lookup notices the change.
 pub(crate) const VERSION_KEY: &str = "/_cfgstore/env/version";
 /// Holds the check of the master key that an administrator has saved.
 pub(crate) const SAVED_KEY: &str = "/_cfgstore/env/saved";
@@ -33,20 +40,26 @@ const FETCH_WAIT: Duration = Duration::from_secs(2);
 const UNLOCK: &str = "run `cfgctl env unlock FILE` with the recovery key. If that is lost, run `cfgctl env rotate ENV \
     --recovery-key-lost`, and set the secrets again";
 
-/// Below the feature level, any client could have written a record.
+/// Returns one of the records about encryption keys. Before the cluster supports environments, any client could have
+/// written such a record, so it is ignored.
 pub(crate) fn record<'a>(state: &'a State, key: &str) -> Option<&'a Record> {
-    (state.feature_level() >= FeatureLevel::Environments).then(|| state.get(key.as_bytes()))?
+    if state.feature_level() < FeatureLevel::Environments {
+        return None;
+    }
+    state.get(key.as_bytes())
 }
 
+/// Returns the value of such a record, which is empty if the record is absent.
 pub(crate) fn value<'a>(state: &'a State, key: &str) -> &'a [u8] {
     record(state, key).map_or(&[], Record::value)
 }
 
+/// Returns the key of the record that has an environment's data keys.
 pub(crate) fn data_keys_key(environment: &Name) -> String {
     format!("{DATA_KEYS_PREFIX}{environment}")
 }
 
-/// Returns the check of the master key that encrypts new data keys, or nothing.
+/// Returns the check of the master key that encrypts new data keys. It is empty if the store has no master key yet.
 pub(crate) fn current_check(state: &State) -> &[u8] {
     lines(value(state, CHECKS_KEY)).next_back().unwrap_or_default()
 }
@@ -55,65 +68,89 @@ fn has_replaced_master(state: &State) -> bool {
     lines(value(state, CHECKS_KEY)).nth(1).is_some()
 }
 
-/// Those of deleted environments are included.
+/// Returns all records of data keys, including those of deleted environments.
 fn data_key_records(state: &State) -> Vec<Record> {
     let range = Range {
         key: DATA_KEYS_PREFIX.into(),
         range_end: prefix_range_end(DATA_KEYS_PREFIX.as_bytes()),
         ..Range::default()
     };
-    state.range(&range).map(|it| it.records).unwrap_or_default()
+    state.range(&range).map(|found| found.records).unwrap_or_default()
 }
 
+/// Returns whether one of the master keys opens the newest data key in a record.
 fn opens_newest(masters: &MasterKeys, record: &Record) -> bool {
     let newest = lines(record.value()).next_back().unwrap_or_default();
     masters.data_keys(record.key(), newest).is_some()
 }
 
+/// Returns the refusal of a call that needs a master key which this member lacks.
 pub(crate) fn locked() -> Status {
     let message = cause!("the secrets are locked, because this member lacks their master key").hint(UNLOCK);
     ErrorCode::SecretsLocked.attach(errors::refusal(Code::FailedPrecondition, message))
 }
 
+/// The encryption keys that this member has.
 pub(crate) struct Secrets {
     data_dir: PathBuf,
-    held: Mutex<Arc<Held>>,
+    held: Mutex<Arc<HeldKeys>>,
     /// The environments whose keys this member gives to the users of its own sites.
     mirrored: Mutex<HashSet<String>>,
     /// Signals that the result of [`Secrets::for_host`] may have changed.
     pub changes: watch::Sender<()>,
 }
 
-struct Held {
-    /// All are on disk.
+/// The master keys, with a cache of the data keys that they have opened. A new master key replaces both.
+struct HeldKeys {
+    /// Each of these keys is also on disk.
     masters: MasterKeys,
-    opened: Mutex<HashMap<Name, Opened>>,
+    opened: Mutex<HashMap<Name, OpenedDataKeys>>,
 }
 
 /// The data keys in one revision of a record.
 #[derive(Clone, Default)]
-struct Opened {
+struct OpenedDataKeys {
     revision: i64,
     keyring: Option<Arc<Keyring>>,
-    lacking: Lacking,
+    lacking: LackingKeys,
 }
 
 /// The data keys of an environment for which a member has no master key.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Lacking {
+pub(crate) enum LackingKeys {
     #[default]
     Nothing,
+    /// The member can encrypt, but it cannot decrypt some older secrets.
     Earlier,
     /// The member must not encrypt, because a replaced master key opens the data keys that it has.
     Newest,
 }
 
-impl Held {
-    fn new(masters: MasterKeys) -> Arc<Held> {
-        Arc::new(Held {
+impl HeldKeys {
+    fn new(masters: MasterKeys) -> Arc<HeldKeys> {
+        Arc::new(HeldKeys {
             masters,
             opened: Mutex::default(),
         })
+    }
+}
+
+impl OpenedDataKeys {
+    fn of(record: &Record, masters: &MasterKeys) -> OpenedDataKeys {
+        let keyring = masters.data_keys(record.key(), record.value());
+        let has_all = |keyring: &Keyring| keyring.ids().count() == lines(record.value()).count();
+        let lacking = if keyring.as_ref().is_some_and(has_all) {
+            LackingKeys::Nothing
+        } else if opens_newest(masters, record) {
+            LackingKeys::Earlier
+        } else {
+            LackingKeys::Newest
+        };
+        OpenedDataKeys {
+            revision: record.mod_revision(),
+            keyring: keyring.map(Arc::new),
+            lacking,
+        }
     }
 }
 
@@ -123,30 +160,36 @@ impl Secrets {
         masters.extend(config.auth.master_keys.clone());
         Secrets {
             data_dir: config.data_dir.clone(),
-            held: Held::new(masters).into(),
+            held: HeldKeys::new(masters).into(),
             mirrored: Mutex::default(),
             changes: watch::Sender::default(),
         }
     }
 
-    fn held(&self) -> Arc<Held> {
+    fn held(&self) -> Arc<HeldKeys> {
         self.held.lock().ignore_poison().clone()
     }
 
-    /// Returns this member's keys for some checks. It may have others, of an interrupted attempt or an earlier store.
+    /// Returns the master keys that belong to some checks. The member may also have keys that the store does not use,
+    /// from an interrupted attempt or an earlier store.
     pub fn masters(&self, checks: &[u8]) -> MasterKeys {
         self.held().masters.matching(checks)
     }
 
-    /// Returns the checks for which this member has no key.
+    /// Returns the checks for which this member has no master key, one on each line.
     pub fn missing(&self, state: &State) -> Vec<u8> {
-        Vec::from_iter(lines(value(state, CHECKS_KEY)).filter(|it| self.masters(it).is_empty())).join(&b'\n')
+        let checks = lines(value(state, CHECKS_KEY));
+        let missing: Vec<_> = checks.filter(|check| self.masters(check).is_empty()).collect();
+        missing.join(&b'\n')
     }
 
     /// Returns the store's master keys as the content of a file, which is empty if this member has none.
     pub fn export(&self, state: &State) -> String {
-        let masters = Some(self.masters(value(state, CHECKS_KEY))).filter(|it| !it.is_empty());
-        masters.map(|it| it.to_text().to_string()).unwrap_or_default()
+        let masters = self.masters(value(state, CHECKS_KEY));
+        if masters.is_empty() {
+            return String::new();
+        }
+        masters.to_text().to_string()
     }
 
     /// Saves master keys, and then uses them.
@@ -154,6 +197,7 @@ impl Secrets {
         if masters.is_empty() {
             return Ok(());
         }
+
         let this = self.clone();
         let add = move || {
             masters.save(&this.data_dir).map_err(|error| {
@@ -165,9 +209,10 @@ impl Secrets {
                     ),
                 )
             })?;
+
             let mut held = this.held.lock().ignore_poison();
             masters.extend(held.masters.clone());
-            *held = Held::new(masters);
+            *held = HeldKeys::new(masters);
             this.changes.send_replace(());
             Ok(())
         };
@@ -176,51 +221,54 @@ impl Secrets {
             .map_err(|_| errors::stopped())?
     }
 
-    fn opened(&self, state: &State, environment: &Name) -> Option<Opened> {
-        let (held, record) = (self.held(), record(state, &data_keys_key(environment))?);
-        let mut all = held.opened.lock().ignore_poison();
-        let known = all.entry(environment.clone()).or_default();
-        if known.revision != record.mod_revision() {
-            let keyring = held.masters.data_keys(record.key(), record.value());
-            let lacking = match &keyring {
-                Some(it) if it.ids().count() == lines(record.value()).count() => Lacking::Nothing,
-                _ if opens_newest(&held.masters, record) => Lacking::Earlier,
-                _ => Lacking::Newest,
-            };
-            *known = Opened {
-                revision: record.mod_revision(),
-                keyring: keyring.map(Arc::new),
-                lacking,
-            };
+    /// Opens an environment's data keys, unless that revision of them is cached. Returns `None` if it has none.
+    fn opened(&self, state: &State, environment: &Name) -> Option<OpenedDataKeys> {
+        let held = self.held();
+        let record = record(state, &data_keys_key(environment))?;
+
+        let mut cache = held.opened.lock().ignore_poison();
+        let cached = cache.entry(environment.clone()).or_default();
+        if cached.revision != record.mod_revision() {
+            *cached = OpenedDataKeys::of(record, &held.masters);
         }
-        Some(known.clone())
+        Some(cached.clone())
     }
 
-    /// Returns those data keys of an environment that this member can decrypt, and which others there are.
-    pub fn data_keys(&self, state: &State, environment: &Name) -> (Result<Arc<Keyring>, Status>, Lacking) {
+    /// Returns those data keys of an environment that this member can decrypt, and says which ones it cannot.
+    pub fn data_keys(
+        &self,
+        state: &State,
+        environment: &Name,
+    ) -> (Result<Arc<Keyring>, Status>, LackingKeys) {
         let Some(opened) = self.opened(state, environment) else {
             let message = cfgstore_client::environments::undeclared(environment, []);
-            return (Err(errors::refusal(Code::NotFound, message)), Lacking::Nothing);
+            return (
+                Err(errors::refusal(Code::NotFound, message)),
+                LackingKeys::Nothing,
+            );
         };
         (opened.keyring.ok_or_else(locked), opened.lacking)
     }
 
     pub fn keyring(&self, state: &State, environment: &Name) -> Result<Arc<Keyring>, Status> {
-        self.data_keys(state, environment).0
+        let (keyring, _lacking) = self.data_keys(state, environment);
+        keyring
     }
 
-    /// Returns whether data keys use a master key that has replaced this member's, as after it was down in a rotation.
+    /// Returns whether data keys use a master key that has replaced this member's. That happens if the member was down
+    /// during a rotation.
     pub fn awaits_master(&self, state: &State) -> bool {
-        let is_behind = |it: Opened| it.keyring.is_some() && it.lacking == Lacking::Newest;
-        has_replaced_master(state)
-            && self.masters(current_check(state)).is_empty()
-            && state
-                .environments()
-                .filter_map(|it| self.opened(state, it))
-                .any(is_behind)
+        let lacks_replacement = has_replaced_master(state) && self.masters(current_check(state)).is_empty();
+        if !lacks_replacement {
+            return false;
+        }
+        state
+            .environments()
+            .filter_map(|environment| self.opened(state, environment))
+            .any(|opened| opened.keyring.is_some() && opened.lacking == LackingKeys::Newest)
     }
 
-    /// Gives such a member a moment to fetch the key.
+    /// If this member awaits a new master key, waits a moment for it to be fetched.
     pub async fn catch_up(&self, state: &State) {
         let mut changes = self.changes.subscribe();
         let fetched = async { while self.awaits_master(state) && changes.changed().await.is_ok() {} };
@@ -232,9 +280,9 @@ impl Secrets {
         let current = self.masters(current_check(state));
         let outdated = data_key_records(state)
             .into_iter()
-            .filter(|it| !opens_newest(&current, it));
+            .filter(|record| !opens_newest(&current, record));
         outdated
-            .map(|it| String::from_utf8_lossy(it.key()).into_owned())
+            .map(|record| String::from_utf8_lossy(record.key()).into_owned())
             .collect()
     }
 
@@ -244,40 +292,55 @@ impl Secrets {
             return None;
         }
         let current = self.masters(current_check(state));
-        let is_exposed = |it: &Record| !opens_newest(&current, it) && opens_newest(&self.held().masters, it);
+        let is_exposed =
+            |record: &Record| !opens_newest(&current, record) && opens_newest(&self.held().masters, record);
         data_key_records(state).iter().any(is_exposed).then_some(
             "an earlier master key still opens new secrets; run `cfgctl env rotate --master FILE` with the newest recovery key",
         )
     }
 
+    /// Remembers the environments whose data keys this member has put into its own main mirror.
     pub fn note_mirrored(&self, keys: &pb::HostKeys) {
-        let offered = keys.environments.iter().filter(|it| it.without_rule);
-        *self.mirrored.lock().ignore_poison() = offered.map(|it| it.environment.clone()).collect();
+        let mirrored = keys.environments.iter().filter(|keys| keys.without_rule);
+        *self.mirrored.lock().ignore_poison() = mirrored.map(|keys| keys.environment.clone()).collect();
     }
 
-    /// Returns whether a caller may see an environment's secrets. A site's user needs no grant while it has the keys.
+    /// Returns whether a caller may see an environment's secrets. The unix user of a site that is linked to the
+    /// environment needs no grant while its host has the data keys, because it can then decrypt the secrets anyway.
     pub fn may_reveal(&self, state: &State, caller: &Caller, environment: &Name) -> bool {
-        let mut sites = caller.roles.iter().flatten().filter_map(|it| SiteRole::parse(it));
-        let host_has_keys = || {
-            if caller.internal {
-                return grants::is_local(caller)
-                    && self
-                        .mirrored
-                        .lock()
-                        .ignore_poison()
-                        .contains(environment.as_str());
-            }
-            let host = Caller {
-                roles: None,
-                ..caller.clone()
-            };
-            grants::Grant::Decrypt.admits(state.auth(), &host, environment)
-        };
-        grants::is_granted_reveal(state, caller, environment)
-            || sites.any(|it| it.environment == environment.as_str()) && host_has_keys()
+        if grants::is_granted_reveal(state, caller, environment) {
+            return true;
+        }
+        let mut site_roles = caller
+            .roles
+            .iter()
+            .flatten()
+            .filter_map(|role| SiteRole::parse(role));
+        let is_user_of_site = site_roles.any(|site| site.environment == environment.as_str());
+        is_user_of_site && self.host_has_keys(state, caller, environment)
     }
 
-    /// Returns a host's keys. `decide` says whether it gets an environment's, and then whether also without a rule.
+    /// Returns whether the host on which a caller runs has the data keys of an environment.
+    fn host_has_keys(&self, state: &State, caller: &Caller, environment: &Name) -> bool {
+        if caller.internal {
+            return grants::is_local(caller)
+                && self
+                    .mirrored
+                    .lock()
+                    .ignore_poison()
+                    .contains(environment.as_str());
+        }
+        let host = Caller {
+            roles: None,
+            ..caller.clone()
+        };
+        grants::Grant::Decrypt.admits(state.auth(), &host, environment)
+    }
+
+    /// Returns the data keys for a host, and says which `roles` of its access rules get them.
+    ///
+    /// `decide` returns `None` for an environment whose keys the host does not get. Otherwise it says whether the
+    /// processes without an access rule get them too.
     pub fn for_host(
         &self,
         state: &State,
@@ -291,20 +354,25 @@ impl Secrets {
                 grants::is_offered(state.auth(), role, environment, needs_grants)
                     && (without_rule || SiteRole::parse(role).is_none())
             };
+            let keyring = self.keyring(state, environment);
             Some(pb::EnvironmentKeys {
                 without_rule,
                 environment: environment.to_string(),
-                keyring: self
-                    .keyring(state, environment)
-                    .map(|it| it.to_line().to_string())
+                keyring: keyring
+                    .map(|keyring| keyring.to_line().to_string())
                     .unwrap_or_default(),
                 roles: roles.iter().filter(is_offered).cloned().collect(),
             })
         };
-        // An agent holds back the later secrets that it cannot open.
-        let rotation = record(state, CHECKS_KEY).filter(|_| self.awaits_master(state));
+
+        // While this member awaits a new master key, its data keys are complete only up to the rotation. With that
+        // revision, an agent holds back the later secrets that it cannot open.
+        let revision = match record(state, CHECKS_KEY) {
+            Some(checks) if self.awaits_master(state) => checks.mod_revision(),
+            _ => state.revision(),
+        };
         pb::HostKeys {
-            revision: rotation.map_or(state.revision(), Record::mod_revision),
+            revision,
             withheld: false,
             environments: state.environments().filter_map(offer).collect(),
         }
@@ -316,15 +384,10 @@ impl Secrets {
             return Vec::new();
         }
         let describe = |environment| {
-            let variables = state
-                .variables(environment)
-                .into_iter()
-                .map(|it| (it.key(), it.value()));
-            describe_locked(
-                environment,
-                variables,
-                self.keyring(state, environment).ok().as_deref(),
-            )
+            let records = state.variables(environment).into_iter();
+            let variables = records.map(|record| (record.key(), record.value()));
+            let keyring = self.keyring(state, environment).ok();
+            describe_locked(environment, variables, keyring.as_deref())
         };
         state.environments().filter_map(describe).collect()
     }
@@ -332,8 +395,12 @@ impl Secrets {
     /// Returns a message for the status if secrets are locked.
     pub fn locked_warning(&self, state: &State) -> Option<String> {
         let locked = listed(self.locked(state));
-        (!locked.is_empty())
-            .then(|| format!("without their master key, these secrets are locked: {locked:.1000}; {UNLOCK}"))
+        if locked.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "without their master key, these secrets are locked: {locked:.1000}; {UNLOCK}"
+        ))
     }
 
     /// Returns a message for the status if only the members have the master key.
@@ -346,21 +413,30 @@ impl Secrets {
     }
 }
 
-/// Notices changes of the keys and environments in a store, cheaply enough for every revision.
+/// The encryption keys and environments that were last seen in a store. Comparing them is cheap enough for every
+/// revision.
 #[derive(Default)]
-pub(crate) struct Seen(Option<i64>, Vec<Name>);
+pub(crate) struct Seen {
+    /// The revision that last wrote [`VERSION_KEY`].
+    version: Option<i64>,
+    environments: Vec<Name>,
+}
 
 impl Seen {
     pub fn of(state: &State) -> Seen {
         let version = record(state, VERSION_KEY).map(Record::mod_revision);
-        Seen(version, state.environments().cloned().collect())
+        Seen {
+            version,
+            environments: state.environments().cloned().collect(),
+        }
     }
 
     pub fn matches(&self, state: &State) -> bool {
         let version = record(state, VERSION_KEY).map(Record::mod_revision);
-        version == self.0 && state.environments().eq(&self.1)
+        version == self.version && state.environments().eq(&self.environments)
     }
 
+    /// Returns whether `state` differs from what was last seen, and remembers it.
     pub fn has_changed(&mut self, state: &State) -> bool {
         let has_changed = !self.matches(state);
         if has_changed {

@@ -1,9 +1,12 @@
 //! Plans the commands that create and delete an environment.
+//!
+//! An environment exists once it is *declared*, which takes two keys. Its folder's own key holds the [`Declaration`],
+//! with the reserved names that its variables may use nevertheless. A record among the server's keys lists the
+//! environment.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use cfgstore_client::cause;
 use cfgstore_client::environment::{Declaration, Name};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{
@@ -12,6 +15,7 @@ use cfgstore_store::{
 };
 use tonic::{Code, Status};
 
+use super::wording::DeclarationRefusal;
 use super::{import, visible};
 use crate::context::variables::allowed_names;
 use crate::errors;
@@ -20,12 +24,14 @@ use crate::features::descriptions;
 
 const MAX_ENVIRONMENTS: usize = 1_000;
 const MAX_ALLOWED_NAMES: usize = 64;
-/// An estimate for the declaration and the first encryption key.
+/// An estimate of what the declaration and the first encryption key add to the store's size.
 pub const COST_BYTES: usize = 2_048;
 
+/// Returns the error for an environment that does not exist. It suggests only those that the caller may see.
 pub fn not_found(state: &State, caller: &Caller, environment: &Name) -> Status {
     let others = visible(state, caller).unwrap_or_default();
-    let message = cfgstore_client::environments::undeclared(environment, others.iter().map(|it| it.as_str()));
+    let message =
+        cfgstore_client::environments::undeclared(environment, others.iter().map(|other| other.as_str()));
     errors::refusal(Code::NotFound, message)
 }
 
@@ -33,59 +39,77 @@ pub fn record_key(environment: &Name) -> Bytes {
     format!("{DECLARED_PREFIX}{environment}").into()
 }
 
-/// Returns `None` if nothing would change.
+/// Returns the command that creates an environment or changes its allowed names, or `None` if nothing would change.
 pub fn declare(
     state: &State,
     environment: &Name,
     request: &pb::DeclareEnvironmentRequest,
 ) -> Result<Option<Command>, Status> {
-    let (folder, is_new) = (environment.folder(), !state.has_environment(environment));
-    let refuse = |message| Err(errors::refusal(Code::InvalidArgument, message));
+    let folder = environment.folder();
+    let is_new = !state.has_environment(environment);
     let present = state.get(folder.as_bytes());
     if is_new && (present.is_some() || !state.variables(environment).is_empty()) {
-        return refuse(
-            cause!("{environment} cannot become an environment, because keys exist below {folder}")
-                .hint("move them, or choose another name"),
-        );
-    } else if is_new && state.environments().count() >= MAX_ENVIRONMENTS {
-        return refuse(
-            cause!("a store has at most {MAX_ENVIRONMENTS} environments")
-                .hint("remove one with `cfgctl env delete`"),
-        );
+        return Err(DeclarationRefusal::FolderHasKeys { environment }.into());
     }
-    let mut allowed = BTreeSet::from_iter(allowed_names(state, environment));
-    allowed.extend(request.allow.iter().cloned());
-    for name in &request.disallow {
-        if allowed.remove(name) && state.get(environment.key(name).as_bytes()).is_some() {
-            return refuse(cause!("{name} is in use").hint("first run `cfgctl env unset`"));
-        }
+    if is_new && state.environments().count() >= MAX_ENVIRONMENTS {
+        let limit = MAX_ENVIRONMENTS;
+        return Err(DeclarationRefusal::TooManyEnvironments { limit }.into());
     }
-    if allowed.len() > MAX_ALLOWED_NAMES {
-        return refuse(
-            cause!("an environment allows at most {MAX_ALLOWED_NAMES} reserved names")
-                .hint("remove one with `cfgctl env allow --remove`"),
-        );
-    }
-    let declaration = Declaration::new(allowed.into_iter().collect()).encode();
-    if present.is_some_and(|it| it.value() == declaration) {
+
+    let allowed = allowed_names_after(state, environment, request)?;
+    let declaration = Declaration::new(allowed).encode();
+    if present.is_some_and(|record| record.value() == declaration) {
         return Ok(None);
     }
-    // An older member deletes an environment without the descriptions of its variables.
-    let mut writes = Vec::from_iter(is_new.then(|| descriptions::delete_below(folder.as_bytes())));
+
+    let mut writes = Vec::new();
+    if is_new {
+        // An older member deletes an environment without the descriptions of its variables, so some may be left over.
+        writes.push(descriptions::delete_below(folder.as_bytes()));
+    }
     writes.push(write(folder.into(), Some(declaration.into())));
     writes.push(write(record_key(environment), Some("1".into())));
     command(state, environment, writes).map(Some)
 }
 
+/// Returns the reserved names that an environment allows once the request has been applied.
+fn allowed_names_after(
+    state: &State,
+    environment: &Name,
+    request: &pb::DeclareEnvironmentRequest,
+) -> Result<Vec<String>, Status> {
+    let mut allowed = BTreeSet::from_iter(allowed_names(state, environment));
+    allowed.extend(request.allow.iter().cloned());
+    for name in &request.disallow {
+        let was_allowed = allowed.remove(name);
+        if was_allowed && state.get(environment.key(name).as_bytes()).is_some() {
+            return Err(DeclarationRefusal::NameInUse { name }.into());
+        }
+    }
+    if allowed.len() > MAX_ALLOWED_NAMES {
+        let limit = MAX_ALLOWED_NAMES;
+        return Err(DeclarationRefusal::TooManyAllowedNames { limit }.into());
+    }
+    Ok(allowed.into_iter().collect())
+}
+
+/// Returns the command that deletes an environment with its variables and records. Its encryption keys stay.
 pub fn delete(state: &State, caller: &Caller, environment: &Name) -> Result<Command, Status> {
     if !state.has_environment(environment) {
         return Err(not_found(state, caller, environment));
     }
-    let mut keys = Vec::from_iter(state.variables(environment).iter().map(|it| it.key_bytes()));
-    let unprotected = keys
-        .iter()
-        .try_for_each(|it| state.check_unprotected(KeyRange::Single(it)));
-    unprotected.map_err(|it| errors::of_command(it.into()))?;
+    let mut keys = Vec::from_iter(
+        state
+            .variables(environment)
+            .iter()
+            .map(|record| record.key_bytes()),
+    );
+    for key in &keys {
+        state
+            .check_unprotected(KeyRange::Single(key))
+            .map_err(|error| errors::of_command(error.into()))?;
+    }
+
     keys.extend([
         environment.folder().into(),
         record_key(environment),
@@ -97,11 +121,14 @@ pub fn delete(state: &State, caller: &Caller, environment: &Name) -> Result<Comm
     command(state, environment, writes)
 }
 
-/// The command requires that no variable and no candidate was written since `state`.
+/// Wraps writes in a command that fails if a variable, or a gradual release's candidate for one, was written since
+/// `state`.
 fn command(state: &State, environment: &Name, writes: Vec<TxnOp>) -> Result<Command, Status> {
     let folder = environment.folder().into_bytes();
-    let unfrozen = state.check_not_frozen(KeyRange::new(&folder, &prefix_range_end(&folder)));
-    unfrozen.map_err(|it| errors::of_command(it.into()))?;
+    state
+        .check_not_frozen(KeyRange::new(&folder, &prefix_range_end(&folder)))
+        .map_err(|error| errors::of_command(error.into()))?;
+
     let compare = [cfgstore_releases::canary_key(&folder), folder].map(|prefix| Compare {
         range_end: prefix_range_end(&prefix),
         result: CompareResult::Less,

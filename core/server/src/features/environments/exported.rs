@@ -1,6 +1,9 @@
 //! Remembers the last `cfgctl env export --outage-copy` of each environment, so that the status can say when it is outdated.
 //!
-//! `/_cfgstore/env/exported/NAME` holds an [`Export`] as JSON. Like a description, it needs no feature level of its own.
+//! A container starts from such a copy if it cannot reach the cluster, and would then get any secret in its old form.
+//!
+//! `/_cfgstore/env/exported/NAME` holds an [`Export`] as JSON. Like a key's description, it needs no feature level of
+//! its own.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +25,8 @@ pub fn record_key(environment: &Name) -> Bytes {
     format!("/_cfgstore/env/exported/{environment}").into()
 }
 
-/// Returns the write that notes a copy. One with the same secrets as the last needs none, and so makes no revision.
+/// Returns the write that notes a copy. A copy with the same secrets as the last one needs no write, and so makes no
+/// revision.
 pub fn note(state: &State, environment: &Name, revision: i64) -> Option<Command> {
     let is_known = last_export(state, environment)
         .is_some_and(|last| last.changed_secrets(state, environment).is_empty());
@@ -52,7 +56,8 @@ fn last_export(state: &State, environment: &Name) -> Option<Export> {
     let record = state.get(&record_key(environment))?;
     let declaration = state.get(environment.folder().as_bytes())?;
 
-    // An older member deletes an environment without this record.
+    // An older member deletes an environment without this record, which may thus be from an earlier one of the same
+    // name.
     if record.mod_revision() < declaration.create_revision() {
         return None;
     }

@@ -1,8 +1,15 @@
-//! What the files held at the last import, so that the next one can tell their changes from edits in the store.
+//! Remembers what an application's `.env` files held at the last `cfgctl env import`.
 //!
-//! Later imports usually see fewer files than the first, so a variable's precedence never falls, even if it was left out.
+//! Variables may be edited in the store between two imports. With this record, the next import can tell those edits
+//! from changes of the files, as a three-way merge does.
 //!
-//! The record is a JSON object with an [`Entry`] for each name. It contains secrets, so the environment's key seals it.
+//! Each file has a *precedence*, such as `.env.local` above `.env`. Later imports usually see fewer files than the
+//! first, so a variable's precedence never falls. That also holds for a variable that was *left out*, which means that
+//! the application keeps getting it from elsewhere. Values are compared as *templates*, in which references such as
+//! `${HOST}` are unresolved.
+//!
+//! The record is a JSON object with an [`ImportedVariable`] for each name. It contains secrets, so the environment's
+//! key encrypts it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,19 +19,19 @@ use cfgstore_client::environment::{MAX_VARIABLES, Name, Problem, Stored, precede
 use cfgstore_client::seal::Keyring;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{KeyRange, TxnOp};
-use pb::variable_result::Kind;
+use pb::variable_result::Kind as ResultKind;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
 use crate::auth;
-use crate::context::variables::{Writer, refusal};
+use crate::context::variables::{VariableWriter, refusal};
 use crate::features::change_sets::records;
 
 /// A value that was never imported ranks like an ordinary `.env`, and so above a file of defaults.
 const PRECEDENCE_OF_EDITS: u32 = precedence::DOTENV;
-/// Bounds the record. The value of a proposal before these counts as an edit.
+/// Bounds the size of the record. If an even earlier proposal is published, its value counts as an edit.
 const MAX_EARLIER_PROPOSALS: usize = 8;
-/// No variable has this template.
+/// Takes the place of a redacted template. It is invalid, so it equals no variable's template.
 const REDACTED: &str = "${";
 
 pub fn record_key(environment: &Name) -> Bytes {
@@ -33,71 +40,81 @@ pub fn record_key(environment: &Name) -> Bytes {
 
 /// A variable as a file had it.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub struct Line {
+pub struct FileLine {
     pub template: String,
     pub precedence: u32,
     pub is_secret: bool,
 }
 
+/// What the record knows about one variable. An import may write it directly, or propose it in a change set for review.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-struct Entry {
-    imported: Option<Line>,
-    /// It counts as imported once the change set with this id is published, or the store has its template.
-    proposed: Option<(i64, Line)>,
+struct ImportedVariable {
+    /// The line that was last imported.
+    imported: Option<FileLine>,
+    /// The id of a change set, and the line that it proposes. The line counts as imported once that change set is
+    /// published, or the store has its template.
+    proposed: Option<(i64, FileLine)>,
     /// The proposals of earlier imports, newest first. A reviewer may publish one of them instead.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    proposed_earlier: Vec<Proposal>,
-    /// The precedence of the place where an import left the variable. It counts while the store lacks that.
+    proposed_earlier: Vec<EarlierProposal>,
+    /// The precedence of the place where an import left the variable. It counts while the store lacks the variable.
     #[serde(skip_serializing_if = "Option::is_none")]
     left_out: Option<u32>,
 }
 
+type VariablesByName = BTreeMap<String, ImportedVariable>;
+
 /// A proposed line without its template, which the store has once the change set is published.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-struct Proposal {
+struct EarlierProposal {
     change_set: i64,
     precedence: u32,
     is_secret: bool,
 }
 
-impl Entry {
+impl ImportedVariable {
     /// Counts a proposal that has been published since the last import as imported.
-    fn follow_proposals(&mut self, writer: &Writer<'_>, name: &str) {
-        let Some((id, line)) = &self.proposed else { return };
-        let published = |id: &i64| {
-            records::get(writer.state, *id).filter(|it| it.state() == pb::change_set::State::Published)
+    fn follow_proposals(&mut self, writer: &VariableWriter<'_>, name: &str) {
+        let Some((newest_id, newest_line)) = &self.proposed else {
+            return;
+        };
+        let published = |id: i64| {
+            records::get(writer.state, id).filter(|set| set.state() == pb::change_set::State::Published)
         };
         let live = live_template(writer, name);
-        let record = writer.state.get(writer.environment.key(name).as_bytes());
-        let has_written = |it: &mut Proposal| {
-            published(&it.change_set)
-                .zip(record)
+        let live_record = writer.state.get(writer.environment.key(name).as_bytes());
+
+        let wrote_live_value = |proposal: &mut EarlierProposal| {
+            published(proposal.change_set)
+                .zip(live_record)
                 .is_some_and(|(set, record)| set.published_revision == record.mod_revision())
         };
-        let earlier = self.proposed_earlier.extract_if(.., has_written).next();
-        if published(id).is_some() || live.as_ref() == Some(&line.template) {
-            self.import(line.clone());
+        let published_earlier = self.proposed_earlier.extract_if(.., wrote_live_value).next();
+
+        if published(*newest_id).is_some() || live.as_ref() == Some(&newest_line.template) {
+            self.import(newest_line.clone());
         }
-        if let Some((earlier, template)) = earlier.zip(live) {
-            self.imported = Some(Line {
+        if let Some((proposal, template)) = published_earlier.zip(live) {
+            self.imported = Some(FileLine {
                 template,
-                precedence: earlier.precedence,
-                is_secret: earlier.is_secret,
+                precedence: proposal.precedence,
+                is_secret: proposal.is_secret,
             });
         }
     }
 
-    fn import(&mut self, line: Line) {
-        (self.imported, self.proposed) = (Some(line), None);
+    fn import(&mut self, line: FileLine) {
+        self.imported = Some(line);
+        self.proposed = None;
         self.proposed_earlier.clear();
     }
 
-    fn propose(&mut self, id: i64, line: Line) {
-        if let Some((change_set, line)) = self.proposed.replace((id, line)) {
-            let earlier = Proposal {
+    fn propose(&mut self, id: i64, line: FileLine) {
+        if let Some((change_set, replaced)) = self.proposed.replace((id, line)) {
+            let earlier = EarlierProposal {
                 change_set,
-                precedence: line.precedence,
-                is_secret: line.is_secret,
+                precedence: replaced.precedence,
+                is_secret: replaced.is_secret,
             };
             self.proposed_earlier.insert(0, earlier);
             self.proposed_earlier.truncate(MAX_EARLIER_PROPOSALS);
@@ -105,232 +122,279 @@ impl Entry {
     }
 }
 
-/// Returns `None` if the variable is absent, or cannot be decrypted.
-fn live_template(writer: &Writer<'_>, name: &str) -> Option<String> {
-    Some(writer.open(name, writer.stored(name)?).ok()?.template())
+/// Returns the template that the store has now, or `None` if the variable is absent or cannot be decrypted.
+fn live_template(writer: &VariableWriter<'_>, name: &str) -> Option<String> {
+    let text = writer.open(name, writer.stored(name)?).ok()?;
+    Some(text.template())
 }
 
 /// Returns the variables that an import has left to the application, and that no later import has proposed.
-pub fn left_out(writer: &Writer<'_>) -> BTreeSet<String> {
-    let stored = Base::read(writer, &Default::default()).map(|base| base.stored);
-    (stored.into_iter().flatten())
-        .filter(|(_, entry)| entry.left_out.is_some() && entry.proposed.is_none())
+pub fn left_out(writer: &VariableWriter<'_>) -> BTreeSet<String> {
+    let Ok(record) = ImportRecord::read(writer, &Default::default()) else {
+        return BTreeSet::new();
+    };
+    (record.before.into_iter())
+        .filter(|(_, variable)| variable.left_out.is_some() && variable.proposed.is_none())
         .map(|(name, _)| name)
         .collect()
 }
 
-/// Returns the write that takes the old values of some variables out of the record. They keep their precedence, and a
-/// file that still has such a value conflicts at its next import.
+/// Returns the write that takes the old values of some variables out of the record, when their history is erased. They
+/// keep their precedence, and a file that still has such a value conflicts at its next import.
 pub fn redaction(
-    writer: &Writer<'_>,
-    is_redacted: impl Fn(&str, &Line) -> bool,
+    writer: &VariableWriter<'_>,
+    is_redacted: impl Fn(&str, &FileLine) -> bool,
 ) -> Result<Option<TxnOp>, Status> {
     let key = record_key(writer.environment);
     let Some(record) = writer.state.get(&key) else {
         return Ok(None);
     };
-    let keyring = writer.sealing_keys().ok();
-    let Some((mut entries, keyring)) = keyring.and_then(|it| Some((decode(&it, &key, record.value())?, it)))
-    else {
+
+    // A record that this member cannot rewrite is deleted.
+    let Ok(keyring) = writer.sealing_keys() else {
         return Ok(Some(records::write(key, None)));
     };
-    let before = entries.clone();
-    for (name, entry) in &mut entries {
+    let Some(mut variables) = decode(&keyring, &key, record.value()) else {
+        return Ok(Some(records::write(key, None)));
+    };
+
+    let before = variables.clone();
+    for (name, variable) in &mut variables {
         let live = live_template(writer, name);
-        for line in entry
-            .imported
-            .iter_mut()
-            .chain(entry.proposed.as_mut().map(|it| &mut it.1))
-        {
+        let proposed_line = variable.proposed.as_mut().map(|(_, line)| line);
+        for line in variable.imported.iter_mut().chain(proposed_line) {
             if is_redacted(name, line) && live.as_ref() != Some(&line.template) {
                 line.template = REDACTED.to_owned();
             }
         }
     }
-    (entries != before)
-        .then(|| encode(&keyring, &key, &entries))
-        .transpose()
+    if variables == before {
+        return Ok(None);
+    }
+    encode(&keyring, &key, &variables).map(Some)
 }
 
-fn decode(keyring: &Keyring, key: &[u8], sealed: &[u8]) -> Option<BTreeMap<String, Entry>> {
+fn decode(keyring: &Keyring, key: &[u8], sealed: &[u8]) -> Option<VariablesByName> {
     serde_json::from_slice(&keyring.open(key, sealed).ok()?).ok()
 }
 
-fn encode(keyring: &Keyring, key: &Bytes, entries: &BTreeMap<String, Entry>) -> Result<TxnOp, Status> {
-    let json = serde_json::to_vec(entries).expect("strings and numbers are JSON");
+/// Returns the put of the encrypted record.
+fn encode(keyring: &Keyring, key: &Bytes, variables: &VariablesByName) -> Result<TxnOp, Status> {
+    let json = serde_json::to_vec(variables).expect("strings and numbers are JSON");
     let sealed = keyring
         .seal(key, &json)
-        .map_err(|it| Status::internal(it.to_string()))?;
+        .map_err(|error| Status::internal(error.to_string()))?;
     Ok(records::write(key.clone(), Some(sealed.into())))
 }
 
 /// What an import does with one variable.
-pub enum Verdict {
+pub enum ImportVerdict {
+    /// The file's value wins, and is recorded as imported.
     Take,
-    /// A lower file has the stored value too, which gives it no right to change that later.
+    /// A lower file happens to have the stored value. That is not recorded, or the file could change the value later.
     Coincides,
-    Keep(Kind),
+    /// The store stays as it is, for this reason.
+    Keep(ResultKind),
+    /// Both the file and the store have changed.
     Conflict,
 }
 
-pub struct Base {
+/// An environment's record while one import is planned.
+pub struct ImportRecord {
     key: Bytes,
     keyring: Arc<Keyring>,
-    stored: BTreeMap<String, Entry>,
-    next: BTreeMap<String, Entry>,
-    /// The lines that this import writes or proposes.
-    written: Vec<(String, Line)>,
+    /// The record before this import.
+    before: VariablesByName,
+    /// The record after this import, except for the `written` lines.
+    after: VariablesByName,
+    /// The lines that this import writes or proposes. They are added last, when the id of the change set is known.
+    written: Vec<(String, FileLine)>,
 }
 
-impl Base {
-    pub fn read(writer: &Writer<'_>, request: &pb::WriteVariablesRequest) -> Result<Base, Status> {
-        let (key, keyring) = (record_key(writer.environment), writer.sealing_keys()?);
-        // Without the record, every difference is a conflict.
-        let mut stored = writer
+impl ImportRecord {
+    /// Reads the record, brings it up to date, and notes the variables that the request leaves out.
+    pub fn read(
+        writer: &VariableWriter<'_>,
+        request: &pb::WriteVariablesRequest,
+    ) -> Result<ImportRecord, Status> {
+        let key = record_key(writer.environment);
+        let keyring = writer.sealing_keys()?;
+        // Without a readable record, every difference is a conflict.
+        let mut before = writer
             .state
             .get(&key)
-            .and_then(|it| decode(&keyring, &key, it.value()))
+            .and_then(|record| decode(&keyring, &key, record.value()))
             .unwrap_or_default();
-        stored.retain(|name, entry| {
-            entry.left_out.is_some()
+
+        // A variable is forgotten once neither the store nor the files have it.
+        before.retain(|name, variable| {
+            variable.left_out.is_some()
                 || writer.stored(name).is_some()
-                || request.variables.iter().any(|it| it.name == *name)
+                || request.variables.iter().any(|requested| requested.name == *name)
         });
-        for (name, entry) in &mut stored {
-            entry.follow_proposals(writer, name);
+        for (name, variable) in &mut before {
+            variable.follow_proposals(writer, name);
         }
-        let mut base = Base {
+
+        let mut record = ImportRecord {
             key,
             keyring,
-            next: stored.clone(),
-            stored,
+            after: before.clone(),
+            before,
             written: Vec::new(),
         };
-        base.leave_out(
-            writer,
-            request.left_out.iter().map(|it| (&it.name, it.precedence)),
-        )?;
-        Ok(base)
+        let left_out = request
+            .left_out
+            .iter()
+            .map(|variable| (&variable.name, variable.precedence));
+        record.leave_out(writer, left_out)?;
+        Ok(record)
     }
 
+    /// Notes variables as left out, each with its precedence. Those that the store has are ignored.
     fn leave_out<'a>(
         &mut self,
-        writer: &Writer<'_>,
+        writer: &VariableWriter<'_>,
         names: impl Iterator<Item = (&'a String, u32)>,
     ) -> Result<(), Status> {
-        for (name, precedence) in names.filter(|it| writer.stored(it.0).is_none()) {
+        for (name, precedence) in names {
+            if writer.stored(name).is_some() {
+                continue;
+            }
             let key = writer.environment.key(name);
-            auth::check(writer.state, writer.caller, |it| {
-                it.check_write(KeyRange::Single(key.as_bytes()))
+            auth::check(writer.state, writer.caller, |access| {
+                access.check_write(KeyRange::Single(key.as_bytes()))
             })?;
-            let entry = self.next.entry(name.clone()).or_default();
-            entry.left_out = entry.left_out.max(Some(precedence));
+            let variable = self.after.entry(name.clone()).or_default();
+            variable.left_out = variable.left_out.max(Some(precedence));
         }
-        if self.next.values().filter(|it| it.left_out.is_some()).count() > MAX_VARIABLES {
+
+        let left_out = self.after.values().filter(|variable| variable.left_out.is_some());
+        if left_out.count() > MAX_VARIABLES {
             return Err(refusal(Problem::Full.of(writer.environment.as_str())));
         }
         Ok(())
     }
 
-    /// Returns the record of a copy. It shares only the committed files with its source, and has other files of its own.
+    /// Returns the record for an environment whose variables are copied from `source`.
+    ///
+    /// The two deployments share only the files that are committed with the application, so the copy inherits only the
+    /// lines from those. It also leaves out the same variables.
     pub fn of_copy(
-        writer: &Writer<'_>,
-        source: &Writer<'_>,
+        writer: &VariableWriter<'_>,
+        source: &VariableWriter<'_>,
         request: &pb::WriteVariablesRequest,
-    ) -> Result<Base, Status> {
-        let (mut base, theirs) = (
-            Base::read(writer, request)?,
-            Base::read(source, &Default::default())?,
-        );
+    ) -> Result<ImportRecord, Status> {
+        let mut record = ImportRecord::read(writer, request)?;
+        let source_record = ImportRecord::read(source, &Default::default())?;
+
         for pb::VariableWrite { name, .. } in &request.variables {
-            // An earlier value could be a secret by now.
-            if let (Some(line), Some(Stored::Plain(text))) = (theirs.imported(name), source.stored(name))
-                && (line.precedence < PRECEDENCE_OF_EDITS || line.precedence == precedence::APP_ENV_FILE)
-                && line.template == text.template()
-                && writer.stored(name).is_none()
-            {
-                // The copy may have an ordinary `.env` in place of that file.
-                let precedence = line.precedence.min(PRECEDENCE_OF_EDITS);
-                base.take(
-                    name,
-                    Line {
-                        precedence,
-                        ..line.clone()
-                    },
-                    true,
-                );
+            // An imported value could be a secret by now, so it is inherited only while the source has it as plaintext.
+            let (Some(line), Some(Stored::Plain(text))) = (source_record.imported(name), source.stored(name))
+            else {
+                continue;
+            };
+            let is_committed =
+                line.precedence < PRECEDENCE_OF_EDITS || line.precedence == precedence::APP_ENV_FILE;
+            if is_committed && line.template == text.template() && writer.stored(name).is_none() {
+                let inherited = FileLine {
+                    // The copy may have an ordinary `.env` in place of a file such as `.env.prod`.
+                    precedence: line.precedence.min(PRECEDENCE_OF_EDITS),
+                    ..line.clone()
+                };
+                record.note_written(name, inherited);
             }
         }
-        let absent = theirs.stored.iter().filter(|it| source.stored(it.0).is_none());
-        base.leave_out(writer, absent.filter_map(|(name, it)| Some((name, it.left_out?))))?;
-        Ok(base)
+
+        let left_out = (source_record.before.iter())
+            .filter(|(name, _)| source.stored(name).is_none())
+            .filter_map(|(name, variable)| Some((name, variable.left_out?)));
+        record.leave_out(writer, left_out)?;
+        Ok(record)
     }
 
-    fn imported(&self, name: &str) -> Option<&Line> {
-        self.stored.get(name)?.imported.as_ref()
+    fn imported(&self, name: &str) -> Option<&FileLine> {
+        self.before.get(name)?.imported.as_ref()
     }
 
+    /// Returns whether a variable was a secret at its last import.
     pub fn had_secret(&self, name: &str) -> bool {
-        self.imported(name).is_some_and(|it| it.is_secret)
+        self.imported(name).is_some_and(|line| line.is_secret)
     }
 
     /// Returns whether a variable has its value from a higher place than a file of this precedence.
     pub fn outranks(&self, name: &str, precedence: u32, exists: bool) -> bool {
-        self.imported(name)
-            .map_or(exists && precedence < PRECEDENCE_OF_EDITS, |it| {
-                precedence < it.precedence
-            })
+        match self.imported(name) {
+            Some(line) => precedence < line.precedence,
+            None => exists && precedence < PRECEDENCE_OF_EDITS,
+        }
     }
 
-    /// Compares a file's line with the last import and with the template in the store.
-    pub fn judge(&self, name: &str, line: &Line, live: Option<&str>, overwrites: bool) -> Verdict {
-        let last = self.imported(name);
-        let last_template = last.map(|it| it.template.as_str());
-        let is_unset = last.is_none() && live.is_none_or(str::is_empty);
-        let is_default = line.precedence < PRECEDENCE_OF_EDITS;
-        let is_lower = self.outranks(name, line.precedence, live.is_some());
-        let left_out = self.stored.get(name).and_then(|it| it.left_out);
-        if live.is_none() && left_out.is_some_and(|it| line.precedence < it) {
-            Verdict::Keep(Kind::KeptOut)
-        } else if live == Some(&line.template) {
-            match is_lower || is_default && live != last_template {
-                true => Verdict::Coincides,
-                false => Verdict::Take,
+    /// Compares a file's line with the last import, and with `live`, the template that the store has now.
+    pub fn judge(&self, name: &str, line: &FileLine, live: Option<&str>, overwrites: bool) -> ImportVerdict {
+        let last_imported = self.imported(name).map(|last| last.template.as_str());
+        let is_outranked = self.outranks(name, line.precedence, live.is_some());
+
+        // A variable that was left to a higher place stays out of the store.
+        let left_out = self.before.get(name).and_then(|variable| variable.left_out);
+        if live.is_none() && left_out.is_some_and(|left_at| line.precedence < left_at) {
+            return ImportVerdict::Keep(ResultKind::KeptOut);
+        }
+
+        // The file and the store agree.
+        if live == Some(&line.template) {
+            let is_default = line.precedence < PRECEDENCE_OF_EDITS;
+            if is_outranked || (is_default && live != last_imported) {
+                return ImportVerdict::Coincides;
             }
-        } else if line.is_secret && live.is_some() && matches!(&*line.template, "" | "null") || is_lower {
-            Verdict::Keep(Kind::KeptValue)
-        } else if is_unset || live == last_template {
-            Verdict::Take
-        } else if last_template == Some(&line.template) {
-            Verdict::Keep(Kind::KeptEdit)
+            return ImportVerdict::Take;
+        }
+
+        // Neither a lower file nor a secret's placeholder replaces a value.
+        let is_placeholder = line.is_secret && matches!(&*line.template, "" | "null");
+        if is_outranked || (is_placeholder && live.is_some()) {
+            return ImportVerdict::Keep(ResultKind::KeptValue);
+        }
+
+        // Otherwise, the side that has changed since the last import wins.
+        let was_never_set = last_imported.is_none() && live.is_none_or(str::is_empty);
+        let is_store_unchanged = was_never_set || live == last_imported;
+        let is_file_unchanged = last_imported == Some(&line.template);
+        if is_store_unchanged {
+            ImportVerdict::Take
+        } else if is_file_unchanged {
+            ImportVerdict::Keep(ResultKind::KeptEdit)
         } else if overwrites {
-            Verdict::Take
+            ImportVerdict::Take
         } else {
-            Verdict::Conflict
+            ImportVerdict::Conflict
         }
     }
 
-    /// Notes a line that the store has already, or that the import writes.
-    pub fn take(&mut self, name: &str, line: Line, is_written: bool) {
-        match is_written {
-            true => self.written.push((name.to_owned(), line)),
-            false => self.next.entry(name.to_owned()).or_default().imported = Some(line),
-        }
+    /// Notes a line that this import writes or proposes.
+    pub fn note_written(&mut self, name: &str, line: FileLine) {
+        self.written.push((name.to_owned(), line));
+    }
+
+    /// Notes a line whose value the store has already.
+    pub fn note_present(&mut self, name: &str, line: FileLine) {
+        self.after.entry(name.to_owned()).or_default().imported = Some(line);
     }
 
     pub fn has_changed(&self) -> bool {
-        self.next != self.stored || !self.written.is_empty()
+        self.after != self.before || !self.written.is_empty()
     }
 
+    /// Returns the put of the new record. If the import is only proposed, `change_set` is the id of the proposal.
     pub fn put(&self, change_set: Option<i64>) -> Result<TxnOp, Status> {
-        let mut next = self.next.clone();
+        let mut variables = self.after.clone();
         for (name, line) in self.written.iter().cloned() {
-            let entry = next.entry(name).or_default();
+            let variable = variables.entry(name).or_default();
             match change_set {
-                Some(id) => entry.propose(id, line),
-                None => entry.import(line),
+                Some(id) => variable.propose(id, line),
+                None => variable.import(line),
             }
         }
-        encode(&self.keyring, &self.key, &next)
+        encode(&self.keyring, &self.key, &variables)
     }
 }

@@ -1,4 +1,8 @@
-//! The `cfgstore.v1.Environments` service. It encrypts and decrypts, and its writes then take the ordinary paths.
+//! The `cfgstore.v1.Environments` service, which creates environments, writes their variables and reveals their
+//! secrets.
+//!
+//! An environment, such as `shop/prod`, is an application's set of variables, and each variable is a key in the store.
+//! This service encrypts and decrypts the secrets among them. Its writes then take the same paths as any others.
 
 mod declaration;
 mod examine;
@@ -7,6 +11,7 @@ pub(super) mod import;
 mod other_keys;
 mod plan;
 mod reveal;
+mod wording;
 
 use std::sync::Arc;
 
@@ -27,7 +32,7 @@ use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
 use crate::{auth, errors};
-use plan::Plan;
+use plan::VariablesPlan;
 
 pub(crate) struct Environments {
     ctx: Arc<Context>,
@@ -53,8 +58,8 @@ pub(super) fn start(
     }
 }
 
-/// Checks the names in a request, and gives them to the audit log.
-fn describe<'a, T>(
+/// Checks the names in a request, and describes the request for the audit log. Returns its environment.
+fn check_and_describe<'a, T>(
     request: &Request<T>,
     environment: &str,
     names: impl ExactSizeIterator<Item = &'a String>,
@@ -65,9 +70,10 @@ fn describe<'a, T>(
         return Err(refusal(Problem::Full.of(environment.as_str())));
     }
     let names: Vec<_> = names
-        .map(|it| check_name(it.as_bytes()))
+        .map(|name| check_name(name.as_bytes()))
         .collect::<Result<_, _>>()
         .map_err(refusal)?;
+
     let others = other_keys::describe(other_keys);
     request.describe(|_| match names.len() {
         0 => format!("environment {environment}{others}"),
@@ -90,7 +96,7 @@ impl Environments {
         request: Request<pb::DeclareEnvironmentRequest>,
     ) -> Reply<pb::EnvironmentResponse> {
         let asked = request.get_ref();
-        let environment = describe(&request, &asked.environment, asked.allow.iter(), &[])?;
+        let environment = check_and_describe(&request, &asked.environment, asked.allow.iter(), &[])?;
         let header = Some(self.create(&request, &environment, asked).await?);
         Ok(Response::new(pb::EnvironmentResponse { header }))
     }
@@ -99,7 +105,7 @@ impl Environments {
         &self,
         request: Request<pb::DeleteEnvironmentRequest>,
     ) -> Reply<pb::EnvironmentResponse> {
-        let environment = describe(&request, &request.get_ref().environment, [].iter(), &[])?;
+        let environment = check_and_describe(&request, &request.get_ref().environment, [].iter(), &[])?;
         let state = self.ctx.read_as_root(&request.caller()).await?;
         let command = declaration::delete(&state, &request.caller(), &environment)?;
         let header = Some(self.commit(&request, &command).await?.ok_or_else(contention)?);
@@ -111,82 +117,73 @@ impl Environments {
         request: Request<pb::ListEnvironmentsRequest>,
     ) -> Reply<pb::ListEnvironmentsResponse> {
         self.ctx.linearizable().await?;
-        let (state, caller) = (self.ctx.member.state(), request.caller());
+        let state = self.ctx.member.state();
+        let caller = request.caller();
         let secrets = self.ctx.secrets.clone();
         let list = move || {
-            let environments =
-                Vec::from_iter(visible(&state, &caller)?.into_iter().map(|it| pb::Environment {
-                    name: it.to_string(),
-                    allowed: allowed_names(&state, it),
-                    may_reveal: secrets.may_reveal(&state, &caller, it),
-                }));
+            let describe = |environment: &Name| pb::Environment {
+                name: environment.to_string(),
+                allowed: allowed_names(&state, environment),
+                may_reveal: secrets.may_reveal(&state, &caller, environment),
+            };
+            let environments = visible(&state, &caller)?.into_iter().map(describe).collect();
             bounded(pb::ListEnvironmentsResponse { environments }, true)
         };
         self.ctx.short_work.run(list).await?
     }
 
+    /// Writes or proposes variables. It plans again if another write came first, or once it has created the
+    /// environment.
     pub async fn write(
         &self,
         request: Request<pb::WriteVariablesRequest>,
     ) -> Reply<pb::WriteVariablesResponse> {
-        let (asked, caller) = (request.get_ref(), request.caller());
+        let asked = request.get_ref();
+        let caller = request.caller();
         if asked.dry_run {
             request.describe(|_| format!("environment {:.128}, dry run", asked.environment));
         }
-        let environment = describe(
-            &request,
-            &asked.environment,
-            asked.variables.iter().map(|it| &it.name),
-            &asked.other_keys,
-        )?;
+        let names = asked.variables.iter().map(|variable| &variable.name);
+        let environment = check_and_describe(&request, &asked.environment, names, &asked.other_keys)?;
+
         for _ in 0..MAX_PROPOSAL_ATTEMPTS {
             self.ctx.linearizable().await?;
             let state = self.ctx.member.state();
             self.ctx.secrets.catch_up(&state).await;
-            let given = (
-                self.ctx.clone(),
-                state.clone(),
-                caller.clone(),
-                environment.clone(),
-                asked.clone(),
-            );
-            let planning = move || {
-                let (ctx, state, caller, environment, asked) = given;
-                let source =
-                    (!asked.import && !asked.copy_of.is_empty()).then(|| asked.copy_of.parse::<Name>());
-                let source = source.transpose().map_err(refusal)?;
-                let writer = |environment| ctx.writer(&state, &caller, environment);
-                let plan = Plan::new(writer(&environment), source.as_ref().map(writer), &asked)?;
-                Ok::<_, Status>((plan.command()?, plan))
-            };
-            let (command, plan) = self.ctx.short_work.run(planning).await??;
+            let (command, plan) = self.plan_on_worker(&state, &caller, &environment, asked).await?;
+
+            let is_written = |name: &str| asked.variables.iter().any(|variable| variable.name == name);
             let mut response = pb::WriteVariablesResponse {
                 header: Some(self.ctx.header(state.revision())),
                 results: plan.results.clone(),
                 change_set: 0,
                 has_other_keys: !asked.other_keys.is_empty() || !asked.bases.is_empty(),
-                overriding_hosts: self.hosts.overriding(&environment, |name| {
-                    asked.variables.iter().any(|it| it.name == name)
-                }),
+                overriding_hosts: self.hosts.overriding(&environment, is_written),
             };
             self.ctx.validator.allow(&state, command.clone()).await?;
             if asked.dry_run || plan.is_empty() {
                 return bounded(response, true);
-            } else if !state.has_environment(&environment) || !plan.to_allow.is_empty() {
+            }
+
+            // The environment is created only now that the plan has shown that it will not stay empty.
+            if !state.has_environment(&environment) || !plan.to_allow.is_empty() {
                 let declaration = pb::DeclareEnvironmentRequest {
                     allow: plan.to_allow,
                     ..Default::default()
                 };
-                // The plan has shown that the environment will not stay empty.
                 self.create(&request, &environment, &declaration).await?;
                 continue;
-            } else if !asked.proposal.is_empty() && plan.changes_keys() {
-                let (ctx, description) = (self.ctx.clone(), asked.proposal.clone());
+            }
+
+            if !asked.proposal.is_empty() && plan.changes_keys() {
+                let ctx = self.ctx.clone();
+                let description = asked.proposal.clone();
                 let propose =
                     move |state: &State, caller: &Caller| plan.proposal(&ctx, state, caller, &description);
                 response.change_set = self.change_sets.run_in_turn(&caller, propose).await?.id;
                 return bounded(response, false);
             }
+
             if command.grows() {
                 self.ctx.check_quota(plan.cost_bytes()).await?;
             }
@@ -198,16 +195,16 @@ impl Environments {
         Err(contention())
     }
 
+    /// Decrypts secrets for the caller, and records that it has seen them.
     pub async fn reveal(&self, request: Request<pb::RevealRequest>) -> Reply<pb::RevealResponse> {
-        let (asked, caller) = (request.get_ref(), request.caller());
-        let environment = describe(
-            &request,
-            &asked.environment,
-            asked.variables.iter().map(|it| &it.name),
-            &[],
-        )?;
+        let asked = request.get_ref();
+        let caller = request.caller();
+        let names = asked.variables.iter().map(|variable| &variable.name);
+        let environment = check_and_describe(&request, &asked.environment, names, &[])?;
+
         self.ctx.linearizable().await?;
-        let (ctx, state) = (self.ctx.clone(), self.ctx.member.state());
+        let ctx = self.ctx.clone();
+        let state = ctx.member.state();
         if !ctx.secrets.may_reveal(&state, &caller, &environment) {
             return Err(may_not_reveal("reading a secret", &environment));
         }
@@ -220,21 +217,22 @@ impl Environments {
         ctx.secrets.catch_up(&state).await;
         let call = request.call();
         let open = move || {
-            reveal::open(
-                &ctx.writer(&state, &caller, &environment),
-                &request.get_ref().variables,
-            )
+            let writer = ctx.writer(&state, &caller, &environment);
+            reveal::open(&writer, &request.get_ref().variables)
         };
-        let (templates, revealed) = self.ctx.short_work.run(open).await??;
+        let reveal::RevealedSecrets { templates, record } = self.ctx.short_work.run(open).await??;
         if !templates.is_empty() {
-            self.reveals.record(&call.caller, revealed).await;
+            self.reveals.record(&call.caller, record).await;
         }
         bounded(pb::RevealResponse { templates }, true)
     }
 
+    /// Returns the warnings about the variables in a change set.
     pub async fn examine(&self, request: Request<pb::ExamineRequest>) -> Reply<pb::ExamineResponse> {
         self.ctx.linearizable().await?;
-        let (ctx, hosts, state) = (self.ctx.clone(), self.hosts.clone(), self.ctx.member.state());
+        let ctx = self.ctx.clone();
+        let hosts = self.hosts.clone();
+        let state = ctx.member.state();
         ctx.secrets.catch_up(&state).await;
 
         let examine = move || {
@@ -248,6 +246,34 @@ impl Environments {
 }
 
 impl Environments {
+    /// Plans a write on a worker thread. Returns the command that would carry it out, and the plan.
+    async fn plan_on_worker(
+        &self,
+        state: &Arc<State>,
+        caller: &Caller,
+        environment: &Name,
+        asked: &pb::WriteVariablesRequest,
+    ) -> Result<(Command, VariablesPlan), Status> {
+        let ctx = self.ctx.clone();
+        let state = state.clone();
+        let caller = caller.clone();
+        let environment = environment.clone();
+        let asked = asked.clone();
+        let make_plan = move || {
+            let is_copy = !asked.import && !asked.copy_of.is_empty();
+            let source = if is_copy {
+                Some(asked.copy_of.parse::<Name>().map_err(refusal)?)
+            } else {
+                None
+            };
+            let writer_in = |environment| ctx.writer(&state, &caller, environment);
+            let plan = VariablesPlan::new(writer_in(&environment), source.as_ref().map(writer_in), &asked)?;
+            Ok((plan.command()?, plan))
+        };
+        self.ctx.short_work.run(make_plan).await?
+    }
+
+    /// Creates an environment with its first data key, or changes the reserved names that it allows.
     async fn create<T>(
         &self,
         request: &Request<T>,
@@ -268,7 +294,8 @@ impl Environments {
         Err(contention())
     }
 
-    /// Returns `None` if another write came first. A host reads its own writes.
+    /// Commits a command, and returns `None` if another write came first. A call over the local socket also waits for
+    /// this host's mirror, so that the host reads its own writes.
     async fn commit<T>(
         &self,
         request: &Request<T>,
@@ -285,12 +312,13 @@ impl Environments {
     }
 }
 
+/// Returns the environments in which the caller has any permission.
 fn visible<'a>(state: &'a State, caller: &Caller) -> Result<Vec<&'a Name>, Status> {
     auth::check(state, caller, |access| {
         let reaches = |folder: &[u8]| access.reaches_any(KeyRange::new(folder, &prefix_range_end(folder)));
         Ok(state
             .environments()
-            .filter(|it| reaches(it.folder().as_bytes()))
+            .filter(|environment| reaches(environment.folder().as_bytes()))
             .collect())
     })
 }

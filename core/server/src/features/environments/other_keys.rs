@@ -1,19 +1,18 @@
 //! Checks the keys that a write changes together with its variables: flags, settings, and stored forms of variables.
 //!
 //! The write is a transaction of the server, which may do more than a client's. So these keys get the checks of an
-//! ordinary put here.
+//! ordinary put here. The request may also have *bases*: keys that it does not write, but that must not have changed.
 
 use std::collections::BTreeSet;
 
-use cfgstore_client::cause;
 use cfgstore_client::environment::Declaration;
 use cfgstore_common::namespace::is_reserved;
-use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Intent, KeyRange, Record, Write};
-use tonic::{Code, Status};
+use tonic::Status;
 
-use crate::context::variables::Writer;
+use super::wording::{OtherKeyFault, WriteRefusal};
+use crate::context::variables::VariableWriter;
 use crate::{auth, errors};
 
 const MAX_KEYS: usize = 2_000;
@@ -24,20 +23,20 @@ pub fn describe(writes: &[pb::KeyWrite]) -> String {
     if writes.is_empty() {
         return String::new();
     }
-    let keys = Vec::from_iter(writes.iter().take(MAX_KEYS).map(|it| {
-        let length = it.key.len().min(MAX_LOGGED_KEY_BYTES);
-        it.key[..length].escape_ascii().to_string()
+    let keys = Vec::from_iter(writes.iter().take(MAX_KEYS).map(|write| {
+        let length = write.key.len().min(MAX_LOGGED_KEY_BYTES);
+        write.key[..length].escape_ascii().to_string()
     }));
     format!(", keys ({}) {}", writes.len(), keys.join(" "))
 }
 
-pub fn check(writer: &Writer<'_>, request: &pb::WriteVariablesRequest) -> Result<(), Status> {
+pub fn check(writer: &VariableWriter<'_>, request: &pb::WriteVariablesRequest) -> Result<(), Status> {
     if request.other_keys.len() > MAX_KEYS || request.bases.len() > MAX_KEYS {
-        let message = cause!("a write has at most {MAX_KEYS} other keys, and as many bases");
-        return Err(errors::refusal(Code::InvalidArgument, message));
+        return Err(WriteRefusal::TooManyOtherKeys { limit: MAX_KEYS }.into());
     }
-    let variables = request.variables.iter();
-    let mut written = BTreeSet::from_iter(variables.map(|it| writer.environment.key(&it.name).into_bytes()));
+
+    let key_of = |variable: &pb::VariableWrite| writer.environment.key(&variable.name).into_bytes();
+    let mut written = BTreeSet::from_iter(request.variables.iter().map(key_of));
     for write in &request.other_keys {
         let is_repeated = !written.insert(write.key.to_vec());
         check_write(writer, write, is_repeated)?;
@@ -45,17 +44,19 @@ pub fn check(writer: &Writer<'_>, request: &pb::WriteVariablesRequest) -> Result
     for base in &request.bases {
         check_base(writer, base)?;
     }
+
+    // A key in the environment's folder is a variable in its stored form, and also gets the checks of variables.
     let folder = writer.environment.folder();
     let stored_forms: Vec<Write<'_>> = (request.other_keys.iter())
-        .filter(|it| it.key.starts_with(folder.as_bytes()))
-        .map(|it| (&it.key[..], it.value.as_deref()))
+        .filter(|write| write.key.starts_with(folder.as_bytes()))
+        .map(|write| (&write.key[..], write.value.as_deref()))
         .collect();
     writer.check_puts(&stored_forms, Intent::Ordinary)?;
     writer.check_first_values(&stored_forms)
 }
 
-fn check_write(writer: &Writer<'_>, write: &pb::KeyWrite, is_repeated: bool) -> Result<(), Status> {
-    let Writer {
+fn check_write(writer: &VariableWriter<'_>, write: &pb::KeyWrite, is_repeated: bool) -> Result<(), Status> {
+    let VariableWriter {
         state, environment, ..
     } = *writer;
     let key = KeyRange::Single(&write.key);
@@ -63,37 +64,41 @@ fn check_write(writer: &Writer<'_>, write: &pb::KeyWrite, is_repeated: bool) -> 
     auth::check(state, writer.caller, |access| {
         access.check_read(key).and(access.check_write(key))
     })?;
+
+    let refuse = |fault| {
+        Err(WriteRefusal::OtherKey {
+            environment,
+            key: &write.key,
+            fault,
+        }
+        .into())
+    };
     let is_inside = write.key.starts_with(environment.prefix().as_bytes())
         && !is_reserved(&write.key)
         && state.environment_of(key).is_none_or(|owner| owner == environment);
-    let problem = if !is_inside {
-        "does not belong to it"
-    } else if is_repeated {
-        "would change twice"
-    } else if Declaration::is_entry(&write.key, value) {
-        "would declare an environment"
-    } else if state.get(&write.key).is_some_and(|it| it.lease() != 0) {
-        "has a lease"
-    } else {
-        return state
-            .check_not_redacted(&write.key, value)
-            .map_err(errors::of_command);
-    };
-    let message = cause!(
-        "nothing is written in {environment}, because {} {problem}",
-        write.key.escape_ascii()
-    );
-    Err(errors::refusal(Code::InvalidArgument, message))
+    if !is_inside {
+        return refuse(OtherKeyFault::OutsideEnvironment);
+    }
+    if is_repeated {
+        return refuse(OtherKeyFault::Repeated);
+    }
+    if Declaration::is_entry(&write.key, value) {
+        return refuse(OtherKeyFault::Declaration);
+    }
+    if state.get(&write.key).is_some_and(|record| record.lease() != 0) {
+        return refuse(OtherKeyFault::Leased);
+    }
+    state
+        .check_not_redacted(&write.key, value)
+        .map_err(errors::of_command)
 }
 
-fn check_base(writer: &Writer<'_>, base: &pb::Base) -> Result<(), Status> {
+fn check_base(writer: &VariableWriter<'_>, base: &pb::Base) -> Result<(), Status> {
     auth::check(writer.state, writer.caller, |access| {
         access.check_read(KeyRange::Single(&base.key))
     })?;
-    if writer.state.get(&base.key).map_or(0, Record::mod_revision) == base.mod_revision {
-        return Ok(());
+    if writer.state.get(&base.key).map_or(0, Record::mod_revision) != base.mod_revision {
+        return Err(WriteRefusal::BaseChanged { key: &base.key }.into());
     }
-    let message = cause!("{} has changed meanwhile", base.key.escape_ascii())
-        .hint("look at its present value, and try again");
-    Err(ErrorCode::KeyChanged.attach(errors::refusal(Code::FailedPrecondition, message)))
+    Ok(())
 }

@@ -1,285 +1,445 @@
-//! Plans a write of variables: which of them change, and which are encrypted.
+//! Plans a write of an environment's variables: which of them change, and which are encrypted.
+//!
+//! One kind of request serves `cfgctl env set`, `unset`, `import` and `copy`. Planning changes nothing. The plan
+//! becomes either a transaction or a change set for review, and both fail if a key on which it rests has changed in the
+//! meantime.
+//!
+//! A *template* is the text of a value with its references, such as `${HOST}`, unresolved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cfgstore_client::cause;
 use cfgstore_client::environment::{MAX_VARIABLES, Name, Problem, Stored, Text, check_name};
 use cfgstore_client::seal::{Keyring, is_managed, managed_id};
-use cfgstore_common::listed;
-use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Caller, Command, Intent, KeyRange, Record, State, Txn, prefix_range_end};
 use cfgstore_write_warnings::is_secret_variable;
-use pb::variable_result::Kind;
+use pb::variable_result::Kind as ResultKind;
 use pb::variable_write::Secrecy;
-use tonic::{Code, Status};
+use tonic::Status;
 
-use super::import::{self, Base, Line, Verdict};
+use super::import::{self, FileLine, ImportRecord, ImportVerdict};
+use super::wording::WriteRefusal;
 use super::{contention, declaration, other_keys};
-use crate::context::variables::{Writer, allowed_names, refusal};
+use crate::context::variables::{VariableWriter, allowed_names, refusal};
 use crate::context::{Context, PUT_COST_BYTES};
 use crate::features::change_sets::forecast::Forecast;
 use crate::features::change_sets::proposal::{Draft, check_description};
 use crate::features::change_sets::{self, records};
-use crate::secrets::Lacking;
+use crate::secrets::LackingKeys;
 use crate::{auth, errors};
 
+/// What one request would write.
 #[derive(Default)]
-pub struct Plan {
+pub struct VariablesPlan {
+    /// What happens to each variable of the request.
     pub results: Vec<pb::VariableResult>,
     /// The reserved names that must be allowed first.
     pub to_allow: Vec<String>,
+    /// The new value of each key that changes, or `None` for a deletion.
     writes: BTreeMap<Bytes, Option<Bytes>>,
     /// The revision of each key on which the plan rests.
     revisions: Vec<(Bytes, i64)>,
-    base: Option<Base>,
+    /// Only an import or a copy has this record.
+    import_record: Option<ImportRecord>,
+    /// The variables that have changed both in the imported files and in the store.
     conflicts: Vec<String>,
-    /// Read on first use, because that decodes the environment's change sets.
+    /// Caches [`proposed_secrets`]. It is read on first use, because that decodes the environment's change sets.
     proposed_secrets: Option<BTreeSet<Bytes>>,
 }
 
-/// Returns the keys that a change set encrypts. Whoever corrects a proposal does not expect to choose that again.
-fn proposed_secrets(state: &State, environment: &Name) -> BTreeSet<Bytes> {
-    let prefix = environment.prefix();
-    records::newest_first(state)
-        .filter(|it| it.prefix.starts_with(prefix.as_bytes()))
-        .flat_map(|it| records::differences(state, it.id).unwrap_or_default())
-        .filter(|it| it.proposed.as_deref().is_some_and(is_managed))
-        .map(|it| it.key)
-        .collect()
+/// The new value of one variable, beside what the store has.
+struct Comparison {
+    text: Text,
+    is_secret: bool,
+    /// The value in the store, in its stored form.
+    old: Option<Stored>,
+    /// Whether the caller may learn if the two values are equal.
+    may_compare: bool,
+    /// The text of the old value, if the caller may compare it and this member can decrypt it.
+    old_text: Option<Text>,
 }
 
-fn revision_of(state: &State, key: &[u8]) -> i64 {
-    state.get(key).map_or(0, Record::mod_revision)
+impl Comparison {
+    fn was_secret(&self) -> bool {
+        self.old.as_ref().is_some_and(Stored::is_secret)
+    }
+
+    fn is_same(&self) -> bool {
+        self.old_text.as_ref() == Some(&self.text) && self.is_secret == self.was_secret()
+    }
 }
 
-impl Plan {
+/// How an import goes on with one variable, once it has been compared with the last import.
+enum ImportStep {
+    /// The file's value is treated like that of any other write.
+    Proceed,
+    /// The variable keeps this text, which is now to be encrypted.
+    Encrypt(Text),
+    /// The variable stays as it is, for this reason.
+    Keep(ResultKind),
+}
+
+impl VariablesPlan {
+    /// Plans and checks a request. `source` is the environment from which the variables were copied, if any.
     pub fn new(
-        mut writer: Writer<'_>,
-        source: Option<Writer<'_>>,
+        mut writer: VariableWriter<'_>,
+        source: Option<VariableWriter<'_>>,
         request: &pb::WriteVariablesRequest,
-    ) -> Result<Plan, Status> {
-        let Writer {
+    ) -> Result<VariablesPlan, Status> {
+        let VariableWriter {
             state, environment, ..
         } = writer;
         check_request(&writer, request)?;
         if !state.has_environment(environment) {
             check_creation(&writer, request)?;
-            // This plan is only a trial, so any key will do.
+            // This plan is only a trial, and is made again once the environment exists. So any key will do.
             writer.keyring = Keyring::generate(&managed_id(0), Vec::new())
                 .map(Arc::new)
                 .map_err(Status::internal);
-            writer.lacking = Lacking::Nothing;
+            writer.lacking = LackingKeys::Nothing;
         }
-        let (mut plan, mut keys) = (Plan::default(), vec![declaration::record_key(environment)]);
+
+        let mut plan = VariablesPlan::default();
+        plan.rest_on(state, declaration::record_key(environment));
         if request.import {
-            plan.base = Some(Base::read(&writer, request)?);
+            plan.import_record = Some(ImportRecord::read(&writer, request)?);
         } else if let Some(source) = source {
-            let folder = source.environment.folder().into_bytes();
-            let is_root = auth::check(state, writer.caller, |access| {
-                access.check_read(KeyRange::new(&folder, &prefix_range_end(&folder)))?;
-                Ok(access.is_root())
-            })?;
-            if !state.has_environment(source.environment) {
-                return Err(declaration::not_found(state, writer.caller, source.environment));
-            }
-            plan.base = Some(Base::of_copy(&writer, &source, request)?);
-            let allowed = allowed_names(state, environment);
-            plan.to_allow = allowed_names(state, source.environment);
-            plan.to_allow.retain(|name| {
-                is_root && !allowed.contains(name) && request.variables.iter().any(|it| it.name == *name)
-            });
+            plan.inherit_from(&source, &writer, request)?;
             writer.to_allow.clone_from(&plan.to_allow);
         }
-        keys.extend(plan.base.is_some().then(|| import::record_key(environment)));
+        if plan.import_record.is_some() {
+            plan.rest_on(state, import::record_key(environment));
+        }
+
         for variable in &request.variables {
-            let key = Bytes::from(environment.key(&variable.name));
-            let may_read = auth::check(state, writer.caller, |it| Ok(it.may_read(KeyRange::Single(&key))))?;
-            if let Some(base) = variable.base_revision {
-                auth::check(state, writer.caller, |it| it.check_read(KeyRange::Single(&key)))?;
-                if base != revision_of(state, &key) {
-                    let message = cause!("{} has changed in {environment} meanwhile", variable.name)
-                        .hint("look at its present value, and try again");
-                    let refusal = errors::refusal(Code::FailedPrecondition, message);
-                    return Err(ErrorCode::KeyChanged.attach(refusal));
-                }
-            }
-            let result = plan.decide(&writer, variable, may_read, request)?;
-            if matches!(result.kind(), Kind::Added | Kind::Changed | Kind::Deleted) {
-                plan.writes
-                    .insert(key.clone(), (!variable.delete).then(|| result.stored.clone()));
-            }
-            keys.extend(may_read.then_some(key));
-            plan.results.push(result);
+            plan.add_variable(&writer, variable, request)?;
         }
-        other_keys::check(&writer, request)?;
-        for pb::KeyWrite { key, value } in &request.other_keys {
-            if state.get(key).map(Record::value) != value.as_deref() {
-                plan.writes.insert(key.clone(), value.clone());
-            }
-            keys.push(key.clone());
-        }
-        keys.extend(request.bases.iter().map(|it| it.key.clone()));
-        plan.revisions = keys
-            .iter()
-            .map(|key| (key.clone(), revision_of(state, key)))
-            .collect();
-        plan.check(&writer, request).map(|()| plan)
+        plan.add_other_keys(&writer, request)?;
+        plan.check(&writer, request)?;
+        Ok(plan)
     }
 
+    /// Makes the plan fail if a key changes after `state`.
+    fn rest_on(&mut self, state: &State, key: Bytes) {
+        let revision = revision_of(state, &key);
+        self.revisions.push((key, revision));
+    }
+
+    /// Gives a copy what its source knows about imports. If root makes the copy, it also allows the same reserved
+    /// names.
+    fn inherit_from(
+        &mut self,
+        source: &VariableWriter<'_>,
+        writer: &VariableWriter<'_>,
+        request: &pb::WriteVariablesRequest,
+    ) -> Result<(), Status> {
+        let state = writer.state;
+        let folder = source.environment.folder().into_bytes();
+        let is_root = auth::check(state, writer.caller, |access| {
+            access.check_read(KeyRange::new(&folder, &prefix_range_end(&folder)))?;
+            Ok(access.is_root())
+        })?;
+        if !state.has_environment(source.environment) {
+            return Err(declaration::not_found(state, writer.caller, source.environment));
+        }
+        self.import_record = Some(ImportRecord::of_copy(writer, source, request)?);
+
+        if is_root {
+            let already_allowed = allowed_names(state, writer.environment);
+            let is_written = |name: &String| request.variables.iter().any(|variable| variable.name == *name);
+            self.to_allow = allowed_names(state, source.environment);
+            self.to_allow
+                .retain(|name| !already_allowed.contains(name) && is_written(name));
+        }
+        Ok(())
+    }
+
+    fn add_variable(
+        &mut self,
+        writer: &VariableWriter<'_>,
+        variable: &pb::VariableWrite,
+        request: &pb::WriteVariablesRequest,
+    ) -> Result<(), Status> {
+        let VariableWriter {
+            state,
+            caller,
+            environment,
+            ..
+        } = *writer;
+        let key = Bytes::from(environment.key(&variable.name));
+        let may_read = auth::check(
+            state,
+            caller,
+            |access| Ok(access.may_read(KeyRange::Single(&key))),
+        )?;
+        if let Some(seen_revision) = variable.base_revision {
+            auth::check(state, caller, |access| access.check_read(KeyRange::Single(&key)))?;
+            if seen_revision != revision_of(state, &key) {
+                let name = &variable.name;
+                return Err(WriteRefusal::VariableChanged { environment, name }.into());
+            }
+        }
+
+        let result = self.decide(writer, variable, may_read, request)?;
+        if matches!(
+            result.kind(),
+            ResultKind::Added | ResultKind::Changed | ResultKind::Deleted
+        ) {
+            let value = if variable.delete {
+                None
+            } else {
+                Some(result.stored.clone())
+            };
+            self.writes.insert(key.clone(), value);
+        }
+        if may_read {
+            self.rest_on(state, key);
+        }
+        self.results.push(result);
+        Ok(())
+    }
+
+    /// Adds the keys that change together with the variables, and those that must not have changed.
+    fn add_other_keys(
+        &mut self,
+        writer: &VariableWriter<'_>,
+        request: &pb::WriteVariablesRequest,
+    ) -> Result<(), Status> {
+        other_keys::check(writer, request)?;
+        for pb::KeyWrite { key, value } in &request.other_keys {
+            if writer.state.get(key).map(Record::value) != value.as_deref() {
+                self.writes.insert(key.clone(), value.clone());
+            }
+            self.rest_on(writer.state, key.clone());
+        }
+        for base in &request.bases {
+            self.rest_on(writer.state, base.key.clone());
+        }
+        Ok(())
+    }
+
+    /// Decides what happens to one variable. If it gets a new value, the result has the stored form of that.
     fn decide(
         &mut self,
-        writer: &Writer<'_>,
+        writer: &VariableWriter<'_>,
         variable: &pb::VariableWrite,
         may_read: bool,
         request: &pb::WriteVariablesRequest,
     ) -> Result<pb::VariableResult, Status> {
-        let (name, old) = (&variable.name, writer.stored(&variable.name));
+        let name = &variable.name;
+        let old = writer.stored(name);
+        let exists = old.is_some();
         let was_secret = old.as_ref().is_some_and(Stored::is_secret);
-        let result = |kind: Kind| pb::VariableResult {
+        let without_value = |kind: ResultKind| pb::VariableResult {
             name: name.clone(),
             kind: kind.into(),
             secret: was_secret,
             stored: Bytes::new(),
         };
+
+        // A variable without a template is to be deleted.
         let Some(template) = &variable.template else {
-            return Ok(result(if old.is_some() {
-                Kind::Deleted
+            let kind = if exists {
+                ResultKind::Deleted
             } else {
-                Kind::Unchanged
-            }));
+                ResultKind::Unchanged
+            };
+            return Ok(without_value(kind));
         };
-        let mut text = Text::parse(template).map_err(|it| refusal(it.of(name)))?;
-        let has_value = old.as_ref().is_some_and(|it| !it.is_empty());
-        let secret = match variable.secrecy() {
-            // A choice of plaintext covers one value, because the real password may follow a dummy.
-            Secrecy::Automatic if matches!(&old, Some(Stored::Plain(it)) if *it == text) => false,
-            Secrecy::Automatic => {
-                was_secret
-                    || is_secret_variable(name, &text)
-                    || writer.awaits_value(name)
-                        && (writer.is_known_secret(name)
-                            || !request.proposal.is_empty()
-                                && self
-                                    .proposed_secrets
-                                    .get_or_insert_with(|| proposed_secrets(writer.state, writer.environment))
-                                    .contains(writer.environment.key(name).as_bytes()))
-            }
+        let text = Text::parse(template).map_err(|problem| refusal(problem.of(name)))?;
+        let is_secret = match variable.secrecy() {
+            Secrecy::Automatic => self.should_encrypt(writer, name, &text, old.as_ref(), request),
             chosen => chosen == Secrecy::Secret,
         };
-        // The result of a comparison would let its caller test guesses.
-        let is_hidden = was_secret || self.base.as_ref().is_some_and(|it| it.had_secret(name));
+
+        // The result of a comparison would let the caller test guesses, so it needs the right to see the old value.
+        let is_hidden = was_secret
+            || self
+                .import_record
+                .as_ref()
+                .is_some_and(|record| record.had_secret(name));
         let may_compare = may_read && (!is_hidden || writer.may_reveal);
-        let live = old
-            .clone()
-            .filter(|_| may_compare)
-            .and_then(|it| writer.open(name, it).ok());
-        let is_same = live.as_ref() == Some(&text) && secret == was_secret;
-        if let Some(base) = self.base.as_mut().filter(|_| request.import) {
-            if !may_compare {
-                return Ok(result(
-                    match base.outranks(name, variable.precedence, old.is_some()) {
-                        true => Kind::KeptValue,
-                        false => Kind::KeptSecret,
-                    },
-                ));
-            }
-            let line = Line {
-                template: text.template(),
-                precedence: variable.precedence,
-                is_secret: secret,
-            };
-            match base.judge(
-                name,
-                &line,
-                live.as_ref().map(Text::template).as_deref(),
-                request.overwrite,
-            ) {
-                Verdict::Take
-                    if secret
-                        && has_value
-                        && variable.secrecy() == Secrecy::Automatic
-                        && !writer.may_reveal =>
-                {
-                    let message = cause!("nothing is imported, because {name} looks like a secret, and your later imports could not change it once it is encrypted")
-                        .hint(format!("add --plain {name} or --secret {name}"));
-                    return Err(errors::refusal(Code::InvalidArgument, message));
-                }
-                Verdict::Take => base.take(name, line, !is_same),
-                Verdict::Coincides => {}
-                Verdict::Keep(kind) => match live {
-                    Some(kept) if variable.secrecy() == Secrecy::Secret && !was_secret => text = kept,
-                    _ => return Ok(result(kind)),
-                },
-                Verdict::Conflict => self.conflicts.push(name.clone()),
-            }
-        }
+        let old_text = match &old {
+            Some(old) if may_compare => writer.open(name, old.clone()).ok(),
+            _ => None,
+        };
+        let comparison = Comparison {
+            text,
+            is_secret,
+            old,
+            may_compare,
+            old_text,
+        };
+
+        let is_same = comparison.is_same();
+        let text = match self.import_step(writer, variable, &comparison, request)? {
+            ImportStep::Proceed => comparison.text,
+            ImportStep::Encrypt(kept) => kept,
+            ImportStep::Keep(reason) => return Ok(without_value(reason)),
+        };
         if is_same {
-            return Ok(result(Kind::Unchanged));
+            return Ok(without_value(ResultKind::Unchanged));
         }
-        let stored = match secret {
-            true => Stored::seal(
-                writer.environment.key(name).as_bytes(),
-                text,
-                &*writer.sealing_keys()?,
-            )
-            .map_err(|it| Status::internal(it.to_string()))?,
-            false => Stored::Plain(text),
+
+        let stored = if is_secret {
+            let key = writer.environment.key(name);
+            Stored::seal(key.as_bytes(), text, &*writer.sealing_keys()?)
+                .map_err(|error| Status::internal(error.to_string()))?
+        } else {
+            Stored::Plain(text)
+        };
+        let kind = if exists {
+            ResultKind::Changed
+        } else {
+            ResultKind::Added
         };
         Ok(pb::VariableResult {
-            secret,
+            secret: is_secret,
             stored: stored.encode().into(),
-            ..result(if old.is_some() { Kind::Changed } else { Kind::Added })
+            ..without_value(kind)
         })
     }
 
-    fn check(&self, writer: &Writer<'_>, request: &pb::WriteVariablesRequest) -> Result<(), Status> {
-        if !self.conflicts.is_empty() {
-            let message = cause!(
-                "nothing is imported, because the files and {} have both changed: {}",
-                writer.environment,
-                listed(self.conflicts.clone())
-            )
-            .hint("keep a stored value with --except NAME, or take the files' with --overwrite");
-            return Err(ErrorCode::KeyChanged.attach(errors::refusal(Code::FailedPrecondition, message)));
+    /// Decides whether a new value is a secret, for a caller who has not said so.
+    fn should_encrypt(
+        &mut self,
+        writer: &VariableWriter<'_>,
+        name: &str,
+        text: &Text,
+        old: Option<&Stored>,
+        request: &pb::WriteVariablesRequest,
+    ) -> bool {
+        // An earlier choice of plaintext covers only that same value, because the real password may follow a dummy.
+        if matches!(old, Some(Stored::Plain(old_text)) if old_text == text) {
+            return false;
         }
-        self.check_left_out_targets()?;
-        for key in self
-            .writes
-            .keys()
-            .filter(|_| request.proposal.is_empty() && !request.dry_run)
-        {
-            writer
-                .state
-                .check_unprotected(KeyRange::Single(key))
-                .map_err(|it| errors::of_command(it.into()))?;
+        if old.is_some_and(Stored::is_secret) || is_secret_variable(name, text) {
+            return true;
         }
-        let folder = writer.environment.folder();
-        let writes = Vec::from_iter(
-            self.writes
-                .iter()
-                .filter(|(key, _)| key.starts_with(folder.as_bytes()))
-                .map(|(key, value)| (&key[..], value.as_deref())),
-        );
-        match writes.is_empty() {
-            true => Ok(()),
-            false => writer.check(&writes, Intent::Explicit),
+
+        // A variable's first real value is also encrypted if the name is known as a secret from elsewhere.
+        if !writer.awaits_value(name) {
+            return false;
         }
+        if writer.is_known_secret(name) {
+            return true;
+        }
+
+        // Whoever corrects a proposal does not expect to choose its secrets again.
+        if request.proposal.is_empty() {
+            return false;
+        }
+        self.proposed_secrets
+            .get_or_insert_with(|| proposed_secrets(writer.state, writer.environment))
+            .contains(writer.environment.key(name).as_bytes())
     }
 
-    /// The usual advice for a missing target is to add it, but these were left out on purpose.
+    /// Merges a file's value with the store's, and updates the import's record. Any other kind of write just proceeds.
+    fn import_step(
+        &mut self,
+        writer: &VariableWriter<'_>,
+        variable: &pb::VariableWrite,
+        comparison: &Comparison,
+        request: &pb::WriteVariablesRequest,
+    ) -> Result<ImportStep, Status> {
+        let name = &variable.name;
+        let record = match &mut self.import_record {
+            Some(record) if request.import => record,
+            _ => return Ok(ImportStep::Proceed),
+        };
+        if !comparison.may_compare {
+            let is_outranked = record.outranks(name, variable.precedence, comparison.old.is_some());
+            let reason = if is_outranked {
+                ResultKind::KeptValue
+            } else {
+                ResultKind::KeptSecret
+            };
+            return Ok(ImportStep::Keep(reason));
+        }
+
+        let line = FileLine {
+            template: comparison.text.template(),
+            precedence: variable.precedence,
+            is_secret: comparison.is_secret,
+        };
+        let live_template = comparison.old_text.as_ref().map(Text::template);
+        match record.judge(name, &line, live_template.as_deref(), request.overwrite) {
+            ImportVerdict::Take => {
+                // A caller who may not see secrets could never import this variable again, and has not asked for that.
+                let has_value = comparison.old.as_ref().is_some_and(|old| !old.is_empty());
+                let is_encrypted_unasked = comparison.is_secret && variable.secrecy() == Secrecy::Automatic;
+                if has_value && is_encrypted_unasked && !writer.may_reveal {
+                    return Err(WriteRefusal::WouldBecomeSecret { name }.into());
+                }
+                if comparison.is_same() {
+                    record.note_present(name, line);
+                } else {
+                    record.note_written(name, line);
+                }
+            }
+            ImportVerdict::Keep(reason) => {
+                let is_to_be_encrypted = variable.secrecy() == Secrecy::Secret && !comparison.was_secret();
+                return Ok(match &comparison.old_text {
+                    Some(kept) if is_to_be_encrypted => ImportStep::Encrypt(kept.clone()),
+                    _ => ImportStep::Keep(reason),
+                });
+            }
+            ImportVerdict::Coincides => {}
+            ImportVerdict::Conflict => self.conflicts.push(name.clone()),
+        }
+        Ok(ImportStep::Proceed)
+    }
+
+    /// Checks the finished plan as a whole.
+    fn check(&self, writer: &VariableWriter<'_>, request: &pb::WriteVariablesRequest) -> Result<(), Status> {
+        if !self.conflicts.is_empty() {
+            let conflicts = WriteRefusal::ImportConflicts {
+                environment: writer.environment,
+                names: &self.conflicts,
+            };
+            return Err(conflicts.into());
+        }
+        self.check_left_out_targets()?;
+
+        // A protected key changes only through a change set.
+        if request.proposal.is_empty() && !request.dry_run {
+            for key in self.writes.keys() {
+                writer
+                    .state
+                    .check_unprotected(KeyRange::Single(key))
+                    .map_err(|error| errors::of_command(error.into()))?;
+            }
+        }
+
+        let folder = writer.environment.folder();
+        let variable_writes: Vec<_> = (self.writes.iter())
+            .filter(|(key, _)| key.starts_with(folder.as_bytes()))
+            .map(|(key, value)| (&key[..], value.as_deref()))
+            .collect();
+        if variable_writes.is_empty() {
+            return Ok(());
+        }
+        writer.check(&variable_writes, Intent::Explicit)
+    }
+
+    /// Refuses a reference to a variable that an import has left out. The usual check of references would advise adding
+    /// that variable, although it is missing on purpose.
     fn check_left_out_targets(&self) -> Result<(), Status> {
-        let left_out = self.results.iter().filter(|it| it.kind() == Kind::KeptOut);
-        let left_out = BTreeSet::from_iter(left_out.map(|it| it.name.as_str()));
-        for pb::VariableResult { name, stored, .. } in self.results.iter().filter(|_| !left_out.is_empty()) {
+        let left_out: BTreeSet<&str> = (self.results.iter())
+            .filter(|result| result.kind() == ResultKind::KeptOut)
+            .map(|result| result.name.as_str())
+            .collect();
+        if left_out.is_empty() {
+            return Ok(());
+        }
+
+        for pb::VariableResult { name, stored, .. } in &self.results {
             if let Ok(stored) = Stored::parse(stored)
-                && let Some(target) = stored.uses().into_iter().find(|it| left_out.contains(it))
+                && let Some(target) = stored.uses().into_iter().find(|target| left_out.contains(target))
             {
-                let message = cause!("nothing is imported, because {name} refers to {target}, which an earlier import left out")
-                    .hint(format!("leave its line to the application with --except {name}, and `cfgctl env unset` if it is stored"));
-                return Err(errors::refusal(Code::InvalidArgument, message));
+                return Err(WriteRefusal::RefersToLeftOut { name, target }.into());
             }
         }
         Ok(())
@@ -289,27 +449,28 @@ impl Plan {
         !self.writes.is_empty()
     }
 
+    /// Returns whether the plan changes neither a key nor the import's record.
     pub fn is_empty(&self) -> bool {
-        self.writes.is_empty() && !self.base.as_ref().is_some_and(Base::has_changed)
+        self.writes.is_empty() && !self.import_record.as_ref().is_some_and(ImportRecord::has_changed)
     }
 
-    /// An import stores each value once more, in its record.
+    /// Estimates how much the store grows. Each value counts twice, because an import also stores it in its record.
     pub fn cost_bytes(&self) -> usize {
         let puts = self.results.len().max(self.writes.len());
         let value_bytes: usize = self.writes.values().flatten().map(Bytes::len).sum();
         puts * PUT_COST_BYTES + 2 * value_bytes
     }
 
+    /// Returns the command that carries out the plan at once.
     pub fn command(&self) -> Result<Command, Status> {
         let mut txn = self.transaction(None)?;
-        txn.success.extend(
-            self.writes
-                .iter()
-                .map(|(key, value)| records::write(key.clone(), value.clone())),
-        );
+        for (key, value) in &self.writes {
+            txn.success.push(records::write(key.clone(), value.clone()));
+        }
         Ok(Command::ServerTxn(txn))
     }
 
+    /// Turns the plan into a new change set. `state` may be newer than the one in which the plan was made.
     pub fn proposal(
         &self,
         ctx: &Context,
@@ -317,87 +478,95 @@ impl Plan {
         caller: &Caller,
         description: &str,
     ) -> Result<change_sets::Plan, Status> {
-        if self
+        let is_outdated = self
             .revisions
             .iter()
-            .any(|(key, revision)| revision_of(state, key) != *revision)
-        {
+            .any(|(key, revision)| revision_of(state, key) != *revision);
+        if is_outdated {
             return Err(contention());
         }
+
         let forecast = Forecast::of(state);
-        let differences = self
-            .writes
-            .iter()
-            .map(|(key, value)| forecast.difference(key, value.clone()));
-        let mut draft = Draft::new(
-            ctx,
-            state,
-            caller,
-            description,
-            differences.collect(),
-            Intent::Explicit,
-        )?;
+        let differences = (self.writes.iter())
+            .map(|(key, value)| forecast.difference(key, value.clone()))
+            .collect();
+        let mut draft = Draft::new(ctx, state, caller, description, differences, Intent::Explicit)?;
+
         let own = self.transaction(Some(draft.set.id))?;
         draft.txn.compare.extend(own.compare);
         draft.txn.success.extend(own.success);
         Ok(draft.into_plan())
     }
 
-    /// Returns the conditions of the plan, and the put of the import's record.
+    /// Returns a transaction with the conditions of the plan, and the put of the import's record.
     fn transaction(&self, change_set: Option<i64>) -> Result<Txn, Status> {
+        let compare = (self.revisions.iter())
+            .map(|(key, revision)| records::unchanged(key.clone(), *revision))
+            .collect();
+        let success = match &self.import_record {
+            Some(record) => vec![record.put(change_set)?],
+            None => Vec::new(),
+        };
         Ok(Txn {
-            compare: self
-                .revisions
-                .iter()
-                .map(|(key, revision)| records::unchanged(key.clone(), *revision))
-                .collect(),
-            success: self
-                .base
-                .iter()
-                .map(|it| it.put(change_set))
-                .collect::<Result<_, _>>()?,
+            compare,
+            success,
             failure: Vec::new(),
         })
     }
 }
 
-fn check_request(writer: &Writer<'_>, request: &pb::WriteVariablesRequest) -> Result<(), Status> {
-    let invalid = |message| Err(errors::refusal(Code::InvalidArgument, message));
-    let (mut names, proposes) = (BTreeSet::new(), !request.proposal.is_empty());
+/// Returns the keys to which a change set of this environment gives an encrypted value.
+fn proposed_secrets(state: &State, environment: &Name) -> BTreeSet<Bytes> {
+    let prefix = environment.prefix();
+    records::newest_first(state)
+        .filter(|set| set.prefix.starts_with(prefix.as_bytes()))
+        .flat_map(|set| records::differences(state, set.id).unwrap_or_default())
+        .filter(|difference| difference.proposed.as_deref().is_some_and(is_managed))
+        .map(|difference| difference.key)
+        .collect()
+}
+
+fn revision_of(state: &State, key: &[u8]) -> i64 {
+    state.get(key).map_or(0, Record::mod_revision)
+}
+
+/// Checks the form of a request, and the caller's permissions on its variables.
+fn check_request(writer: &VariableWriter<'_>, request: &pb::WriteVariablesRequest) -> Result<(), Status> {
+    let proposes = !request.proposal.is_empty();
     if proposes {
         check_description(&request.proposal)?;
     }
-    for pb::VariableWrite {
-        name,
-        template,
-        delete,
-        ..
-    } in &request.variables
-    {
+
+    let mut names = BTreeSet::new();
+    for variable in &request.variables {
+        let name = &variable.name;
         let key = writer.environment.key(name);
         let key = KeyRange::Single(key.as_bytes());
         auth::check(writer.state, writer.caller, |access| access.check_write(key))?;
         if proposes || request.import {
             auth::check(writer.state, writer.caller, |access| access.check_read(key))?;
         }
-        if !names.insert(name) || template.is_some() == *delete {
-            return invalid(cause!("{name} needs exactly one value or deletion"));
+        let is_repeated = !names.insert(name);
+        if is_repeated || variable.template.is_some() == variable.delete {
+            return Err(WriteRefusal::AmbiguousVariable { name }.into());
         }
     }
+
     if request.left_out.len() > MAX_VARIABLES {
         return Err(refusal(Problem::Full.of(writer.environment.as_str())));
     }
     for pb::LeftOutVariable { name, .. } in &request.left_out {
         check_name(name.as_bytes()).map_err(refusal)?;
     }
-    match names.is_empty() {
-        true => invalid(cause!("there are no variables to write")),
-        false => Ok(()),
+    if names.is_empty() {
+        return Err(WriteRefusal::NoVariables.into());
     }
+    Ok(())
 }
 
-fn check_creation(writer: &Writer<'_>, request: &pb::WriteVariablesRequest) -> Result<(), Status> {
-    let Writer {
+/// Checks that a request to an environment that does not exist may create it.
+fn check_creation(writer: &VariableWriter<'_>, request: &pb::WriteVariablesRequest) -> Result<(), Status> {
+    let VariableWriter {
         state,
         caller,
         environment,
@@ -405,12 +574,10 @@ fn check_creation(writer: &Writer<'_>, request: &pb::WriteVariablesRequest) -> R
     } = *writer;
     if !request.create {
         return Err(declaration::not_found(state, caller, environment));
-    } else if !auth::check(state, caller, |access| Ok(access.is_root()))? {
-        let message =
-            cause!("the environment {environment} does not exist, and creating it needs the root role").hint(
-                format!("have an administrator run `cfgctl env create {environment}`"),
-            );
-        return Err(errors::refusal(Code::PermissionDenied, message));
+    }
+    let is_root = auth::check(state, caller, |access| Ok(access.is_root()))?;
+    if !is_root {
+        return Err(WriteRefusal::CreationNeedsRoot { environment }.into());
     }
     declaration::declare(state, environment, &Default::default()).map(drop)
 }

@@ -1,4 +1,7 @@
-//! Turns [grants](crate::secrets::grants) into changes of users and roles.
+//! Gives and revokes the rights to an environment's secrets, for `cfgctl env grant`.
+//!
+//! A [grant](crate::secrets::grants) is a permission on a reserved key, so each change is an ordinary change of users
+//! and roles. A role gets that permission directly. A user gets the grant's own role, which is created on first use.
 
 use bytes::Bytes;
 use cfgstore_client::cause;
@@ -15,51 +18,55 @@ use crate::features::change_sets::change_auth;
 use crate::host::mirror::Mirror;
 use crate::secrets::grants::{Grant, is_offered};
 
+/// Returns the users and roles that have a grant for an environment. The grants' own roles are left out.
 pub(super) fn list(auth: &Auth, environment: &Name) -> SecretGrants {
-    let users = |grant: Grant| {
-        let holders = auth
-            .users()
-            .filter(|it| grant.is_held(auth, &it.1.roles, environment));
-        holders.map(|it| it.0.to_owned()).collect()
+    let users_with = |grant: Grant| {
+        auth.users()
+            .filter(|(_, user)| grant.is_held(auth, &user.roles, environment))
+            .map(|(name, _)| name.to_owned())
+            .collect()
     };
-    let roles = |grant: Grant| {
-        let holders = auth
-            .roles()
-            .filter(|it| grant.is_held(auth, &[it.0], environment));
-        holders
-            .map(|it| it.0.to_owned())
-            .filter(|it| *it != grant.role(environment))
+    let roles_with = |grant: Grant| {
+        auth.roles()
+            .filter(|(name, _)| grant.is_held(auth, &[name], environment))
+            .map(|(name, _)| name.to_owned())
+            .filter(|name| *name != grant.role(environment))
             .collect()
     };
     SecretGrants {
-        agents: users(Grant::Decrypt),
-        rule_roles: roles(Grant::Offer),
-        reveal_users: users(Grant::Reveal),
-        reveal_roles: roles(Grant::Reveal),
+        agents: users_with(Grant::Decrypt),
+        rule_roles: roles_with(Grant::Offer),
+        reveal_users: users_with(Grant::Reveal),
+        reveal_roles: roles_with(Grant::Reveal),
     }
 }
 
-fn check(auth: &Auth, wanted: &SecretGrants) -> Result<(), Status> {
-    let missing = |message| Err(errors::refusal(Code::NotFound, message));
+/// Fails unless each named user and role exists, and can keep a grant.
+fn check_names(auth: &Auth, wanted: &SecretGrants) -> Result<(), Status> {
     for user in wanted.agents.iter().chain(&wanted.reveal_users) {
         if user.starts_with(USER_PREFIX) {
             let message = cause!("each sign-in replaces the roles of {user:?}").hint("use --reveal-role");
             return Err(errors::refusal(Code::InvalidArgument, message));
-        } else if auth.user(user).is_none() {
-            return missing(match user.strip_prefix(HOST_USER_PREFIX) {
+        }
+        if auth.user(user).is_none() {
+            let message = match user.strip_prefix(HOST_USER_PREFIX) {
                 Some(host) => cause!("no host is named {host:?}").hint("see `cfgctl cluster status`"),
                 None => cause!("the user {user:?} does not exist").hint("see `cfgctl user list`"),
-            });
+            };
+            return Err(errors::refusal(Code::NotFound, message));
         }
     }
-    let mut roles = wanted.rule_roles.iter().chain(&wanted.reveal_roles);
-    match roles.find(|it| *it != ROOT && auth.role(it).is_none()) {
-        Some(role) => missing(cause!("the role {role:?} does not exist").hint("see `cfgctl role list`")),
-        None => Ok(()),
+
+    for role in wanted.rule_roles.iter().chain(&wanted.reveal_roles) {
+        if role != ROOT && auth.role(role).is_none() {
+            let message = cause!("the role {role:?} does not exist").hint("see `cfgctl role list`");
+            return Err(errors::refusal(Code::NotFound, message));
+        }
     }
+    Ok(())
 }
 
-/// It is safe to repeat, and a wrong name changes nothing.
+/// Gives or revokes grants. The call is safe to repeat, and it changes nothing if one of the names is wrong.
 pub(super) async fn change(
     ctx: &Context,
     caller: &Caller,
@@ -67,32 +74,32 @@ pub(super) async fn change(
     wanted: &SecretGrants,
     revokes: bool,
 ) -> Result<(), Status> {
-    check(ctx.member.state().auth(), wanted)?;
+    check_names(ctx.member.state().auth(), wanted)?;
+
     for (grant, roles) in [
         (Grant::Offer, &wanted.rule_roles),
         (Grant::Reveal, &wanted.reveal_roles),
     ] {
         for role in roles {
-            let (role, key, range_end) = (role.clone(), grant.key(environment), Bytes::new());
-            match revokes {
-                true => {
-                    propose_once(
-                        ctx,
-                        caller,
-                        AuthCommand::RoleRevokePermission { role, key, range_end },
-                    )
-                    .await?
-                }
-                false => permit(ctx, caller, role, key, range_end).await?,
+            let role = role.clone();
+            let key = grant.key(environment);
+            let range_end = Bytes::new();
+            if revokes {
+                let command = AuthCommand::RoleRevokePermission { role, key, range_end };
+                propose_once(ctx, caller, command).await?;
+            } else {
+                permit_reading(ctx, caller, role, key, range_end).await?;
             }
         }
     }
+
     for (grant, users) in [
         (Grant::Decrypt, &wanted.agents),
         (Grant::Reveal, &wanted.reveal_users),
     ] {
         for user in users {
-            let (name, role) = (user.clone(), grant.role(environment));
+            let name = user.clone();
+            let role = grant.role(environment);
             if revokes {
                 propose_once(ctx, caller, AuthCommand::UserRevokeRole { name, role }).await?;
             } else {
@@ -104,7 +111,7 @@ pub(super) async fn change(
     Ok(())
 }
 
-/// Fails if a user or an access rule still has a revoked right.
+/// After a revocation, fails if a user or an access rule still reaches the secrets in another way.
 pub(super) fn check_revoked(auth: &Auth, environment: &Name, revoked: &SecretGrants) -> Result<(), Status> {
     let needs_no_grant = |role: &&String| !auth.is_enabled() && is_offered(auth, role, environment, false);
     if let Some(role) = revoked.rule_roles.iter().find(needs_no_grant) {
@@ -112,17 +119,19 @@ pub(super) fn check_revoked(auth: &Auth, environment: &Name, revoked: &SecretGra
             .hint(format!("take away its permission to read {}", environment.folder()));
         return Err(errors::refusal(Code::FailedPrecondition, message));
     }
+
     for (grant, users) in [
         (Grant::Decrypt, &revoked.agents),
         (Grant::Reveal, &revoked.reveal_users),
     ] {
-        let gives = |role: &&String| {
-            grant.is_held(auth, &[role], environment) || matches!(grant, Grant::Reveal) && *role == ROOT
+        let gives_grant = |role: &&String| {
+            grant.is_held(auth, &[role], environment) || (matches!(grant, Grant::Reveal) && *role == ROOT)
         };
-        if let Some((user, role)) = users
-            .iter()
-            .find_map(|user| Some((user, auth.user(user)?.roles.iter().find(gives)?)))
-        {
+        for user in users {
+            let remaining = auth
+                .user(user)
+                .and_then(|user| user.roles.iter().find(gives_grant));
+            let Some(role) = remaining else { continue };
             let message =
                 cause!("{user:?} can still read the secrets of {environment}, through the role {role:?}")
                     .hint("take it away with `cfgctl user revoke-role`");
@@ -132,23 +141,25 @@ pub(super) fn check_revoked(auth: &Auth, environment: &Name, revoked: &SecretGra
     Ok(())
 }
 
-/// Returns the role that has a grant, and may read the variables.
+/// Returns the grant's own role, which also may read the variables. The role is created if necessary.
 pub(crate) async fn ensure_role(
     ctx: &Context,
     caller: &Caller,
     grant: Grant,
     environment: &Name,
 ) -> Result<String, Status> {
-    let (role, folder) = (grant.role(environment), environment.folder());
+    let role = grant.role(environment);
+    let folder = environment.folder();
     if !grant.is_held(ctx.member.state().auth(), &[&role], environment) {
         let end = prefix_range_end(folder.as_bytes());
-        permit(ctx, caller, role.clone(), folder.into(), end).await?;
-        permit(ctx, caller, role.clone(), grant.key(environment), Bytes::new()).await?;
+        permit_reading(ctx, caller, role.clone(), folder.into(), end).await?;
+        permit_reading(ctx, caller, role.clone(), grant.key(environment), Bytes::new()).await?;
     }
     Ok(role)
 }
 
-async fn permit(
+/// Lets a role read some keys, and creates the role if necessary.
+async fn permit_reading(
     ctx: &Context,
     caller: &Caller,
     role: String,
@@ -165,7 +176,7 @@ async fn permit(
     change_auth(ctx, caller.clone(), command).await.map(drop)
 }
 
-/// Proposes a command that the store refuses if it has its effect already.
+/// Proposes a command that the store refuses if it has had its effect already. That refusal counts as success.
 async fn propose_once(ctx: &Context, caller: &Caller, command: AuthCommand) -> Result<(), Status> {
     let is_refused = || ctx.member.state().auth().after(&command).is_err();
     match change_auth(ctx, caller.clone(), command.clone()).await {
@@ -174,26 +185,26 @@ async fn propose_once(ctx: &Context, caller: &Caller, command: AuthCommand) -> R
     }
 }
 
-/// Grants this member's programs the keys that they have, before authentication begins to require that. A cluster with
-/// tokens has had its grants from the start.
+/// Prepares for authentication to be enabled. From then on, this member's programs need grants for the data keys that
+/// they have now, so this gives them those grants. A cluster with join tokens has had its grants from the start.
 pub(crate) async fn keep_local_keys(
     ctx: &Context,
     mirror: &Mirror,
     node: Option<&Node>,
 ) -> Result<(), Status> {
     let state = ctx.member.state();
-    if state.auth().is_enabled() || ctx.config.node.is_some() && ctx.member.members().len() > 1 {
+    if state.auth().is_enabled() || (ctx.config.node.is_some() && ctx.member.members().len() > 1) {
         return Ok(());
     }
+
     for environment in Vec::from_iter(state.environments()) {
-        let mut wanted = SecretGrants {
+        let mut rule_roles = mirror.rule_roles();
+        rule_roles.retain(|role| is_offered(state.auth(), role, environment, false));
+        let wanted = SecretGrants {
             agents: Vec::from_iter(node.map(Node::host_user)),
-            rule_roles: mirror.rule_roles(),
+            rule_roles,
             ..SecretGrants::default()
         };
-        wanted
-            .rule_roles
-            .retain(|it| is_offered(state.auth(), it, environment, false));
         change(ctx, &Caller::internal(), environment, &wanted, false).await?;
     }
     Ok(())

@@ -1,9 +1,15 @@
-//! Creates keys in an order that no crash can break:
+//! Creates the keys that encrypt secrets, and brings the master key to all members.
+//!
+//! The store has each environment's data keys, encrypted with a master key. The master key is a file on each member,
+//! and the store has only a *check* by which members recognise it. Keys are created in an order that no crash can
+//! break:
 //!
 //! 1. A member saves a master key, and then commits its check. Of two members that do so at once, one wins.
 //! 2. The others fetch the key at the client port, which accepts only registered certificates. The peer port would also
 //!    accept one that was signed with the CA's key from a backup.
 //! 3. Once a majority has the key on disk, a data key is committed. Until then, another master key can replace it.
+//!
+//! Only members that joined with tokens, and so have `config.node`, can fetch. Others need `--master-key-file`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +31,9 @@ use tonic::{Code, Status};
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::errors;
 use crate::features::status::probe;
-use crate::secrets::{Lacking, SAVED_KEY, VERSION_KEY, current_check, data_keys_key, locked, record, value};
+use crate::secrets::{
+    LackingKeys, SAVED_KEY, VERSION_KEY, current_check, data_keys_key, locked, record, value,
+};
 
 /// Weekly rotations reach this after 19 years.
 const MAX_DATA_KEYS: usize = 1_000;
@@ -35,7 +43,7 @@ const POLL_PAUSE: Duration = Duration::from_millis(50);
 const MAJORITY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Members without tokens fetch nothing, so they only have to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long a majority waits for the other members.
+/// Once a majority has the master key, the other members get this much longer.
 const GRACE: Duration = Duration::from_secs(1);
 const NAME_A_FILE: &str = "start every member with the same --master-key-file; see docs/secrets.md";
 
@@ -43,26 +51,24 @@ pub fn contention() -> Status {
     errors::contention("the encryption keys were changed at the same time; try again")
 }
 
-/// Puts records. Returns `false` if they or the master key have changed since `state`.
+/// Writes records about keys, and a new version. Returns `false` if they or the master key have changed since `state`.
 pub async fn commit(ctx: &Context, state: &State, puts: Vec<(&str, Vec<u8>)>) -> Result<bool, Status> {
     let unchanged = |key: &str| {
         let revision = record(state, key).map_or(0, Record::mod_revision);
         Compare::equal(key.to_owned().into(), CompareTarget::Mod(revision))
     };
     let put = |(key, value): (&str, Vec<u8>)| TxnOp::Put(Put::new(key.to_owned().into(), value.into()));
-    // A new master key rests on the absence of data keys.
-    let guard = if puts.iter().any(|it| it.0 == CHECKS_KEY) {
-        VERSION_KEY
-    } else {
-        CHECKS_KEY
-    };
+
+    // A new master key rests on the absence of data keys, and any new data key would have changed the version.
+    let adds_master_key = puts.iter().any(|(key, _)| *key == CHECKS_KEY);
+    let guard_key = if adds_master_key { VERSION_KEY } else { CHECKS_KEY };
+    let written_keys = puts.iter().map(|(key, _)| *key);
+    let compare = written_keys.chain([guard_key]).map(unchanged).collect();
+
+    let new_version = (VERSION_KEY, b"1".into());
     let command = Command::Publish(Publication::of_environments(Txn {
-        compare: puts.iter().map(|it| it.0).chain([guard]).map(unchanged).collect(),
-        success: puts
-            .into_iter()
-            .chain([(VERSION_KEY, b"1".into())])
-            .map(put)
-            .collect(),
+        compare,
+        success: puts.into_iter().chain([new_version]).map(put).collect(),
         failure: Vec::new(),
     }));
     let done = ctx
@@ -71,6 +77,7 @@ pub async fn commit(ctx: &Context, state: &State, puts: Vec<(&str, Vec<u8>)>) ->
     Ok(matches!(done.outcome, Outcome::Txn(txn) if txn.succeeded))
 }
 
+/// Returns the put that adds a line to a record.
 pub fn appended<'a>(state: &State, key: &'a str, line: &[u8]) -> (&'a str, Vec<u8>) {
     (key, [value(state, key), line, b"\n"].concat())
 }
@@ -79,12 +86,13 @@ impl Context {
     /// Creates a data key for an environment, unless it has a usable one.
     pub(crate) async fn ensure_data_key(&self, environment: &Name) -> Result<(), Status> {
         match self.secrets.data_keys(&self.member.state(), environment) {
-            (Ok(_), Lacking::Nothing | Lacking::Earlier) => Ok(()),
+            (Ok(_), LackingKeys::Nothing | LackingKeys::Earlier) => Ok(()),
             _ => add_data_key(self, environment, false).await,
         }
     }
 }
 
+/// Gives an environment a new data key, which encrypts its secrets from then on. [`ensure_master`] explains `is_lost`.
 pub async fn add_data_key(ctx: &Context, environment: &Name, is_lost: bool) -> Result<(), Status> {
     let key = data_keys_key(environment);
     for _ in 0..MAX_PROPOSAL_ATTEMPTS {
@@ -94,13 +102,14 @@ pub async fn add_data_key(ctx: &Context, environment: &Name, is_lost: bool) -> R
                 .hint("move to a new environment with `cfgctl env copy`");
             return Err(errors::refusal(Code::FailedPrecondition, message));
         }
+
         let envelope = ctx
             .secrets
             .masters(current_check(&state))
             .new_data_key(key.as_bytes())?;
-        let put = appended(&state, &key, &envelope);
-        ctx.check_quota(put.1.len()).await?;
-        if commit(ctx, &state, vec![put]).await? {
+        let (_, data_keys) = appended(&state, &key, &envelope);
+        ctx.check_quota(data_keys.len()).await?;
+        if commit(ctx, &state, vec![(&key, data_keys)]).await? {
             return Ok(());
         }
     }
@@ -108,6 +117,9 @@ pub async fn add_data_key(ctx: &Context, environment: &Name, is_lost: bool) -> R
 }
 
 /// Returns a state whose current master key this member and a majority have.
+///
+/// If no member supplies the key, a new one is created. That would leave the existing secrets unreadable, so once there
+/// are environments, it needs `is_lost`: the administrator's word that the recovery key is gone.
 pub async fn ensure_master(ctx: &Context, is_lost: bool) -> Result<Arc<State>, Status> {
     for _ in 0..MAX_PROPOSAL_ATTEMPTS {
         ctx.linearizable().await?;
@@ -116,15 +128,17 @@ pub async fn ensure_master(ctx: &Context, is_lost: bool) -> Result<Arc<State>, S
         if !is_held() {
             fetch(ctx).await?;
         }
+
         if is_held() {
             let holders = match ctx.secrets.rotation_warning(&state) {
                 Some(_) => Holders::of_rotation(ctx),
                 None => Holders::Majority,
             };
-            return await_holders(ctx, current_check(&state), holders)
-                .await
-                .map(|()| state);
-        } else if !is_lost && state.environments().next().is_some() {
+            await_holders(ctx, current_check(&state), holders).await?;
+            return Ok(state);
+        }
+
+        if !is_lost && state.environments().next().is_some() {
             return Err(locked());
         }
         create_master(ctx, &state).await?;
@@ -132,21 +146,25 @@ pub async fn ensure_master(ctx: &Context, is_lost: bool) -> Result<Arc<State>, S
     Err(contention())
 }
 
+/// Takes one step toward a new master key. The caller reads the state again to see whether the store has one.
 async fn create_master(ctx: &Context, state: &State) -> Result<(), Status> {
-    let named = &ctx.config.auth.master_keys;
-    let puts = if !named.is_empty() {
-        let check = named.check()?;
-        vec![appended(state, CHECKS_KEY, &check), (SAVED_KEY, check)]
-    } else {
-        check_distribution(ctx)?;
-        // Older members refuse this, and each attempt would otherwise leave a file.
-        if record(state, VERSION_KEY).is_none() {
-            return commit(ctx, state, Vec::new()).await.map(drop);
-        }
-        let new = MasterKeys::generate()?;
-        ctx.secrets.add(new.clone()).await?;
-        vec![appended(state, CHECKS_KEY, &new.check()?)]
-    };
+    // A key from `--master-key-file` is one that the administrator has saved.
+    let configured = &ctx.config.auth.master_keys;
+    if !configured.is_empty() {
+        let check = configured.check()?;
+        let puts = vec![appended(state, CHECKS_KEY, &check), (SAVED_KEY, check)];
+        return commit(ctx, state, puts).await.map(drop);
+    }
+
+    check_distribution(ctx)?;
+    // Older members refuse these commits, and each attempt would leave a key's file. So the first commit has no key.
+    if record(state, VERSION_KEY).is_none() {
+        return commit(ctx, state, Vec::new()).await.map(drop);
+    }
+
+    let generated = MasterKeys::generate()?;
+    ctx.secrets.add(generated.clone()).await?;
+    let puts = vec![appended(state, CHECKS_KEY, &generated.check()?)];
     commit(ctx, state, puts).await.map(drop)
 }
 
@@ -171,7 +189,8 @@ pub enum Holders {
 }
 
 impl Holders {
-    /// Without tokens, a member cannot fetch the key later, and its sites would fail with the next secret.
+    /// Returns who must have a key that replaces another. Without tokens that is everybody, because a member cannot
+    /// fetch the key later, and its sites would fail with the next secret.
     pub fn of_rotation(ctx: &Context) -> Holders {
         if ctx.config.node.is_some() {
             Holders::Majority
@@ -181,81 +200,90 @@ impl Holders {
     }
 }
 
+/// Waits until enough members report that they have the master key with this check.
 pub async fn await_holders(ctx: &Context, check: &[u8], wanted: Holders) -> Result<(), Status> {
-    let is_listed = |report: pb::MemberReport| report.master_checks.iter().any(|it| it == check);
-    let once_held = |member: MemberInfo| async move {
-        while member.id != ctx.member_id && !probe::ask_other(ctx, member.id).await.is_some_and(is_listed) {
+    let lists_key = |report: pb::MemberReport| report.master_checks.iter().any(|held| held == check);
+    let wait_until_held = |member: MemberInfo| async move {
+        while member.id != ctx.member_id && !probe::ask_other(ctx, member.id).await.is_some_and(lists_key) {
             sleep(POLL_PAUSE).await;
         }
         member
     };
-    let (patience, hint) = match ctx.config.node {
-        Some(_) => (
-            MAJORITY_TIMEOUT,
-            "check that they reach each other's client ports, and read their logs",
-        ),
-        None => (ANSWER_TIMEOUT, NAME_A_FILE),
+    let patience = if ctx.config.node.is_some() {
+        MAJORITY_TIMEOUT
+    } else {
+        ANSWER_TIMEOUT
     };
-    let (members, mut deadline) = (ctx.member.members(), Instant::now() + patience);
-    let counts = |member: &MemberInfo| matches!(wanted, Holders::All) || !member.is_learner;
-    let total = members.iter().filter(|it| counts(it)).count();
-    let (mut needed, lack) = match wanted {
-        Holders::Majority => (total / 2 + 1, "no majority of the members has the master key"),
-        Holders::All => (
-            total,
-            "the rotation has begun, but not every member runs with the new master key",
-        ),
+    let members = ctx.member.members();
+    let mut deadline = Instant::now() + patience;
+
+    let is_counted = |member: &MemberInfo| matches!(wanted, Holders::All) || !member.is_learner;
+    let total = members.iter().filter(|member| is_counted(member)).count();
+    let mut needed = match wanted {
+        Holders::Majority => total / 2 + 1,
+        Holders::All => total,
     };
-    let mut holders = FuturesUnordered::from_iter(members.into_iter().map(once_held));
+
+    let mut holders = FuturesUnordered::from_iter(members.into_iter().map(wait_until_held));
     while let Ok(Some(member)) = timeout_at(deadline, holders.next()).await {
-        needed = needed.saturating_sub(counts(&member).into());
+        if is_counted(&member) {
+            needed = needed.saturating_sub(1);
+        }
         if needed == 0 {
             deadline = deadline.min(Instant::now() + GRACE);
         }
     }
-    match needed {
-        0 => Ok(()),
-        _ => Err(errors::refusal(
-            Code::FailedPrecondition,
-            cause!("{lack}").hint(hint),
-        )),
+    if needed > 0 {
+        return Err(too_few_holders(ctx, wanted));
     }
+    Ok(())
 }
 
-/// Asks the other members for the master keys that this one lacks. Returns whether it has all.
-async fn fetch(ctx: &Context) -> Result<bool, Status> {
-    let missing = || ctx.secrets.missing(&ctx.member.state());
-    let ask = |member: MemberInfo| async move {
-        let endpoint = member.client_urls.first()?.strip_prefix("https://")?;
-        cfgstore_join::dial(endpoint).await.ok()?;
-        let client = enroll::client(endpoint, Folder::of_host(&ctx.config.data_dir).tls()).ok()?;
-        MasterKeys::parse(
-            client
-                .master_keys(&pb::MasterKeysRequest {})
-                .await
-                .ok()?
-                .content
-                .as_bytes(),
-        )
-        .ok()
+fn too_few_holders(ctx: &Context, wanted: Holders) -> Status {
+    let lack = match wanted {
+        Holders::Majority => "no majority of the members has the master key",
+        Holders::All => "the rotation has begun, but not every member runs with the new master key",
     };
-    let mut others = ctx.member.members();
-    others.retain(|it| it.id != ctx.member_id && ctx.config.node.is_some());
-    let mut answers = FuturesUnordered::from_iter(others.into_iter().map(ask));
-    while !missing().is_empty() {
+    let hint = if ctx.config.node.is_some() {
+        "check that they reach each other's client ports, and read their logs"
+    } else {
+        NAME_A_FILE
+    };
+    errors::refusal(Code::FailedPrecondition, cause!("{lack}").hint(hint))
+}
+
+/// Asks the other members for the master keys that this one lacks. Returns whether it has all of them afterwards.
+async fn fetch(ctx: &Context) -> Result<bool, Status> {
+    let missing_checks = || ctx.secrets.missing(&ctx.member.state());
+    let can_fetch = ctx.config.node.is_some();
+    let mut sources = ctx.member.members();
+    sources.retain(|member| can_fetch && member.id != ctx.member_id);
+
+    let mut answers = FuturesUnordered::from_iter(sources.into_iter().map(|member| fetch_from(ctx, member)));
+    while !missing_checks().is_empty() {
         let Ok(Some(answer)) = timeout(FETCH_TIMEOUT, answers.next()).await else {
             return Ok(false);
         };
-        ctx.secrets
-            .add(answer.unwrap_or_default().matching(&missing()))
-            .await?;
+        let found = answer.unwrap_or_default().matching(&missing_checks());
+        ctx.secrets.add(found).await?;
     }
     Ok(true)
 }
 
-/// Never returns.
+/// Returns the master keys of another member, or `None` after any failure.
+async fn fetch_from(ctx: &Context, member: MemberInfo) -> Option<MasterKeys> {
+    let endpoint = member.client_urls.first()?.strip_prefix("https://")?;
+    cfgstore_join::dial(endpoint).await.ok()?;
+    let client = enroll::client(endpoint, Folder::of_host(&ctx.config.data_dir).tls()).ok()?;
+    let file = client.master_keys(&pb::MasterKeysRequest {}).await.ok()?;
+    MasterKeys::parse(file.content.as_bytes()).ok()
+}
+
+/// Fetches missing master keys after each change of keys, and retries with growing pauses. It never returns.
 pub async fn keep_complete(ctx: Arc<Context>) {
-    let (mut changes, mut pause) = (ctx.secrets.changes.subscribe(), POLL_PAUSE);
+    let mut changes = ctx.secrets.changes.subscribe();
+    let mut pause = POLL_PAUSE;
+
     loop {
         let is_complete = fetch(&ctx).await.unwrap_or_else(|error| {
             tracing::warn!(

@@ -1,6 +1,9 @@
-//! Replaces the master key. The administrator has saved the new one before the first step, and a repeated call goes on:
+//! Replaces the master key, which encrypts the data keys of all environments, for `cfgctl env rotate --master FILE`.
 //!
-//! 1. This member saves the key, and commits its check. New data keys use it from then on.
+//! First [`propose`] returns the present keys with a new one, and the administrator saves them in the file. Then
+//! [`replace`] gets that file and takes three steps. If it is interrupted, another call with the same file continues.
+//!
+//! 1. This member saves the key, and commits the check by which members recognise it. New data keys use it from then on.
 //! 2. A majority fetches it, as [for the first key](super::keys).
 //! 3. Each environment gets a new data key. So does a deleted one, because it uses its keys again if its name returns.
 //!
@@ -17,14 +20,14 @@ use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::errors;
 use crate::secrets::{SAVED_KEY, current_check, value};
 
-/// The data keys of many environments would exceed one log entry.
+/// New data keys are committed in batches of this size, because those of many environments would exceed one log entry.
 const MAX_BATCH_BYTES: usize = 256 << 10;
 
 fn refusal(message: Message) -> Status {
     errors::refusal(Code::FailedPrecondition, message)
 }
 
-fn under_key_file() -> Status {
+fn key_comes_from_file() -> Status {
     refusal(cause!("this member takes its master key from --master-key-file, and nothing was changed").hint(
         "add a line from `openssl rand -base64 32` to that file, keep its other lines, and copy it to every member. \
          Restart them one by one, and repeat this command with that file",
@@ -44,7 +47,7 @@ fn check_limit(state: &State) -> Result<(), Status> {
 /// Returns the present keys and a new one, which no member keeps yet.
 pub async fn propose(ctx: &Context) -> Result<MasterKeys, Status> {
     if !ctx.config.auth.master_keys.is_empty() {
-        return Err(under_key_file());
+        return Err(key_comes_from_file());
     }
     check_distribution(ctx)?;
     let state = ensure_master(ctx, false).await?;
@@ -57,10 +60,11 @@ pub async fn propose(ctx: &Context) -> Result<MasterKeys, Status> {
 /// Runs the remaining steps for the keys of a saved file.
 pub async fn replace(ctx: &Context, state: &State, saved: MasterKeys) -> Result<(), Status> {
     let checks = value(state, CHECKS_KEY);
-    let lacks_key =
-        lines(checks).any(|it| saved.matching(it).is_empty() && !ctx.secrets.masters(it).is_empty());
+    let is_held_but_not_saved =
+        |check: &[u8]| saved.matching(check).is_empty() && !ctx.secrets.masters(check).is_empty();
+    let lacks_held_key = lines(checks).any(is_held_but_not_saved);
     let new = saved.except(checks);
-    if lacks_key || saved.matching(current_check(state)).is_empty() || new.len() > 1 {
+    if lacks_held_key || saved.matching(current_check(state)).is_empty() || new.len() > 1 {
         return Err(refusal(
             cause!(
                 "the file exists, and is not the present recovery key with one new key; nothing was changed"
@@ -68,15 +72,16 @@ pub async fn replace(ctx: &Context, state: &State, saved: MasterKeys) -> Result<
             .hint("name a new file"),
         ));
     }
-    // The member that began an earlier attempt may be gone.
-    ctx.secrets
-        .add(saved.matching(&ctx.secrets.missing(state)))
-        .await?;
+
+    // The member that began an earlier attempt may be gone, so the file supplies the keys that this member lacks.
+    let missing_here = saved.matching(&ctx.secrets.missing(state));
+    ctx.secrets.add(missing_here).await?;
+
     let puts = if !new.is_empty() {
         let check = adopt(ctx, state, new).await?;
         vec![appended(state, CHECKS_KEY, &check), (SAVED_KEY, check)]
     } else if !ctx.secrets.outdated_data_keys(state).is_empty() {
-        // The new version alone makes the other members fetch the key.
+        // An earlier attempt has committed the check. An empty commit makes the other members fetch the key.
         Vec::new()
     } else if ctx.config.auth.master_keys.is_empty() {
         return Err(refusal(
@@ -84,11 +89,12 @@ pub async fn replace(ctx: &Context, state: &State, saved: MasterKeys) -> Result<
                 .hint("to replace the key, name a new file"),
         ));
     } else {
-        return Err(under_key_file());
+        return Err(key_comes_from_file());
     };
     if !commit(ctx, state, puts).await? {
         return Err(contention());
     }
+
     renew_data_keys(ctx).await
 }
 
@@ -99,7 +105,7 @@ async fn adopt(ctx: &Context, state: &State, new: MasterKeys) -> Result<Vec<u8>,
     ctx.check_quota(check.len()).await?;
     if ctx.secrets.masters(&check).is_empty() {
         if !ctx.config.auth.master_keys.is_empty() {
-            return Err(under_key_file());
+            return Err(key_comes_from_file());
         }
         check_distribution(ctx)?;
         ctx.secrets.add(new).await?;
@@ -107,23 +113,27 @@ async fn adopt(ctx: &Context, state: &State, new: MasterKeys) -> Result<Vec<u8>,
     Ok(check)
 }
 
+/// Waits until enough members have the new master key, and then adds a data key under it to each record that lacks one.
 async fn renew_data_keys(ctx: &Context) -> Result<(), Status> {
     let check = current_check(&ctx.member.state()).to_vec();
     await_holders(ctx, &check, Holders::of_rotation(ctx)).await?;
+
     let mut conflicts = 0;
     loop {
         let state = ctx.member.state();
         if current_check(&state) != check || conflicts == MAX_PROPOSAL_ATTEMPTS {
             return Err(contention());
         }
+
         let outdated = ctx.secrets.outdated_data_keys(&state);
         let master = ctx.secrets.masters(&check);
-        let (mut puts, mut bytes) = (Vec::new(), 0);
+        let mut puts = Vec::new();
+        let mut batch_bytes = 0;
         for key in &outdated {
-            let put = appended(&state, key, &master.new_data_key(key.as_bytes())?);
-            bytes += key.len() + put.1.len();
-            puts.push(put);
-            if bytes > MAX_BATCH_BYTES {
+            let (key, data_keys) = appended(&state, key, &master.new_data_key(key.as_bytes())?);
+            batch_bytes += key.len() + data_keys.len();
+            puts.push((key, data_keys));
+            if batch_bytes > MAX_BATCH_BYTES {
                 break;
             }
         }

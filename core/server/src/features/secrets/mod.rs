@@ -1,4 +1,7 @@
-//! The `cfgstore.v1.Secrets` service, which manages the keys of environments and their grants.
+//! The `cfgstore.v1.Secrets` service, with which an administrator manages the encryption of environments.
+//!
+//! Its calls grant the rights to secrets, list who has them, and replace keys. They also hand out and take back the
+//! *recovery key*, which is a copy of the members' master keys. [`crate::secrets`] explains the kinds of keys.
 
 pub(crate) mod grants;
 mod keys;
@@ -57,14 +60,17 @@ pub(super) fn start(
     }
 }
 
+/// Signals each change of the encryption keys, the grants or the list of environments, so that hosts get their keys
+/// anew.
 async fn announce(ctx: Arc<Context>) {
-    let (mut applied, mut seen) = (ctx.member.applied(), Seen::default());
+    let mut applied = ctx.member.applied();
+    let mut seen_keys = Seen::default();
     let mut redaction = None;
     applied.mark_changed();
     while applied.changed().await.is_ok() {
-        // Agents learn of a redaction from the report that has their keys.
-        let before = std::mem::replace(&mut redaction, ctx.member.state().last_redaction());
-        if seen.has_changed(&ctx.member.state()) || before != redaction {
+        // Agents learn of a redaction from the report that has their keys, so a new redaction counts as a change too.
+        let former_redaction = std::mem::replace(&mut redaction, ctx.member.state().last_redaction());
+        if seen_keys.has_changed(&ctx.member.state()) || former_redaction != redaction {
             ctx.secrets.changes.send_replace(());
         }
         sleep(ANNOUNCE_PAUSE).await;
@@ -84,13 +90,18 @@ pub(super) fn declared(state: &State, name: &str) -> Result<Name, Status> {
 
 /// The gRPC methods.
 impl SecretsService {
+    /// Gives or revokes grants, if the request has any, and returns the resulting ones.
     pub async fn grant(&self, request: Request<pb::GrantSecretsRequest>) -> Reply<pb::GrantSecretsResponse> {
-        let (state, asked) = (self.admit(&request).await?, request.get_ref());
-        // Grants outlive their environment, like the permissions on its prefix.
+        let state = self.admit(&request).await?;
+        let asked = request.get_ref();
+
+        // Grants outlive their environment, like the permissions on its prefix. So they can be revoked after its
+        // deletion.
         let environment: Name = asked.environment.parse().map_err(refusal)?;
         if !asked.revoke || grants::list(state.auth(), &environment) == pb::SecretGrants::default() {
             declared(&state, &asked.environment)?;
         }
+
         if let Some(wanted) = &asked.grants {
             let verb = if asked.revoke { "revoke" } else { "grant" };
             request.describe(|_| format!("environment {environment}, {verb} {wanted:?}"));
@@ -101,15 +112,11 @@ impl SecretsService {
                 grants::check_revoked(self.ctx.member.state().auth(), &environment, wanted)?;
             }
         }
-        let revoked = asked
-            .grants
-            .iter()
-            .filter(|_| asked.revoke)
-            .flat_map(|it| &it.agents);
-        let mut linking_hosts = Vec::from_iter(
-            revoked.filter_map(|it| Some(it.strip_prefix(cfgstore_join::HOST_USER_PREFIX)?.to_owned())),
-        );
-        linking_hosts.retain(|it| self.hosts.linked_on(it).contains(&environment.to_string()));
+
+        let linking_hosts = match &asked.grants {
+            Some(revoked) if asked.revoke => self.hosts_that_link(&revoked.agents, &environment),
+            _ => Vec::new(),
+        };
         Ok(Response::new(pb::GrantSecretsResponse {
             linking_hosts,
             header: self.header(&request).await,
@@ -117,6 +124,7 @@ impl SecretsService {
         }))
     }
 
+    /// Gives an environment a new data key.
     pub async fn rotate(&self, request: Request<pb::RotateDataKeyRequest>) -> Reply<pb::SecretsResponse> {
         let state = self.admit(&request).await?;
         let environment = declared(&state, &request.get_ref().environment)?;
@@ -130,10 +138,8 @@ impl SecretsService {
         request: Request<pb::MasterKeysRequest>,
     ) -> Reply<pb::MasterKeysFile> {
         self.admit(&request).await?;
-        let content = self
-            .ctx
-            .secrets
-            .export(&*keys::ensure_master(&self.ctx, false).await?);
+        let state = keys::ensure_master(&self.ctx, false).await?;
+        let content = self.ctx.secrets.export(&state);
         self.hand_out(&request, content).await
     }
 
@@ -156,43 +162,50 @@ impl SecretsService {
         self.respond(&request, &state).await
     }
 
+    /// Lists everybody who can read an environment's secrets.
     pub async fn readers(&self, request: Request<pb::ListReadersRequest>) -> Reply<pb::SecretReaders> {
         let state = self.admit(&request).await?;
         let environment = declared(&state, &request.get_ref().environment)?;
-        let (ctx, hosts) = (self.ctx.clone(), self.hosts.clone());
+        let ctx = self.ctx.clone();
+        let hosts = self.hosts.clone();
         let list = move || {
-            bounded(
-                readers::list(
-                    &ctx,
-                    &state,
-                    &environment,
-                    &hosts.with_local_readers(Instant::now()),
-                ),
-                true,
-            )
+            let reports = hosts.with_local_readers(Instant::now());
+            bounded(readers::list(&ctx, &state, &environment, &reports), true)
         };
         self.ctx.short_work.run(list).await?
     }
 
+    /// Takes the master keys that this member lacks from a recovery key, for example after a restore.
     pub async fn unlock(&self, request: Request<pb::MasterKeysFile>) -> Reply<pb::SecretsResponse> {
-        let (ctx, state) = (&self.ctx, self.admit(&request).await?);
+        let ctx = &self.ctx;
+        let state = self.admit(&request).await?;
         let given = MasterKeys::parse(request.get_ref().content.as_bytes()).unwrap_or_default();
         if given.matching(value(&state, CHECKS_KEY)).is_empty() {
             let message = cause!("this is not the recovery key of this store, and nothing was changed")
                 .hint("use the file that `cfgctl env recovery-key` wrote for it");
             return Err(errors::refusal(Code::InvalidArgument, message));
         }
-        let found = given.matching(&ctx.secrets.missing(&state));
-        ctx.secrets.add(found.clone()).await?;
-        // A key that turns up after its loss is missing from the file that was saved meanwhile.
-        let mut held = lines(value(&state, CHECKS_KEY)).filter(|it| !ctx.secrets.masters(it).is_empty());
+
+        let recovered = given.matching(&ctx.secrets.missing(&state));
+        ctx.secrets.add(recovered.clone()).await?;
+
+        // The store notes whether the administrator has a complete recovery key.
         let check = current_check(&state);
-        let saved = match held.all(|it| !given.matching(it).is_empty()) {
-            true => (!given.matching(check).is_empty()).then(|| (SAVED_KEY, check.to_vec())),
-            false => (!found.is_empty()).then(|| (SAVED_KEY, Vec::new())),
+        let is_given = |check: &[u8]| !given.matching(check).is_empty();
+        let mut held_checks =
+            lines(value(&state, CHECKS_KEY)).filter(|check| !ctx.secrets.masters(check).is_empty());
+        let has_all_held_keys = held_checks.all(is_given);
+        let puts = if has_all_held_keys && is_given(check) {
+            vec![(SAVED_KEY, check.to_vec())]
+        } else if !has_all_held_keys && !recovered.is_empty() {
+            // A key that turns up after its loss is missing from the file that was saved meanwhile.
+            vec![(SAVED_KEY, Vec::new())]
+        } else {
+            Vec::new()
         };
-        // The new version also makes the other members fetch the key.
-        if !keys::commit(ctx, &state, Vec::from_iter(saved)).await? {
+
+        // Even without puts, the commit makes the other members fetch the key.
+        if !keys::commit(ctx, &state, puts).await? {
             return Err(keys::contention());
         }
         self.respond(&request, &state).await
@@ -200,6 +213,8 @@ impl SecretsService {
 }
 
 impl SecretsService {
+    /// Returns the present state if the caller may manage keys. It must be root, and local while authentication is
+    /// disabled.
     async fn admit<T>(&self, request: &Request<T>) -> Result<Arc<State>, Status> {
         let state = self.ctx.read_as_root(&request.caller()).await?;
         if state.auth().is_enabled() || is_local(&request.caller()) {
@@ -211,22 +226,28 @@ impl SecretsService {
         Err(errors::refusal(Code::PermissionDenied, message))
     }
 
-    /// The recovery key opens every secret, so it counts as a reveal.
+    /// Returns those hosts among some users that have a site linked to the environment.
+    fn hosts_that_link(&self, users: &[String], environment: &Name) -> Vec<String> {
+        users
+            .iter()
+            .filter_map(|user| user.strip_prefix(cfgstore_join::HOST_USER_PREFIX))
+            .filter(|host| self.hosts.linked_on(host).contains(&environment.to_string()))
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// Responds with a recovery key. That opens every secret, so it is recorded as a reveal.
     async fn hand_out<T>(&self, request: &Request<T>, content: String) -> Reply<pb::MasterKeysFile> {
-        let revision = self.ctx.member.state().revision();
-        self.reveals
-            .record(
-                &request.caller(),
-                Reveal {
-                    revision,
-                    ..Reveal::default()
-                },
-            )
-            .await;
+        let reveal = Reveal {
+            revision: self.ctx.member.state().revision(),
+            ..Reveal::default()
+        };
+        self.reveals.record(&request.caller(), reveal).await;
         Ok(Response::new(pb::MasterKeysFile { content }))
     }
 
-    /// A host has the keys when a call over its socket returns.
+    /// Returns the header of a response. A call over the local socket first waits until this host's mirror has the
+    /// keys.
     async fn header<T>(&self, request: &Request<T>) -> Option<ResponseHeader> {
         let header = self.ctx.current_header();
         if request.peer.is_unix {

@@ -1,4 +1,8 @@
-//! Lists everybody who can read an environment's secrets, by asking the functions that decide each access.
+//! Lists everybody who can read an environment's secrets, so that an administrator can audit them.
+//!
+//! Beside administrators and members, these are the unix users that each host has reported, and the tokens and
+//! invitations with which somebody could still get access. The list asks the same functions that decide each real
+//! access.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,75 +20,119 @@ use crate::features::join::records::Records;
 use crate::features::status::processes::Processes;
 use crate::secrets::grants::{Grant, group_may_read, is_granted_reveal, is_offered, member_decrypts};
 
+/// `entries` has the last report of each host.
 pub fn list(ctx: &Context, state: &State, environment: &Name, entries: &[Arc<Entry>]) -> pb::SecretReaders {
     let auth = state.auth();
     let gives_secrets = |roles: &[String]| {
-        roles.iter().any(|it| it == ROOT)
-            || [Grant::Decrypt, Grant::Reveal]
-                .iter()
-                .any(|it| it.is_held(auth, roles, environment))
+        roles.iter().any(|role| role == ROOT)
+            || Grant::Decrypt.is_held(auth, roles, environment)
+            || Grant::Reveal.is_held(auth, roles, environment)
     };
-    let records = Records::of(state);
-    let tokens = records.tokens.iter().filter(|(_, token)| {
-        token.check_usable().is_ok()
-            && match token.kind {
-                Kind::Member => true,
-                Kind::Host => gives_secrets(&token.roles),
-                Kind::User => {
-                    token.admits_logins(state)
-                        && auth.user(&token.user).is_some_and(|it| gives_secrets(&it.roles))
-                }
-            }
-    });
-    let mut invited = invitations::newest_first(state, ctx.cluster_id());
-    invited.retain(|it| it.stage == Stage::Open && gives_secrets(&it.roles));
-    let members = BTreeSet::from_iter(
-        ctx.member
-            .members()
-            .into_iter()
-            .map(|it| match it.name.is_empty() {
-                true => format!("{:x}", it.id),
-                false => it.name,
-            }),
-    );
 
-    let granted = records
-        .nodes()
-        .filter(|(_, it)| gives_secrets(&Vec::from_iter(it.roles(state))));
-    let mut unreported = BTreeSet::from_iter(granted.map(|(_, it)| it.name.clone()).chain(members.clone()));
-    let (mut unix_users, mut incomplete) = (Vec::new(), Vec::new());
-    let processes = Processes::new(ctx, entries);
-    for entry in entries
+    // Whoever has one of these tokens or invitations can become a reader.
+    let records = Records::of(state);
+    let tokens = records
+        .tokens
         .iter()
-        .filter(|it| processes.state(it) != HostState::Replaced)
-    {
-        let host = Host::of(ctx, state, environment, entry);
-        unix_users.extend(host.readers());
-        let is_live = !matches!(processes.state(entry), HostState::Silent | HostState::Stopped);
-        if is_live && entry.report.local_readers.as_ref().is_some_and(|it| !it.is_cut) {
-            unreported.remove(&host.name);
-        } else if entry.user.is_some() && host.has_keys() {
-            incomplete.push(host.name);
-        }
-    }
-    unreported.extend(incomplete);
-    unix_users.sort_by(|one, other| one.host.cmp(&other.host));
+        .filter(|(_, token)| token.check_usable().is_ok())
+        .filter(|(_, token)| match token.kind {
+            Kind::Member => true,
+            Kind::Host => gives_secrets(&token.roles),
+            Kind::User => {
+                token.admits_logins(state)
+                    && auth
+                        .user(&token.user)
+                        .is_some_and(|user| gives_secrets(&user.roles))
+            }
+        });
+    let mut invited = invitations::newest_first(state, ctx.cluster_id());
+    invited.retain(|invitation| invitation.stage == Stage::Open && gives_secrets(&invitation.roles));
+
+    // Each member and each host with a grant should report its unix users.
+    let members = member_names(ctx);
+    let granted_hosts = records
+        .nodes()
+        .filter(|(_, node)| gives_secrets(&Vec::from_iter(node.roles(state))))
+        .map(|(_, node)| node.name.clone());
+    let expected_hosts = granted_hosts.chain(members.clone()).collect();
+    let on_hosts = readers_on_hosts(ctx, state, environment, entries, expected_hosts);
+
+    let administrators = auth
+        .users()
+        .filter(|(_, user)| auth.is_enabled() && user.has_role(ROOT))
+        .map(|(name, _)| name.to_owned());
     pb::SecretReaders {
-        administrators: auth
-            .users()
-            .filter(|it| auth.is_enabled() && it.1.has_role(ROOT))
-            .map(|it| it.0.to_owned())
-            .collect(),
+        administrators: administrators.collect(),
         members: members.into_iter().collect(),
-        unix_users,
+        unix_users: on_hosts.unix_users,
         tokens: tokens.map(|(id, token)| token.info(id)).collect(),
         invitations: invited.into_iter().map(invitations::Record::into_wire).collect(),
-        unreported_hosts: unreported.into_iter().collect(),
+        unreported_hosts: on_hosts.unreported_hosts.into_iter().collect(),
+    }
+}
+
+/// A member that has no name yet goes by its id.
+fn member_names(ctx: &Context) -> BTreeSet<String> {
+    let members = ctx.member.members().into_iter();
+    members
+        .map(|member| {
+            if member.name.is_empty() {
+                format!("{:x}", member.id)
+            } else {
+                member.name
+            }
+        })
+        .collect()
+}
+
+struct ReadersOnHosts {
+    unix_users: Vec<pb::UnixReader>,
+    /// The hosts that may have further readers, because they have sent no recent and complete list.
+    unreported_hosts: BTreeSet<String>,
+}
+
+fn readers_on_hosts(
+    ctx: &Context,
+    state: &State,
+    environment: &Name,
+    entries: &[Arc<Entry>],
+    expected_hosts: BTreeSet<String>,
+) -> ReadersOnHosts {
+    let mut unix_users = Vec::new();
+    let mut unreported_hosts = expected_hosts;
+    let mut incomplete_hosts = Vec::new();
+    let processes = Processes::new(ctx, entries);
+    for entry in entries {
+        if processes.state(entry) == HostState::Replaced {
+            continue;
+        }
+        let host = ReportedHost::of(ctx, state, environment, entry);
+        unix_users.extend(host.readers());
+
+        let is_live = !matches!(processes.state(entry), HostState::Silent | HostState::Stopped);
+        let lists_all_readers = entry
+            .report
+            .local_readers
+            .as_ref()
+            .is_some_and(|readers| !readers.is_cut);
+        if is_live && lists_all_readers {
+            unreported_hosts.remove(&host.name);
+        } else if entry.user.is_some() && host.has_keys() {
+            incomplete_hosts.push(host.name);
+        }
+    }
+
+    // If several processes report under one name, a complete list must not hide an incomplete one.
+    unreported_hosts.extend(incomplete_hosts);
+    unix_users.sort_by(|one, other| one.host.cmp(&other.host));
+    ReadersOnHosts {
+        unix_users,
+        unreported_hosts,
     }
 }
 
 /// A member or an agent, as it has reported itself.
-struct Host<'a> {
+struct ReportedHost<'a> {
     state: &'a State,
     environment: &'a Name,
     name: String,
@@ -94,33 +142,40 @@ struct Host<'a> {
     local: pb::LocalReaders,
 }
 
-impl<'a> Host<'a> {
-    fn of(ctx: &Context, state: &'a State, environment: &'a Name, entry: &Entry) -> Host<'a> {
+impl<'a> ReportedHost<'a> {
+    fn of(ctx: &Context, state: &'a State, environment: &'a Name, entry: &Entry) -> ReportedHost<'a> {
         let local = entry.report.local_readers.clone().unwrap_or_default();
         let is_member = entry.user.is_none() && !local.member.is_empty();
-        // A host could report another's name, but it cannot use another's certificate.
-        let joined = entry
+
+        // A host could report another's name, but it cannot use another's certificate. So its user's name counts first.
+        let certified_name = entry
             .user
             .as_ref()
-            .and_then(|it| it.strip_prefix(HOST_USER_PREFIX));
+            .and_then(|user| user.strip_prefix(HOST_USER_PREFIX));
         let name = if is_member {
-            &local.member
+            local.member.clone()
         } else {
-            joined.unwrap_or(&entry.report.name)
-        }
-        .to_owned();
-        let of_member = (is_member && ctx.config.node.is_some()).then(|| format!("{HOST_USER_PREFIX}{name}"));
-        Host {
+            certified_name.unwrap_or(&entry.report.name).to_owned()
+        };
+
+        // A member reports without a user. In a cluster with tokens, its programs act as the user of its host.
+        let user = if is_member && ctx.config.node.is_some() {
+            Some(format!("{HOST_USER_PREFIX}{name}"))
+        } else {
+            entry.user.clone()
+        };
+        ReportedHost {
             state,
             environment,
             name,
-            user: of_member.or_else(|| entry.user.clone()),
+            user,
             is_member,
             local,
         }
     }
 
-    /// Returns whether its main mirror has the keys.
+    /// Returns whether the host's main mirror, which its processes read unless an access rule applies, has the data
+    /// keys.
     fn has_keys(&self) -> bool {
         let auth = self.state.auth();
         if self.is_member {
@@ -141,13 +196,18 @@ impl<'a> Host<'a> {
         }
     }
 
+    /// Returns whether a unix user or group on this host gets the data keys.
     fn decrypts(&self, reader: &pb::LocalReader) -> bool {
         let auth = self.state.auth();
+        // A member's own unix user can read the master key.
         if reader.kind() == ReaderKind::Owner {
             return self.is_member || self.has_keys();
-        } else if reader.roles.is_empty() {
+        }
+        // A reader without an access rule uses the main mirror.
+        if reader.roles.is_empty() {
             return self.has_keys() && (!self.is_member || group_may_read(auth, self.user.as_deref()));
         }
+
         let gets_keys = |role: &String| {
             let needs_keys_of_host = !self.is_member || SiteRole::parse(role).is_some();
             is_offered(auth, role, self.environment, auth.is_enabled())
@@ -157,6 +217,7 @@ impl<'a> Host<'a> {
         reader.roles.iter().any(gets_keys)
     }
 
+    /// Returns the unix users and groups that decrypt the secrets, or that may ask a member to reveal them.
     fn readers(&self) -> impl Iterator<Item = pb::UnixReader> {
         self.local.readers.iter().filter_map(|reader| {
             let decrypts = self.decrypts(reader);

@@ -1,0 +1,207 @@
+//! Puts the refusals and warnings of the `Environments` service into sentences. Nothing here decides anything.
+
+use cfgstore_client::cause;
+use cfgstore_client::environment::Name;
+use cfgstore_common::listed;
+use cfgstore_proto::ErrorCode;
+use tonic::{Code, Status};
+
+use crate::errors;
+
+const LOOK_AGAIN: &str = "look at its present value, and try again";
+
+/// Why an environment cannot be created, or cannot change the reserved names that it allows.
+pub enum DeclarationRefusal<'a> {
+    FolderHasKeys {
+        environment: &'a Name,
+    },
+    TooManyEnvironments {
+        limit: usize,
+    },
+    /// A variable still has a name that is no longer to be allowed.
+    NameInUse {
+        name: &'a str,
+    },
+    TooManyAllowedNames {
+        limit: usize,
+    },
+}
+
+impl From<DeclarationRefusal<'_>> for Status {
+    fn from(refusal: DeclarationRefusal<'_>) -> Status {
+        let message = match refusal {
+            DeclarationRefusal::FolderHasKeys { environment } => {
+                let folder = environment.folder();
+                cause!("{environment} cannot become an environment, because keys exist below {folder}")
+                    .hint("move them, or choose another name")
+            }
+            DeclarationRefusal::TooManyEnvironments { limit } => {
+                cause!("a store has at most {limit} environments").hint("remove one with `cfgctl env delete`")
+            }
+            DeclarationRefusal::NameInUse { name } => {
+                cause!("{name} is in use").hint("first run `cfgctl env unset`")
+            }
+            DeclarationRefusal::TooManyAllowedNames { limit } => {
+                cause!("an environment allows at most {limit} reserved names")
+                    .hint("remove one with `cfgctl env allow --remove`")
+            }
+        };
+        errors::refusal(Code::InvalidArgument, message)
+    }
+}
+
+/// Why a write of variables changes nothing.
+pub enum WriteRefusal<'a> {
+    NoVariables,
+    /// The request names a variable twice, or has both or neither of a value and a deletion.
+    AmbiguousVariable {
+        name: &'a str,
+    },
+    CreationNeedsRoot {
+        environment: &'a Name,
+    },
+    /// The variable is no longer as the caller saw it.
+    VariableChanged {
+        environment: &'a Name,
+        name: &'a str,
+    },
+    /// An import would encrypt a plain variable, for a caller who may not see secrets.
+    WouldBecomeSecret {
+        name: &'a str,
+    },
+    /// Both the files and the store have changed these variables since the last import.
+    ImportConflicts {
+        environment: &'a Name,
+        names: &'a [String],
+    },
+    RefersToLeftOut {
+        name: &'a str,
+        target: &'a str,
+    },
+    TooManyOtherKeys {
+        limit: usize,
+    },
+    /// A key that is to change together with the variables may not.
+    OtherKey {
+        environment: &'a Name,
+        key: &'a [u8],
+        fault: OtherKeyFault,
+    },
+    /// A key on which the caller bases the write is no longer as the caller saw it.
+    BaseChanged {
+        key: &'a [u8],
+    },
+}
+
+pub enum OtherKeyFault {
+    OutsideEnvironment,
+    Repeated,
+    Declaration,
+    Leased,
+}
+
+impl From<WriteRefusal<'_>> for Status {
+    fn from(refusal: WriteRefusal<'_>) -> Status {
+        let invalid = |message| errors::refusal(Code::InvalidArgument, message);
+        let changed =
+            |message| ErrorCode::KeyChanged.attach(errors::refusal(Code::FailedPrecondition, message));
+        match refusal {
+            WriteRefusal::NoVariables => invalid(cause!("there are no variables to write")),
+            WriteRefusal::AmbiguousVariable { name } => {
+                invalid(cause!("{name} needs exactly one value or deletion"))
+            }
+            WriteRefusal::CreationNeedsRoot { environment } => {
+                let hint = format!("have an administrator run `cfgctl env create {environment}`");
+                let message = cause!(
+                    "the environment {environment} does not exist, and creating it needs the root role"
+                );
+                errors::refusal(Code::PermissionDenied, message.hint(hint))
+            }
+            WriteRefusal::VariableChanged { environment, name } => {
+                changed(cause!("{name} has changed in {environment} meanwhile").hint(LOOK_AGAIN))
+            }
+            WriteRefusal::WouldBecomeSecret { name } => {
+                let message = cause!(
+                    "nothing is imported, because {name} looks like a secret, and your later imports could not change it once it is encrypted"
+                );
+                invalid(message.hint(format!("add --plain {name} or --secret {name}")))
+            }
+            WriteRefusal::ImportConflicts { environment, names } => {
+                let names = listed(names.to_vec());
+                changed(
+                    cause!(
+                        "nothing is imported, because the files and {environment} have both changed: {names}"
+                    )
+                    .hint("keep a stored value with --except NAME, or take the files' with --overwrite"),
+                )
+            }
+            WriteRefusal::RefersToLeftOut { name, target } => {
+                let message = cause!(
+                    "nothing is imported, because {name} refers to {target}, which an earlier import left out"
+                );
+                invalid(message.hint(format!(
+                    "leave its line to the application with --except {name}, and `cfgctl env unset` if it is stored"
+                )))
+            }
+            WriteRefusal::TooManyOtherKeys { limit } => invalid(cause!(
+                "a write has at most {limit} other keys, and as many bases"
+            )),
+            WriteRefusal::OtherKey {
+                environment,
+                key,
+                fault,
+            } => {
+                let problem = match fault {
+                    OtherKeyFault::OutsideEnvironment => "does not belong to it",
+                    OtherKeyFault::Repeated => "would change twice",
+                    OtherKeyFault::Declaration => "would declare an environment",
+                    OtherKeyFault::Leased => "has a lease",
+                };
+                invalid(cause!(
+                    "nothing is written in {environment}, because {} {problem}",
+                    key.escape_ascii()
+                ))
+            }
+            WriteRefusal::BaseChanged { key } => {
+                changed(cause!("{} has changed meanwhile", key.escape_ascii()).hint(LOOK_AGAIN))
+            }
+        }
+    }
+}
+
+/// What the reviewer of a change set should know, beside the warnings about single values.
+pub enum ReviewWarning<'a> {
+    TooLargeToCheck {
+        environment: &'a Name,
+    },
+    Overridden {
+        environment: &'a Name,
+        hosts: Vec<String>,
+    },
+    Undecryptable {
+        name: &'a str,
+    },
+    LeftOutByImport {
+        name: &'a str,
+    },
+}
+
+impl ReviewWarning<'_> {
+    pub fn into_text(self) -> String {
+        match self {
+            ReviewWarning::TooLargeToCheck { environment } => format!(
+                "this change set is too large to check the variables of {environment}; propose each environment by itself"
+            ),
+            ReviewWarning::Overridden { environment, hosts } => format!(
+                "an override outranks this on {}; run `sudo cfgctl env override {environment} --remove` there",
+                listed(hosts)
+            ),
+            ReviewWarning::Undecryptable { name } => format!(
+                "the new value of {name} cannot be decrypted, and so was not checked for mistakes; see `cfgctl status`"
+            ),
+            ReviewWarning::LeftOutByImport { name } => {
+                format!("an import has left out {name}, so the application may get its value from elsewhere")
+            }
+        }
+    }
+}
