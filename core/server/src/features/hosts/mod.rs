@@ -1,4 +1,7 @@
-//! The `cfgstore.v1.Hosts` service, which knows the revision that each host shows.
+//! The `cfgstore.v1.Hosts` service, which knows the revision of the store that each application host shows.
+//!
+//! The agent of each host sends a report every few seconds. With those, a client can wait until its write has reached
+//! all hosts. While one waits, the member *prompts* its agents to report as soon as they have that revision.
 //!
 //! Reports change neither the store nor the log: members keep them in memory and share a [`roster`]. A member
 //! that may be missing hosts says so, because a client must not take that for success.
@@ -34,10 +37,10 @@ use crate::host::report::HostIdentity;
 use crate::host::usage::{Gist, gist};
 use crate::tasks::Tasks;
 use availability::Availability;
-use roster::Urgent;
+use roster::UrgentReports;
 pub(super) use table::Entry;
 use table::Table;
-use traffic::Traffic;
+use traffic::ClusterTraffic;
 
 /// Bounds the decoding of a message. It allows for two keys of the maximum length.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 2 * cfgstore_client::MAX_KEY_BYTES + (16 << 10);
@@ -50,8 +53,8 @@ pub(crate) struct Hosts {
     mirror: Mirror,
     pub(super) own: HostIdentity,
     table: Mutex<Table>,
-    traffic: Mutex<Traffic>,
-    urgent: Urgent,
+    traffic: Mutex<ClusterTraffic>,
+    urgent: UrgentReports,
     /// The highest revision that a client has waited for.
     awaited: watch::Sender<i64>,
     availability: Mutex<Availability>,
@@ -63,8 +66,8 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         mirror: mirror.clone(),
         own: HostIdentity::new(&ctx.config.data_dir, ctx.config.node.as_ref(), &ctx.config.name),
         table: Mutex::default(),
-        traffic: Mutex::new(Traffic::new(last_step())),
-        urgent: Urgent::default(),
+        traffic: Mutex::new(ClusterTraffic::new(last_step())),
+        urgent: UrgentReports::default(),
         awaited: watch::Sender::new(0),
         availability: Mutex::default(),
     });
@@ -75,6 +78,7 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
 
 /// The gRPC methods.
 impl Hosts {
+    /// Receives the reports of one agent, and responds with the prompts for it.
     pub async fn report(
         self: &Arc<Self>,
         request: Request<Streaming<pb::HostReport>>,
@@ -84,7 +88,8 @@ impl Hosts {
         if call.caller.roles.is_some() {
             return Err(errors::of_auth(AuthError::PermissionDenied));
         }
-        let mut session = Session {
+
+        let mut session = AgentSession {
             hosts: self.clone(),
             user: call.caller.user.clone(),
             reports: request.into_inner(),
@@ -94,24 +99,30 @@ impl Hosts {
         };
         let guard = Guard::new(&self.ctx, call, |_| Ok(())).await?;
         guard.run(session.receive()).await??;
-        let prompts = stream::try_unfold((session, None), |(mut session, last)| async move {
-            let next = session.next_prompt(last).await;
-            session.prompted = next.as_ref().ok().copied().flatten();
-            next.map(|next| next.map(|revision| (pb::ReportPrompt { revision }, (session, Some(revision)))))
+
+        let prompts = stream::try_unfold((session, None), |(mut session, last_prompt)| async move {
+            let Some(revision) = session.next_prompt(last_prompt).await? else {
+                return Ok(None);
+            };
+            session.prompted = Some(revision);
+            Ok(Some((pb::ReportPrompt { revision }, (session, Some(revision)))))
         });
         Ok(Response::new(guard.stream(prompts.boxed())))
     }
 
+    /// Returns the whole reports of all hosts, which only root may see.
     pub async fn list(&self, request: Request<pb::ListHostsRequest>) -> Reply<pb::HostsResponse> {
         self.ctx.serializable_as_root(&request.call().caller).await?;
         if let Some(own) = self.own_entry(Instant::now()) {
-            self.count(&own);
+            self.count_traffic(&own);
         }
         let traffic = self.traffic.lock().ignore_poison().sums(last_step());
         self.respond(traffic, true, |entry| Some(entry.report.clone()))
             .await
     }
 
+    /// Returns the revision of each host that reads some keys, for a caller who may write those keys and waits for
+    /// `revision`.
     pub async fn check(&self, request: Request<pb::CheckHostsRequest>) -> Reply<pb::HostsResponse> {
         let call = request.call();
         let pb::CheckHostsRequest {
@@ -127,16 +138,18 @@ impl Hosts {
                 access.check_write(KeyRange::new(&key, &range_end))
             })
             .await?;
+
         self.prompt(revision.min(state.revision()));
         if self.relays() && revision > 0 {
             self.urgent.checked.notify_one();
         }
-        let mut readers = HashMap::new();
+
+        let mut is_reader_by_user = HashMap::new();
         self.respond(None, with_states, move |entry| {
-            let is_reader = readers
+            let is_reader = is_reader_by_user
                 .entry(entry.user.clone())
                 .or_insert_with(|| may_read_any(&state, entry.user.clone(), KeyRange::new(&key, &range_end)));
-            is_reader.then(|| entry.summary())
+            if *is_reader { Some(entry.summary()) } else { None }
         })
         .await
     }
@@ -147,24 +160,29 @@ impl Hosts {
     pub(super) fn entries(&self, now: Instant) -> Vec<Arc<Entry>> {
         let mut entries = self.table.lock().ignore_poison().entries(now);
         if self.ctx.config.node.is_some() {
-            // Nothing should wait for a machine after `cluster remove`.
-            let (state, members) = (self.ctx.member.state(), self.ctx.member.members());
+            // Nothing should wait for a machine after `cfgctl cluster remove`, which takes away its user or membership.
+            let state = self.ctx.member.state();
+            let members = self.ctx.member.members();
             entries.retain(|entry| match &entry.user {
                 Some(user) => !user.starts_with(HOST_USER_PREFIX) || state.auth().user(user).is_some(),
-                None => !state.auth().is_enabled() || members.iter().any(|it| it.name == entry.report.name),
+                None => {
+                    !state.auth().is_enabled()
+                        || members.iter().any(|member| member.name == entry.report.name)
+                }
             });
         }
         entries.extend(self.own_entry(now).map(Arc::new));
         entries
     }
 
-    /// Like [`Hosts::entries`], with all present readers of this member's own host. This blocks.
+    /// Like [`Hosts::entries`], but the report of this member's own host lists all unix users that now read from it.
+    /// This blocks, because it looks up accounts.
     pub(super) fn with_local_readers(&self, now: Instant) -> Vec<Arc<Entry>> {
         self.mirror.look_up_accounts();
         let mut own = self.own.report(&self.mirror);
         own.local_readers = self.own.local_readers(&self.mirror);
         let mut entries = self.entries(now);
-        entries.retain(|it| it.user.is_some() || it.report.instance != own.instance);
+        entries.retain(|entry| entry.user.is_some() || entry.report.instance != own.instance);
         entries.push(Arc::new(Entry::new(None, own, now)));
         entries
     }
@@ -173,48 +191,46 @@ impl Hosts {
     pub(super) fn linked_on(&self, name: &str) -> Vec<String> {
         let entries = self.entries(Instant::now());
         let processes = Processes::new(&self.ctx, &entries);
-        let newest = processes.of_node(name).iter().max_by_key(|it| it.received);
+        let newest = processes.of_node(name).iter().max_by_key(|entry| entry.received);
         let used = newest
-            .and_then(|it| it.report.usage.as_ref())
-            .map_or(&[][..], |it| &it.environments);
+            .and_then(|entry| entry.report.usage.as_ref())
+            .map_or(&[][..], |usage| &usage.environments);
+
+        // A report names an environment only by its hash.
         let state = self.ctx.member.state();
         let linked = state
             .environments()
-            .filter(|name| used.iter().any(|it| Tag(it.tag) == Tag::of(name)));
+            .filter(|environment| used.iter().any(|usage| Tag(usage.tag) == Tag::of(environment)));
         linked.map(ToString::to_string).collect()
     }
 
-    /// Names the hosts that override one of some variables, or may do so.
+    /// Names the hosts on which a local override replaces one of the wanted variables, or may do so.
     pub(super) fn overriding(
         &self,
         environment: &cfgstore_client::environment::Name,
         is_wanted: impl Fn(&str) -> bool,
     ) -> Vec<String> {
-        const MAX_HOSTS: usize = 100;
+        const MAX_NAMED_HOSTS: usize = 100;
+        // An override without names may concern any variable.
+        let is_relevant = |local: &pb::HostOverride| {
+            local.environment == environment.as_str()
+                && (local.names.is_empty() || local.names.iter().any(|name| is_wanted(name)))
+        };
         let mut entries = self.entries(Instant::now());
-        entries.retain(|entry| {
-            let mut own = entry
-                .report
-                .overrides
-                .iter()
-                .filter(|it| it.environment == environment.as_str());
-            !entry.report.stopped
-                && own.any(|it| it.names.is_empty() || it.names.iter().any(|name| is_wanted(name)))
-        });
+        entries.retain(|entry| !entry.report.stopped && entry.report.overrides.iter().any(is_relevant));
         entries
             .iter()
-            .take(MAX_HOSTS)
-            .map(|it| it.report.name.clone())
+            .take(MAX_NAMED_HOSTS)
+            .map(|entry| entry.report.name.clone())
             .collect()
     }
 
     /// Returns whether several machines may report as the user of one host or member, or did so until one died.
     pub(super) fn is_shared(&self, user: &str) -> bool {
         let name = user.strip_prefix(HOST_USER_PREFIX).unwrap_or_default();
-        Processes::new(&self.ctx, &self.entries(Instant::now()))
-            .of_node(name)
-            .len()
-            > 1
+        let entries = self.entries(Instant::now());
+        let processes = Processes::new(&self.ctx, &entries);
+        processes.of_node(name).len() > 1
     }
 
     /// Returns whether all agents have had the time to report.
@@ -231,15 +247,18 @@ impl Hosts {
         since.map_or(Duration::ZERO, |since| now - since)
     }
 
-    /// Returns one report of each user whose hosts have found no room.
+    /// Returns one report of each user whose hosts have found no room in the table.
     pub(super) fn missing(&self, now: Instant) -> Vec<Arc<Entry>> {
         self.table.lock().ignore_poison().missing(now)
     }
 
+    /// Returns whether this member passes prompts and prompted reports on to the others, so that a client needs to ask
+    /// only one member. That is so in a cluster with join tokens.
     fn relays(&self) -> bool {
         self.ctx.config.node.is_some()
     }
 
+    /// Asks the agents to report as soon as they show this revision.
     fn prompt(&self, revision: i64) {
         self.awaited.send_if_modified(|awaited| {
             let is_higher = revision > *awaited;
@@ -248,12 +267,15 @@ impl Hosts {
         });
     }
 
+    /// Returns the report of this member's own host, unless it keeps no mirror and so serves no application.
     fn own_entry(&self, now: Instant) -> Option<Entry> {
-        let is_kept = self.mirror.is_kept();
-        is_kept.then(|| Entry::new(None, self.own.report(&self.mirror), now))
+        if !self.mirror.is_kept() {
+            return None;
+        }
+        Some(Entry::new(None, self.own.report(&self.mirror), now))
     }
 
-    fn count(&self, entry: &Entry) {
+    fn count_traffic(&self, entry: &Entry) {
         self.traffic.lock().ignore_poison().record(entry, last_step());
     }
 
@@ -278,17 +300,24 @@ impl Hosts {
         with_states: bool,
         mut select: impl FnMut(&Entry) -> Option<pb::HostReport> + Send + 'static,
     ) -> Reply<pb::HostsResponse> {
-        let (ctx, now) = (self.ctx.clone(), Instant::now());
-        let (entries, is_settled) = (self.entries(now), self.is_settled(now));
+        let ctx = self.ctx.clone();
+        let now = Instant::now();
+        let entries = self.entries(now);
+        let is_settled = self.is_settled(now);
         let missing = self.missing(now);
-        let (cluster_id, member_id, relays) = (ctx.cluster_id(), ctx.member_id, self.relays());
+        let cluster_id = ctx.cluster_id();
+        let member_id = ctx.member_id;
+        let relays = self.relays();
+
         let build = move || {
-            let incomplete = why_incomplete(missing.iter().any(|entry| select(entry).is_some()), is_settled);
+            let has_overflowed = missing.iter().any(|entry| select(entry).is_some());
+            let incomplete = why_incomplete(has_overflowed, is_settled);
             let processes = with_states.then(|| Processes::new(&ctx, &entries));
             let hosts = entries.iter().filter_map(|entry| {
                 let mut host = entry.to_wire(select(entry)?, now);
-                host.state
-                    .extend(processes.as_ref().map(|it| it.state(entry).name()));
+                if let Some(processes) = &processes {
+                    host.state.push_str(&processes.state(entry).name());
+                }
                 Some(host)
             });
             let response = pb::HostsResponse {
@@ -306,16 +335,19 @@ impl Hosts {
     }
 }
 
-/// Says why a member may not know all hosts, or nothing.
+/// Says why a member may not know all hosts. The result is empty if it knows them.
 pub(super) fn why_incomplete(has_overflowed: bool, is_settled: bool) -> &'static str {
-    match () {
-        () if has_overflowed => "it has reached its limit of hosts",
-        () if !is_settled => "it has just started, or it has been unavailable",
-        () => "",
+    if has_overflowed {
+        "it has reached its limit of hosts"
+    } else if !is_settled {
+        "it has just started, or it has been unavailable"
+    } else {
+        ""
     }
 }
 
-/// A host without a user is the member's own, or it reported while everybody could read everything.
+/// Returns the caller with a host's rights. A host without a user is a member's own, or it reported while everybody
+/// could read everything.
 pub(super) fn caller_of(user: Option<String>) -> Caller {
     Caller {
         internal: user.is_none(),
@@ -324,6 +356,7 @@ pub(super) fn caller_of(user: Option<String>) -> Caller {
     }
 }
 
+/// Returns whether a host may read one of the keys. If its rights are unknown, it counts as a reader.
 pub(super) fn may_read_any(state: &State, user: Option<String>, keys: KeyRange<'_>) -> bool {
     auth::visible_ranges(state, &caller_of(user))
         .ok()
@@ -331,18 +364,19 @@ pub(super) fn may_read_any(state: &State, user: Option<String>, keys: KeyRange<'
 }
 
 /// The stream of one agent.
-struct Session {
+struct AgentSession {
     hosts: Arc<Hosts>,
     user: Option<String>,
     reports: Streaming<pb::HostReport>,
     /// Whether the last report named a pool. `None` before the first.
     had_pools: Option<bool>,
+    /// The essence of what the last report said about the host's processes.
     usage: Option<Gist>,
     /// The revision that the agent was asked for and has not reported yet.
     prompted: Option<i64>,
 }
 
-impl Session {
+impl AgentSession {
     /// Records one report, and returns whether more may follow.
     async fn receive(&mut self) -> Result<bool, Status> {
         let report = tokio::select! {
@@ -350,17 +384,23 @@ impl Session {
             () = self.hosts.ctx.stop.stopped() => return Err(errors::stopped()),
         };
         let Some(report) = report else { return Ok(false) };
-        let (is_running, instance, has_pools) = (!report.stopped, report.instance, !report.pools.is_empty());
+        let is_running = !report.stopped;
+        let instance = report.instance;
+        let has_pools = !report.pools.is_empty();
+        let had_pools = self.had_pools.replace(has_pools);
         let former_usage = std::mem::replace(&mut self.usage, report.usage.as_ref().map(gist));
-        // The other members may not know this host, its PHP, its outdated processes or its stop. The leader needs its counts.
-        let is_urgent = self.had_pools.replace(has_pools) != Some(has_pools)
-            || former_usage != self.usage
-            || !is_running
+
+        // The other members hear of a report at once if it has news: a new host, its first or last PHP pool, a change
+        // among its outdated processes, or its stop. While a release freezes keys, the leader needs the counts of each
+        // report.
+        let has_news = had_pools != Some(has_pools) || former_usage != self.usage || !is_running;
+        let is_urgent = has_news
             || self.hosts.ctx.member.state().has_frozen_keys()
             || (self.prompted.is_some() && self.hosts.relays());
         self.prompted.take_if(|awaited| report.revision >= *awaited);
+
         let entry = Entry::new(self.user.clone(), report, Instant::now());
-        self.hosts.count(&entry);
+        self.hosts.count_traffic(&entry);
         self.hosts.table.lock().ignore_poison().record(entry)?;
         if is_urgent {
             self.hosts.urgent.add(self.user.clone(), instance);
@@ -368,7 +408,8 @@ impl Session {
         Ok(is_running)
     }
 
-    /// Records reports until a client waits for a revision above `last`. Returns `None` after the last report.
+    /// Records reports until a client waits for a revision above `last`, and returns that revision. Returns `None`
+    /// after the agent's last report.
     async fn next_prompt(&mut self, last: Option<i64>) -> Result<Option<i64>, Status> {
         let mut awaited = self.hosts.awaited.subscribe();
         let mut raised = std::pin::pin!(async {

@@ -1,7 +1,8 @@
 //! Keeps hosts known when their member fails or restarts.
 //!
-//! The *roster* is the recent part of a member's table. A member sends it to the others and saves it in a file.
-//! It includes what the member has received from others, so a new member learns everything.
+//! Each application host reports to one member, which keeps the reports in a table in memory. The *roster* is the
+//! recent part of that table. A member saves it in a file, and sends it to the others as a *notice*, a message outside
+//! the log. It includes what the member has received from others, so a new member learns everything.
 //!
 //! It has the reports of the last hour, and is sent and saved every 5 seconds and at a shutdown. A newly connected
 //! agent is announced at once. A host is therefore unknown only if it has never reached a member, or if each member
@@ -35,9 +36,9 @@ use crate::workers::Workers;
 
 /// Limits the reports of a roster that include their pools and traffic, so that it fits into a notice.
 const MAX_DETAILED_BYTES: usize = 4 << 20;
-/// Likewise for the labels and the counts of the other reports.
+/// Limits the labels and the counts of releases in the other reports.
 const MAX_RELEASE_BYTES: usize = 4 << 20;
-/// Likewise for what their processes have.
+/// Limits what those other reports say about the values that processes have.
 const MAX_USAGE_BYTES: usize = 3 << 20;
 /// Limits the notices that urgent reports can cause.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
@@ -46,16 +47,17 @@ const LAST_NOTICE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The agents whose last reports should reach the other members before the next roster.
 #[derive(Default)]
-pub(super) struct Urgent {
+pub(super) struct UrgentReports {
+    /// The user and instance of each agent.
     agents: Mutex<HashSet<(Option<String>, u64)>>,
     added: Notify,
-    /// A client of this member waits for the hosts of all members.
+    /// Signals that a client of this member waits for the hosts of all members.
     pub checked: Notify,
-    /// A client of another member does.
+    /// Signals that a client of another member waits for them.
     asked: Notify,
 }
 
-impl Urgent {
+impl UrgentReports {
     pub fn add(&self, user: Option<String>, instance: u64) {
         let mut agents = self.agents.lock().ignore_poison();
         if agents.len() < MAX_HOSTS {
@@ -67,23 +69,25 @@ impl Urgent {
 
 /// What the reports of one notice have used of its room.
 #[derive(Default)]
-struct Budget {
+struct NoticeBudget {
     detailed_bytes: usize,
     release_bytes: usize,
     usage_bytes: usize,
 }
 
-impl Budget {
+impl NoticeBudget {
     /// Returns as much of a report as is worth sending and fits.
     fn part_of(&mut self, entry: &Entry, now: Instant) -> pb::HostReport {
         if now - entry.received <= 2 * REPORT_INTERVAL && self.detailed_bytes < MAX_DETAILED_BYTES {
             self.detailed_bytes += entry.report.encoded_len();
             return entry.report.clone();
         }
+
         let mut report = entry.summary();
         if self.release_bytes < MAX_RELEASE_BYTES {
             let summary_bytes = report.encoded_len();
-            (report.labels, report.releases) = (entry.report.labels.clone(), entry.report.releases.clone());
+            report.labels.clone_from(&entry.report.labels);
+            report.releases.clone_from(&entry.report.releases);
             self.release_bytes += report.encoded_len() - summary_bytes;
         }
         if self.usage_bytes < MAX_USAGE_BYTES {
@@ -96,6 +100,14 @@ impl Budget {
     }
 }
 
+/// What a member sends next.
+enum Sending {
+    WholeRoster,
+    UrgentReports { with_own: bool },
+}
+
+/// Sends, receives, saves and restores the roster. Encoding and files take time, so that work runs on a thread of its
+/// own.
 #[derive(Clone)]
 struct Roster {
     hosts: Arc<Hosts>,
@@ -138,25 +150,26 @@ impl Roster {
     }
 
     async fn send(&self) {
-        let (mut due, mut own_news) = (ticks(REPORT_INTERVAL), self.hosts.mirror.news());
+        let mut due = ticks(REPORT_INTERVAL);
+        let mut own_news = self.hosts.mirror.news();
         loop {
-            let (is_due, has_own_news) = tokio::select! {
-                _ = due.tick() => (true, false),
-                Ok(()) = own_news.changed() => (false, true),
-                () = self.hosts.urgent.added.notified() => (false, false),
-                () = self.hosts.urgent.asked.notified() => (false, true),
+            let sending = tokio::select! {
+                _ = due.tick() => Sending::WholeRoster,
+                Ok(()) = own_news.changed() => Sending::UrgentReports { with_own: true },
+                () = self.hosts.urgent.added.notified() => Sending::UrgentReports { with_own: false },
+                () = self.hosts.urgent.asked.notified() => Sending::UrgentReports { with_own: true },
                 () = self.hosts.urgent.checked.notified() => {
+                    // Tell the other members which revision is awaited, so that they prompt their agents too.
                     let awaited = *self.hosts.awaited.borrow();
                     self.post(&pb::HostsResponse { awaited, ..self.reports(Vec::new()) });
-                    (false, false)
+                    Sending::UrgentReports { with_own: false }
                 }
             };
-            self.on_worker(move |roster| {
-                if is_due {
+            self.on_worker(move |roster| match sending {
+                Sending::WholeRoster => {
                     roster.publish(false);
-                } else {
-                    roster.forward(has_own_news);
                 }
+                Sending::UrgentReports { with_own } => roster.forward(with_own),
             })
             .await;
             sleep(MIN_PAUSE).await;
@@ -165,9 +178,13 @@ impl Roster {
 
     /// Sends only the urgent reports. Each goes once to each member, however many members and hosts there are.
     fn forward(&self, with_own: bool) {
-        let (hosts, now) = (&self.hosts, Instant::now());
+        let hosts = &self.hosts;
+        let now = Instant::now();
         let urgent = std::mem::take(&mut *hosts.urgent.agents.lock().ignore_poison());
-        let mut entries = Vec::from_iter(with_own.then(|| hosts.own_entry(now)).flatten().map(Arc::new));
+        let mut entries = Vec::new();
+        if with_own {
+            entries.extend(hosts.own_entry(now).map(Arc::new));
+        }
         for (user, instance) in urgent {
             entries.extend(hosts.table.lock().ignore_poison().get(&user, instance).cloned());
         }
@@ -175,7 +192,8 @@ impl Roster {
     }
 
     fn reports(&self, entries: Vec<Arc<Entry>>) -> pb::HostsResponse {
-        let (now, mut budget) = (Instant::now(), Budget::default());
+        let now = Instant::now();
+        let mut budget = NoticeBudget::default();
         let to_wire = |entry: &Arc<Entry>| entry.to_wire(budget.part_of(entry, now), now);
         pb::HostsResponse {
             cluster_id: self.hosts.ctx.cluster_id(),
@@ -184,7 +202,8 @@ impl Roster {
         }
     }
 
-    /// Saves and sends the whole roster. Only other members need to remember this member's own host.
+    /// Saves and sends the whole roster. This member's own host is sent but not saved, because only the others need to
+    /// remember it. `stopped` signs that host off.
     fn publish(&self, stopped: bool) -> Option<JoinHandle<()>> {
         let now = Instant::now();
         let mut entries = self.hosts.table.lock().ignore_poison().entries(now);
@@ -196,30 +215,28 @@ impl Roster {
             // A full or broken disk has its own alarm.
             tracing::debug!(%error, "the list of hosts was not saved");
         }
+
         if let Some(own) = self.hosts.own_entry(now) {
-            self.hosts.count(&own);
-            roster.hosts.push(own.to_wire(
-                pb::HostReport {
-                    stopped,
-                    ..own.report.clone()
-                },
-                now,
-            ));
+            self.hosts.count_traffic(&own);
+            let report = pb::HostReport {
+                stopped,
+                ..own.report.clone()
+            };
+            roster.hosts.push(own.to_wire(report, now));
         }
         self.post(&roster)
     }
 
+    /// Sends a notice to the other members, unless it would say nothing.
     fn post(&self, roster: &pb::HostsResponse) -> Option<JoinHandle<()>> {
-        (!roster.hosts.is_empty() || roster.awaited > 0).then(|| {
-            self.hosts
-                .ctx
-                .member
-                .notices()
-                .post(roster.encode_to_vec().into())
-        })
+        if roster.hosts.is_empty() && roster.awaited <= 0 {
+            return None;
+        }
+        let notices = self.hosts.ctx.member.notices();
+        Some(notices.post(roster.encode_to_vec().into()))
     }
 
-    /// The file is not synced, because that would delay the log.
+    /// Replaces the roster's file. It is not synced, because that would delay the log.
     fn save(&self, roster: &pb::HostsResponse) -> io::Result<()> {
         let path = self.hosts.ctx.config.data_dir.join(HOSTS);
         let new = path.with_extension("new");
@@ -245,8 +262,10 @@ impl Roster {
         }
     }
 
+    /// Adds the reports of a roster to the table. `age` is the time since that roster was encoded.
     fn merge(&self, encoded: &[u8], age: Duration) {
-        let (hosts, now) = (&self.hosts, Instant::now());
+        let hosts = &self.hosts;
+        let now = Instant::now();
         let Ok(roster) = pb::HostsResponse::decode(encoded) else {
             return tracing::warn!("ignoring a damaged list of hosts");
         };
@@ -257,6 +276,7 @@ impl Roster {
             hosts.prompt(roster.awaited);
             hosts.urgent.asked.notify_one();
         }
+
         let entries = roster.hosts.into_iter().filter_map(|host| {
             Some(Entry {
                 user: Some(host.user).filter(|user| !user.is_empty()),
@@ -264,10 +284,12 @@ impl Roster {
                 received: now.checked_sub(age + Duration::from_millis(host.silent_ms))?,
             })
         });
-        for entry in
-            entries.filter(|entry| entry.user.is_some() || entry.report.instance != hosts.own.instance)
-        {
-            hosts.count(&entry);
+        for entry in entries {
+            let is_own = entry.user.is_none() && entry.report.instance == hosts.own.instance;
+            if is_own {
+                continue;
+            }
+            hosts.count_traffic(&entry);
             // The serving runtime needs this lock too, so it is released after each entry.
             hosts.table.lock().ignore_poison().record_copy(entry);
         }
@@ -287,7 +309,8 @@ mod tests {
             pools: vec![Default::default(); 256],
             ..Default::default()
         };
-        let (now, mut budget) = (Instant::now(), Budget::default());
+        let now = Instant::now();
+        let mut budget = NoticeBudget::default();
         let entry = Entry::new(None, report, now);
         let silent = budget.part_of(&entry, now + 3 * REPORT_INTERVAL);
         assert_eq!(

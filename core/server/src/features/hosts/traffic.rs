@@ -1,8 +1,9 @@
-//! Adds up the requests that hosts report. Each member does that for the whole cluster.
+//! Adds up the PHP requests that hosts report for each pool of workers. Each member does that for the whole cluster.
 //!
-//! The sums are only in memory, so a restart begins them again. A host assigns requests to steps by its own clock. Its
-//! report covers 20 seconds, so a host that reaches no member for longer loses the requests before that. Pools after
-//! the first 64, and those with names of over 128 bytes, are combined as `other`.
+//! Time is divided into *steps* of [`STEP_SECS`], and a host assigns requests to steps by its own clock. Its report
+//! covers 20 seconds, so a host that reaches no member for longer loses the requests before that. Pools after the first
+//! 64, and those with names of over 128 bytes, are combined as `other`. The sums are only in memory, so a restart
+//! begins them again.
 //!
 //! A member shares the traffic of 4 MiB of reports, and beyond that the sums of the other members are too low. Any user
 //! can report invented requests. `/v3/hosts/list` returns the sums as `traffic`, which ends at most 20 seconds ago.
@@ -20,18 +21,20 @@ const MAX_SKEW_STEPS: u64 = 60 / STEP_SECS;
 /// A step arrives within this time: with the host's next report, and then with its member's next roster.
 const MAX_DELAY_STEPS: u64 = 3;
 
-/// The methods take the last step that has ended as `now`.
-pub(super) struct Traffic {
+/// The sums of the last half hour. In all methods, `now` is the last step that has ended.
+pub(super) struct ClusterTraffic {
     series: Series,
     /// The last step that was counted, by user and instance. Reports overlap, and arrive by several routes.
     counted: HashMap<(Option<String>, u64), u64>,
+    /// The oldest step that is kept.
     first: u64,
+    /// The step in which old data was last removed.
     swept: u64,
 }
 
-impl Traffic {
-    pub fn new(now: u64) -> Traffic {
-        Traffic {
+impl ClusterTraffic {
+    pub fn new(now: u64) -> ClusterTraffic {
+        ClusterTraffic {
             series: Series::default(),
             counted: HashMap::new(),
             first: now,
@@ -39,49 +42,56 @@ impl Traffic {
         }
     }
 
+    /// Adds those steps of a host's report that have not been counted yet.
     pub fn record(&mut self, entry: &Entry, now: u64) {
         let Some(traffic) = &entry.report.traffic else {
             return;
         };
         self.sweep(now);
-        let (host, last) = (
-            (entry.user.clone(), entry.report.instance),
-            traffic.end_unix_secs / STEP_SECS,
-        );
+
+        let host = (entry.user.clone(), entry.report.instance);
+        let last_reported = traffic.end_unix_secs / STEP_SECS;
         let has_room = self.counted.len() < MAX_HOSTS || self.counted.contains_key(&host);
-        if !has_room || last.abs_diff(now) > MAX_SKEW_STEPS {
+        if !has_room || last_reported.abs_diff(now) > MAX_SKEW_STEPS {
             return;
         }
-        let counted = self.counted.entry(host).or_default();
-        let new_steps = last.saturating_sub(*counted).min(REPORTED_STEPS);
-        *counted = last.max(*counted);
+
+        let last_counted = self.counted.entry(host).or_default();
+        let new_steps = last_reported.saturating_sub(*last_counted).min(REPORTED_STEPS);
+        *last_counted = last_reported.max(*last_counted);
         for pool in &traffic.pools {
-            let counts = pool.requests.iter().rev().zip(pool.errors.iter().rev());
-            for (age, (&requests, &errors)) in (0..new_steps).zip(counts) {
-                self.series.add(&pool.name, last - age, [requests, errors]);
+            let newest_first = pool.requests.iter().rev().zip(pool.errors.iter().rev());
+            for (age, (&requests, &errors)) in (0..new_steps).zip(newest_first) {
+                self.series
+                    .add(&pool.name, last_reported - age, [requests, errors]);
             }
         }
     }
 
-    /// Omits the steps that a busy host has yet to report, which would look like a drop.
+    /// Returns the sums. It omits the steps that a busy host has yet to report, which would look like a drop.
     pub fn sums(&mut self, now: u64) -> Option<pb::Traffic> {
         self.sweep(now);
-        let awaited = self
+        let last_of_busy_hosts = self
             .counted
             .values()
             .copied()
             .filter(|last| last + MAX_DELAY_STEPS >= now);
-        self.series.to_wire(self.first, awaited.fold(now, u64::min))
+        let last_complete = last_of_busy_hosts.fold(now, u64::min);
+        self.series.to_wire(self.first, last_complete)
     }
 
+    /// Forgets old steps and hosts, once in each step.
     fn sweep(&mut self, now: u64) {
-        if std::mem::replace(&mut self.swept, now) != now {
-            self.first = self.first.clamp(now.saturating_sub(KEPT_STEPS - 1), now);
-            self.series.retain(self.first, now + MAX_SKEW_STEPS);
-            // The next report of a host with a slow clock still overlaps.
-            self.counted
-                .retain(|_, last| last.abs_diff(now) <= MAX_SKEW_STEPS + REPORTED_STEPS);
+        if self.swept == now {
+            return;
         }
+        self.swept = now;
+        self.first = self.first.clamp(now.saturating_sub(KEPT_STEPS - 1), now);
+        self.series.retain(self.first, now + MAX_SKEW_STEPS);
+        // A host is remembered for longer than its reports count, because with a slow clock its next report still
+        // overlaps.
+        self.counted
+            .retain(|_, last| last.abs_diff(now) <= MAX_SKEW_STEPS + REPORTED_STEPS);
     }
 }
 
@@ -113,7 +123,7 @@ mod tests {
 
     #[test]
     fn each_step_of_a_host_counts_once_and_waits_for_late_hosts() {
-        let mut traffic = Traffic::new(100);
+        let mut traffic = ClusterTraffic::new(100);
         assert_eq!(traffic.sums(100), None);
         for entry in [
             report(1, "www", 101, &[1, 2]),
@@ -134,7 +144,7 @@ mod tests {
 
     #[test]
     fn hosts_pools_and_names_are_bounded() {
-        let mut traffic = Traffic::new(100);
+        let mut traffic = ClusterTraffic::new(100);
         traffic.record(&report(0, &"x".repeat(129), 100, &[1]), 100);
         for instance in 1..=MAX_HOSTS as u64 {
             traffic.record(&report(instance, &instance.to_string(), 100, &[1]), 100);

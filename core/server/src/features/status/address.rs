@@ -1,4 +1,7 @@
-//! Notices that this member's machine has lost the address at which the others know it.
+//! Notices that this member's machine has lost the address at which the other members know it.
+//!
+//! Such a member can still call the others, but they cannot call it. So it says that in its reports, and if it is the
+//! leader, it hands the leadership to another member.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -9,41 +12,54 @@ use cfgstore_join::{Address, Folder, dial};
 use crate::context::Context;
 use crate::features::hosts::Hosts;
 
-/// A leader must make way well within the TTL of a lock.
+/// The time between two checks. A leader must make way well within the TTL of a lock.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The check of a name asks DNS.
+/// An address that is a name is checked less often, because that asks DNS.
 const NAME_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Never returns.
+/// Checks the address at intervals. It never returns.
 pub(super) async fn watch(ctx: Arc<Context>, hosts: Arc<Hosts>, address: Address) {
     loop {
-        let folder = Folder::of_host(&ctx.config.data_dir);
-        let own = address.clone();
-        let is_lost = tokio::task::spawn_blocking(move || own.track_absence(&folder.0));
-        // The address may be forwarded here by now. A follower knows that from its leader's calls.
-        let has_moved = is_lost.await.unwrap_or(false)
-            && (ctx.member.status().is_leader || !ctx.member.is_current())
-            && dial(&address.endpoint()).await.is_err();
-        if !hosts.own.has_moved.swap(has_moved, Relaxed) && has_moved {
+        let has_moved = has_lost(&ctx, &address).await;
+        let had_moved = hosts.own.has_moved.swap(has_moved, Relaxed);
+        if has_moved && !had_moved {
             let host = &address.host;
             tracing::warn!("this member no longer has its address {host}; see `cfgctl cluster status`");
         }
-        // Its heartbeats still arrive, and the followers ask for another leader only if they are a majority.
-        for other in ctx
-            .member
-            .members()
-            .iter()
-            .filter(|it| !it.is_learner && it.id != ctx.member_id)
-        {
-            if has_moved && ctx.member.status().is_leader {
-                let _ = tokio::time::timeout(2 * INTERVAL, ctx.member.move_leader(other.id)).await;
-            }
+        if has_moved {
+            give_up_leadership(&ctx).await;
         }
-        tokio::time::sleep(if address.is_name() {
+
+        let pause = if address.is_name() {
             NAME_INTERVAL
         } else {
             INTERVAL
-        })
-        .await;
+        };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+async fn has_lost(ctx: &Context, address: &Address) -> bool {
+    let folder = Folder::of_host(&ctx.config.data_dir);
+    let tracked = address.clone();
+    let is_absent = tokio::task::spawn_blocking(move || tracked.track_absence(&folder.0));
+    if !is_absent.await.unwrap_or(false) {
+        return false;
+    }
+
+    // An address that the machine lacks may be forwarded to it. A follower knows that from its leader's calls, and any
+    // other member tries the address.
+    let is_called_by_leader = !ctx.member.status().is_leader && ctx.member.is_current();
+    !is_called_by_leader && dial(&address.endpoint()).await.is_err()
+}
+
+/// A leader without its address must step down by itself. Its heartbeats still arrive, and the followers ask for
+/// another leader only if they are a majority.
+async fn give_up_leadership(ctx: &Context) {
+    for other in ctx.member.members() {
+        let is_other_voter = !other.is_learner && other.id != ctx.member_id;
+        if is_other_voter && ctx.member.status().is_leader {
+            let _ = tokio::time::timeout(2 * INTERVAL, ctx.member.move_leader(other.id)).await;
+        }
     }
 }

@@ -1,4 +1,7 @@
-//! Tries the client port of another joined member. Those of a manual cluster may be closed to members on purpose.
+//! Tries the client port of another member, to find faults for the status that its peer port does not show.
+//!
+//! This is done only in a cluster that uses join tokens, in which `config.node` is set. In a cluster that is set up by
+//! hand, the client ports may be closed to members on purpose.
 
 use cfgstore_client::TlsOptions;
 use cfgstore_join::{Folder, dial, enroll, now, pb};
@@ -10,7 +13,7 @@ use super::probe::PATIENCE;
 use crate::context::Context;
 
 #[derive(Clone, PartialEq)]
-pub(super) enum Fault {
+pub(super) enum PortFault {
     /// This `host:port` accepts no connection.
     Unreachable(String),
     /// The other member has a leader, and a CA that this one does not know.
@@ -19,47 +22,51 @@ pub(super) enum Fault {
     Clock(u64),
 }
 
-pub(super) async fn check(ctx: &Context, member: &MemberInfo) -> Option<Fault> {
+/// Returns a fault if the port is closed, or if the member there shows why this one has no leader.
+pub(super) async fn check(ctx: &Context, member: &MemberInfo) -> Option<PortFault> {
     ctx.config.node.as_ref()?;
-    let (folder, deadline) = (Folder::of_host(&ctx.config.data_dir), Instant::now() + PATIENCE);
+    let folder = Folder::of_host(&ctx.config.data_dir);
+    let deadline = Instant::now() + PATIENCE;
     let mut addresses = folder.node().ok()?.members.into_iter();
-    let endpoint = addresses
-        .find(|it| member.peer_urls.contains(&it.peer_url()))?
-        .endpoint();
+    let address = addresses.find(|address| member.peer_urls.contains(&address.peer_url()))?;
+    let endpoint = address.endpoint();
     if dial(&endpoint).await.is_err() {
-        return Some(Fault::Unreachable(endpoint));
+        return Some(PortFault::Unreachable(endpoint));
     }
     if ctx.member.has_leader() {
         return None;
     }
-    // Unlike the peer port, this one still serves a member with a replaced CA.
-    let (client, request) = (
-        enroll::anonymous(&folder, &endpoint).ok()?,
-        pb::DiscoverRequest::default(),
-    );
+
+    // This member may have missed a rotation of the CA. Unlike the peer port, the client port still serves it then.
+    let client = enroll::anonymous(&folder, &endpoint).ok()?;
+    let request = pb::DiscoverRequest::default();
     let other = timeout_at(deadline, client.discover(&request)).await.ok()?.ok()?;
-    let newest = other.authorities.first()?;
-    let is_known = folder
-        .keychain()
-        .ok()?
+    let newest_ca = other.authorities.first()?;
+    let keychain = folder.keychain().ok()?;
+    let is_known = keychain
         .authorities
         .certificates()
-        .any(|it| it == newest);
-    (other.is_writable && other.cluster_id == ctx.cluster_id() && !is_known).then_some(Fault::NewerAuthority)
+        .any(|known| known == newest_ca);
+    if other.is_writable && other.cluster_id == ctx.cluster_id() && !is_known {
+        return Some(PortFault::NewerAuthority);
+    }
+    None
 }
 
 /// Asks a silent member for its time. The answer cannot be verified, and so only chooses a message.
-pub(super) async fn check_clock(ctx: &Context, member: &MemberInfo) -> Option<Fault> {
+pub(super) async fn check_clock(ctx: &Context, member: &MemberInfo) -> Option<PortFault> {
     ctx.config.node.as_ref()?;
     let tls = TlsOptions {
         skip_verify: true,
         ..TlsOptions::default()
     };
-    let client = enroll::client(member.client_urls.first()?.strip_prefix("https://")?, tls).ok()?;
+    let endpoint = member.client_urls.first()?.strip_prefix("https://")?;
+    let client = enroll::client(endpoint, tls).ok()?;
     let other = timeout(PATIENCE / 2, client.discover(&pb::DiscoverRequest::default()))
         .await
         .ok()?
         .ok()?;
+
     let secs = now().abs_diff(other.time);
-    (secs > CLOCK_TOLERANCE.as_secs()).then_some(Fault::Clock(secs))
+    (secs > CLOCK_TOLERANCE.as_secs()).then_some(PortFault::Clock(secs))
 }

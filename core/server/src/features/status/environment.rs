@@ -1,6 +1,8 @@
-//! Decides for each host whether everything there has the stored values of an environment.
+//! Answers `cfgctl env status`: has every process on every host got the stored values of an environment's variables?
 //!
-//! A host is current only by its own recent report. None of this concerns the cluster's health.
+//! Each host reports a fingerprint of the values that it has, and names the processes that still run with older ones. A
+//! host is current only by its own recent report, so one that should have reported and has not is listed too. None of
+//! this concerns the cluster's health.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +12,7 @@ use cfgstore_client::environment::Name;
 use cfgstore_common::{listed, prefix_range_end};
 use cfgstore_join::{HOST_USER_PREFIX, now, pb};
 use cfgstore_link_usage::wording::{
-    LOST, describe, describe_remark, is_warning, state_of_host, unknown, warning,
+    LOST, describe, describe_remark, ended_with_worker, is_warning, state_of_host,
 };
 use cfgstore_link_usage::{Cause, Fingerprint, Tag, Values, laggard};
 use cfgstore_os::Machine;
@@ -20,6 +22,7 @@ use tonic::Status;
 
 use super::probe;
 use super::processes::{OVERDUE, Processes, is_reporting};
+use super::wording::{self, UnknownBecause};
 use crate::context::Context;
 use crate::features::environments::exported;
 use crate::features::hosts::{Entry, Hosts, may_read_any, why_incomplete};
@@ -29,9 +32,10 @@ use crate::grpc::{Reply, Request};
 
 /// The kubelet waits for up to five minutes before it starts a container again.
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(360);
-/// A host could report thousands, and each becomes two sentences.
+/// A host could report thousands of findings, and each becomes two sentences.
 const MAX_FINDINGS_OF_HOST: usize = 20;
 
+/// Handles the call. The caller must be allowed to write the environment's variables.
 pub(super) async fn status(
     ctx: &Arc<Context>,
     hosts: &Arc<Hosts>,
@@ -42,85 +46,122 @@ pub(super) async fn status(
     let name: Name = request
         .environment
         .parse()
-        .map_err(|it| Status::invalid_argument(format!("cfgstore: {it}")))?;
-    let keys = (
-        name.key("\0").into_bytes(),
-        prefix_range_end(name.folder().as_bytes()),
-    );
+        .map_err(|error| Status::invalid_argument(format!("cfgstore: {error}")))?;
+
+    let first_key = name.key("\0").into_bytes();
+    let range_end = prefix_range_end(name.folder().as_bytes());
     let state = ctx
-        .read(&call.caller, |it| it.check_write(KeyRange::new(&keys.0, &keys.1)))
+        .read(&call.caller, |access| {
+            access.check_write(KeyRange::new(&first_key, &range_end))
+        })
         .await?;
-    if !state.environments().any(|it| *it == name) {
-        let after_restore = if state.ancestors().is_empty() {
-            String::new()
-        } else {
-            format!(
-                ". If a restore has removed it, try `sudo cfgctl env export {name} --before-restore` on a host that had it"
-            )
-        };
-        return Err(Status::not_found(format!(
-            "cfgstore: the environment {name} does not exist; see `cfgctl env list`{after_restore}"
-        )));
+    if !state.environments().any(|declared| *declared == name) {
+        let is_restored = !state.ancestors().is_empty();
+        return Err(wording::no_such_environment(&name, is_restored));
     }
+
     let absent = absent_members(ctx, &hosts.entries(Instant::now())).await;
-    let (own_ctx, hosts) = (ctx.clone(), hosts.clone());
+    let worker_ctx = ctx.clone();
+    let hosts = hosts.clone();
     let judge = move || {
-        let question = Question {
+        let variables = state.variables(&name);
+        let entries = variables.iter().map(|record| (record.key(), record.value()));
+        let query = EnvironmentQuery {
             tag: Tag::of(&name),
-            stored: Fingerprint::of_entries(
-                &name,
-                state.variables(&name).iter().map(|it| (it.key(), it.value())),
-            ),
-            lost_after: Some(Duration::from_secs(request.lost_after_secs)).filter(|it| !it.is_zero()),
-            keys: KeyRange::new(&keys.0, &keys.1),
+            stored: Fingerprint::of_entries(&name, entries),
+            lost_after: Some(Duration::from_secs(request.lost_after_secs)).filter(|limit| !limit.is_zero()),
+            keys: KeyRange::new(&first_key, &range_end),
             state: &state,
             name,
         };
-        bounded(question.answer(&own_ctx, &hosts, absent), true)
+        bounded(query.answer(&worker_ctx, &hosts, absent), true)
     };
     ctx.short_work.run(judge).await?
 }
 
-/// A member without a report keeps no mirror, or has been down for so long that its report is forgotten.
+/// Names the members that have no report and are down.
+///
+/// A member without a report either keeps no mirror, and so serves no application, or has been down for so long that
+/// its report is forgotten. Asking it tells which.
 async fn absent_members(ctx: &Context, entries: &[Arc<Entry>]) -> Vec<String> {
-    let is_of = |entry: &Entry, name: &str| {
+    let is_report_of = |entry: &Entry, name: &str| {
+        let readers = entry.report.local_readers.as_ref();
         entry.user.is_none()
-            && (entry.report.name == name
-                || entry
-                    .report
-                    .local_readers
-                    .as_ref()
-                    .is_some_and(|it| it.member == name))
+            && (entry.report.name == name || readers.is_some_and(|readers| readers.member == name))
     };
     let members = ctx.member.members();
-    let others = members
+    let questions = members
         .iter()
-        .filter(|it| it.id != ctx.member_id && !it.name.is_empty());
-    let asked = others
-        .filter(|member| !entries.iter().any(|it| is_of(it, &member.name)))
-        .map(|it| async move {
-            probe::ask_other(ctx, it.id)
-                .await
-                .is_none()
-                .then(|| it.name.clone())
+        .filter(|member| member.id != ctx.member_id && !member.name.is_empty())
+        .filter(|member| !entries.iter().any(|entry| is_report_of(entry, &member.name)))
+        .map(|member| async move {
+            match probe::ask_other(ctx, member.id).await {
+                Some(_report) => None,
+                None => Some(member.name.clone()),
+            }
         });
-    join_all(asked).await.into_iter().flatten().collect()
+    join_all(questions).await.into_iter().flatten().collect()
 }
 
-struct Question<'a> {
+/// The environment that a call asks about.
+struct EnvironmentQuery<'a> {
     name: Name,
+    /// The hash of the name, by which reports refer to the environment.
     tag: Tag,
+    /// The hash of the values in the store.
     stored: Fingerprint,
+    /// The keys of the variables.
     keys: KeyRange<'a>,
     state: &'a State,
+    /// A host that is silent for longer counts as lost, so that the caller stops waiting for it.
     lost_after: Option<Duration>,
 }
 
-impl Question<'_> {
+/// What one host's last report says about the environment.
+struct HostEvidence<'a> {
+    entry: &'a Entry,
+    /// The report's part about this environment. A host that does not use the environment has none.
+    usage: Option<&'a pb::EnvironmentUsage>,
+    /// The time since the report.
+    silence: Duration,
+    /// The age of the host's last scan of its processes when it reported, up to [`OVERDUE`].
+    scan_age: Duration,
+    is_reporting: bool,
+    /// The host is a container whose worker has recently failed to start with the stored values.
+    has_failed_worker: bool,
+}
+
+impl HostEvidence<'_> {
+    /// Returns whether the host's scan of its processes is too old to show anything.
+    fn is_scan_stuck(&self) -> bool {
+        self.scan_age == OVERDUE
+    }
+
+    /// Returns whether a recent and complete scan has shown that nothing on the host uses the environment.
+    fn is_unconcerned(&self) -> bool {
+        let is_complete = self.entry.report.usage.as_ref().is_some_and(|all| !all.is_cut);
+        self.usage.is_none() && !self.has_failed_worker && !self.is_scan_stuck() && is_complete
+    }
+}
+
+/// How far the stored values have got on one host.
+enum Progress<'a> {
+    Unknown(UnknownBecause<'a>),
+    /// The host itself lacks the values, or has not scanned its processes yet.
+    Arriving,
+    /// The host's report does not show which values its processes have.
+    UnseenProcesses,
+    /// The host has listed its processes, of which some may still have older values.
+    Scanned(&'a pb::EnvironmentUsage),
+}
+
+impl EnvironmentQuery<'_> {
+    /// Returns whether a host with this user may read any of the variables.
     fn may_read(&self, user: Option<String>) -> bool {
         may_read_any(self.state, user, self.keys)
     }
 
+    /// Builds the response. `absent` names the members that have no report.
     fn answer(&self, ctx: &Context, hosts: &Hosts, mut absent: Vec<String>) -> pb::EnvironmentStatus {
         let began = Instant::now();
         let entries = hosts.entries(began);
@@ -128,55 +169,29 @@ impl Question<'_> {
         let has_overflowed = hosts
             .missing(began)
             .iter()
-            .any(|it| self.may_read(it.user.clone()));
+            .any(|entry| self.may_read(entry.user.clone()));
         let mut status = pb::EnvironmentStatus {
             incomplete: why_incomplete(has_overflowed, hosts.is_settled(began)).into(),
             is_restored: !self.state.ancestors().is_empty(),
             warnings: self.outdated_copy().into_iter().collect(),
             ..Default::default()
         };
-        for ((name, _), machines) in &processes.by_host {
+
+        for (host, machines) in &processes.by_host {
             for entry in machines {
-                self.add_host(name, entry, &mut status);
-            }
-        }
-        let (records, members) = (Records::of(self.state), ctx.member.members());
-        for (_, node) in records.nodes() {
-            // A container that has signed off is remembered for a shorter time than its identity.
-            let may_run = node.forget_after_secs.is_none() || now() < node.seen + OVERDUE.as_secs();
-            if may_run
-                && processes.of_node(&node.name).is_empty()
-                && members.iter().all(|it| it.name != node.name)
-                && self.may_read(Some(format!("{HOST_USER_PREFIX}{}", node.name)))
-            {
-                absent.push(node.name.clone());
-            }
-        }
-        for (name, record) in &records.unheard {
-            if record.may_serve(self.name.as_str())
-                && processes.of_node(name).is_empty()
-                && members.iter().all(|member| member.name != *name)
-            {
-                absent.push(name.clone());
+                self.add_host(host.name, entry, &mut status);
             }
         }
 
+        let records = Records::of(self.state);
+        absent.extend(self.absent_hosts(ctx, &records, &processes));
         for name in BTreeSet::from_iter(absent) {
-            let findings = vec![if records.unheard.contains_key(&name) {
-                unknown(
-                    "silent",
-                    "the cluster has not heard from it since the restore, so it may still serve its last values".into(),
-                    &format!(
-                        "let it join again as in docs/lost-cluster.md. If it is gone, run `cfgctl cluster remove {name}`, or add --lost-after 30s"
-                    ),
-                )
+            let reason = if records.unheard.contains_key(&name) {
+                UnknownBecause::UnheardSinceRestore { name: &name }
             } else {
-                unknown(
-                    "silent",
-                    "no report of the host is known".into(),
-                    Machine::Host.revive(),
-                )
-            }];
+                UnknownBecause::NoReport
+            };
+            let findings = vec![reason.into_finding(Machine::Host)];
             let state = self.state_of(&findings, hosts.listened(began));
             status.hosts.push(pb::EnvironmentOnHost {
                 name,
@@ -185,38 +200,208 @@ impl Question<'_> {
                 ..Default::default()
             });
         }
+
         status.hosts.sort_by(|one, other| one.name.cmp(&other.name));
         status
     }
 
+    /// Names the application hosts that may use the environment, but have no report.
+    fn absent_hosts(&self, ctx: &Context, records: &Records, processes: &Processes) -> Vec<String> {
+        let members = ctx.member.members();
+        let is_unreported_host = |name: &str| {
+            processes.of_node(name).is_empty() && members.iter().all(|member| member.name != name)
+        };
+
+        let mut absent = Vec::new();
+        for (_, node) in records.nodes() {
+            // The report of a container that has signed off is forgotten sooner than its identity.
+            let may_run = node.forget_after_secs.is_none() || now() < node.seen + OVERDUE.as_secs();
+            if may_run
+                && is_unreported_host(&node.name)
+                && self.may_read(Some(format!("{HOST_USER_PREFIX}{}", node.name)))
+            {
+                absent.push(node.name.clone());
+            }
+        }
+        // These are the hosts from before a restore, which may still serve their last values.
+        for (name, record) in &records.unheard {
+            if record.may_serve(self.name.as_str()) && is_unreported_host(name) {
+                absent.push(name.clone());
+            }
+        }
+        absent
+    }
+
+    /// Returns a warning if secrets have changed since the last `cfgctl env export --outage-copy`.
     fn outdated_copy(&self) -> Option<pb::UsageFinding> {
         let secrets = listed(exported::outdated_secrets(self.state, &self.name));
         if secrets.is_empty() {
             return None;
         }
-
-        let message = format!(
-            "the last exported copy is from before the change of {secrets}, so a container that starts from it gets old secrets"
-        );
-        let next_step = format!(
-            "run `cfgctl env export {} --outage-copy` again, and replace the file or Secret in CFGSTORE_OUTAGE_COPY, before you drop an old password",
-            self.name
-        );
-        Some(warning("outdated_copy", message, &next_step))
+        Some(wording::outdated_copy(&self.name, &secrets))
     }
 
     fn state_of(&self, findings: &[pb::UsageFinding], silence: Duration) -> String {
-        let is_lost = self.lost_after.is_some_and(|it| silence > it);
-        if is_lost { LOST } else { state_of_host(findings) }.into()
+        if self.lost_after.is_some_and(|limit| silence > limit) {
+            return LOST.into();
+        }
+        state_of_host(findings).into()
     }
 
-    /// The engine keeps its restart delay after the values are corrected, and may not restart the container at all.
-    fn ended_with_worker(&self, name: &str, entry: &Entry) -> Option<pb::EnvironmentOnHost> {
+    /// Adds a host that has reported, unless the environment does not concern it.
+    fn add_host(&self, name: &str, entry: &Entry, status: &mut pb::EnvironmentStatus) {
+        let report = &entry.report;
+        let evidence = self.evidence_in(entry);
+        if evidence.usage.is_none() && !self.may_read(entry.user.clone()) {
+            return;
+        }
+        // A container's programs end before its agent, so a container that has stopped has no old values.
+        let is_container = report.container != 0;
+        if report.stopped && is_container && !evidence.has_failed_worker {
+            status.ended.extend(self.ended_container(name, entry));
+            return;
+        }
+
+        // The answer is as old as the oldest scan on which it rests.
+        let is_fresh = evidence.is_reporting && !evidence.is_scan_stuck();
+        if is_fresh {
+            let age = evidence.silence + evidence.scan_age;
+            status.age_ms = status.age_ms.max(age.as_millis() as u64);
+        }
+        if evidence.is_unconcerned() {
+            return;
+        }
+
+        let machine = if is_container {
+            Machine::Container
+        } else {
+            Machine::Host
+        };
+        let progress = self.progress_of(&evidence);
+        let current = match progress {
+            Progress::Scanned(usage) => usage.current,
+            _ => 0,
+        };
+        let mut findings = self.findings_of(progress, machine);
+        status.is_arriving |= findings.contains(&self.finding_of(Cause::Arriving));
+        for finding in &mut findings {
+            finding.next_step = machine.fit(&finding.next_step);
+        }
+
+        let remarks = match evidence.usage {
+            Some(usage) if is_fresh => &usage.remarks[..],
+            _ => &[],
+        };
+        let silence = if evidence.is_reporting {
+            Duration::ZERO
+        } else {
+            evidence.silence
+        };
+        status.hosts.push(pb::EnvironmentOnHost {
+            warnings: self.describe_remarks(remarks.iter().filter(|remark| is_warning(remark)), machine),
+            requests: self.describe_remarks(remarks.iter().filter(|remark| !is_warning(remark)), machine),
+            name: name.into(),
+            data_dir: report.data_dir.clone(),
+            container: report.container_name.clone(),
+            state: self.state_of(&findings, silence),
+            current,
+            findings,
+        });
+    }
+
+    fn evidence_in<'e>(&self, entry: &'e Entry) -> HostEvidence<'e> {
+        let silence = entry.received.elapsed();
+        let all_usage = entry.report.usage.as_ref();
+        let stored_values = Values {
+            tag: self.tag,
+            fingerprint: self.stored,
+        };
+        HostEvidence {
+            entry,
+            usage: all_usage.and_then(|all| all.environments.iter().find(|usage| Tag(usage.tag) == self.tag)),
+            silence,
+            scan_age: Duration::from_millis(all_usage.map_or(0, |all| all.age_ms)).min(OVERDUE),
+            is_reporting: is_reporting(entry),
+            has_failed_worker: entry.report.failed_worker == stored_values.word()
+                && silence < MAX_RESTART_DELAY,
+        }
+    }
+
+    fn progress_of<'e>(&self, evidence: &HostEvidence<'e>) -> Progress<'e> {
+        let report = &evidence.entry.report;
+        let secs = evidence.silence.as_secs();
+        if evidence.has_failed_worker {
+            return Progress::Unknown(UnknownBecause::WorkerFailed { secs_ago: secs });
+        }
+        if report.stopped {
+            return Progress::Unknown(UnknownBecause::Stopped { secs_ago: secs });
+        }
+        if !evidence.is_reporting {
+            return Progress::Unknown(UnknownBecause::Silent { secs });
+        }
+        if report.usage.is_none() && report.local_readers.is_none() {
+            return Progress::Unknown(UnknownBecause::OldHost);
+        }
+        if report.usage.is_none() {
+            return Progress::Arriving;
+        }
+
+        let Some(usage) = evidence.usage else {
+            return Progress::UnseenProcesses;
+        };
+        if evidence.is_scan_stuck() {
+            return Progress::UnseenProcesses;
+        }
+        let has_other_values = usage.values != 0 && Fingerprint(usage.values) != self.stored;
+        if has_other_values {
+            return Progress::Arriving;
+        }
+        Progress::Scanned(usage)
+    }
+
+    fn findings_of(&self, progress: Progress<'_>, machine: Machine) -> Vec<pb::UsageFinding> {
+        match progress {
+            Progress::Unknown(reason) => vec![reason.into_finding(machine)],
+            Progress::Arriving => vec![self.finding_of(Cause::Arriving)],
+            Progress::UnseenProcesses => vec![self.finding_of(Cause::UnseenProcesses)],
+            Progress::Scanned(usage) => {
+                let laggards = usage.laggards.iter().take(MAX_FINDINGS_OF_HOST);
+                laggards.map(|laggard| describe(&self.name, laggard)).collect()
+            }
+        }
+    }
+
+    /// Returns the finding about a cause that concerns a whole host, and no single process.
+    fn finding_of(&self, cause: Cause) -> pb::UsageFinding {
+        describe(&self.name, &laggard(cause, ""))
+    }
+
+    /// Words what a host has observed without an effect on its state.
+    fn describe_remarks<'r>(
+        &self,
+        remarks: impl Iterator<Item = &'r pb::Remark>,
+        machine: Machine,
+    ) -> Vec<pb::UsageFinding> {
+        remarks
+            .filter_map(|remark| describe_remark(&self.name, remark))
+            .map(|finding| pb::UsageFinding {
+                next_step: machine.fit(&finding.next_step),
+                ..finding
+            })
+            .take(MAX_FINDINGS_OF_HOST)
+            .collect()
+    }
+
+    /// Returns a warning about a container that has recently ended, because its worker failed or left for a change.
+    ///
+    /// The container's engine keeps its restart delay after the values are corrected, and may not restart it at all.
+    fn ended_container(&self, name: &str, entry: &Entry) -> Option<pb::EnvironmentOnHost> {
         let report = &entry.report;
         let silence = entry.received.elapsed();
-        let is_own = |word| Values::of_word(word).tag == self.tag;
-        let has_failed = is_own(report.failed_worker);
-        if silence >= MAX_RESTART_DELAY || !has_failed && !is_own(report.left_worker) {
+        let is_of_environment = |values| Values::of_word(values).tag == self.tag;
+        let has_failed = is_of_environment(report.failed_worker);
+        let has_left = is_of_environment(report.left_worker);
+        if silence >= MAX_RESTART_DELAY || !(has_failed || has_left) {
             return None;
         }
 
@@ -225,117 +410,8 @@ impl Question<'_> {
             data_dir: report.data_dir.clone(),
             container: report.container_name.clone(),
             state: state_of_host(&[]).into(),
-            warnings: vec![cfgstore_link_usage::wording::ended_with_worker(
-                has_failed, silence,
-            )],
+            warnings: vec![ended_with_worker(has_failed, silence)],
             ..Default::default()
         })
-    }
-
-    fn add_host(&self, name: &str, entry: &Entry, status: &mut pb::EnvironmentStatus) {
-        let (report, silence) = (&entry.report, entry.received.elapsed());
-        let usage = report.usage.as_ref();
-        let own = usage.and_then(|it| it.environments.iter().find(|it| it.tag == self.tag.0));
-        let wanted = Values {
-            tag: self.tag,
-            fingerprint: self.stored,
-        };
-        let has_failed = report.failed_worker == wanted.word() && silence < MAX_RESTART_DELAY;
-        if own.is_none() && !self.may_read(entry.user.clone()) {
-            return;
-        }
-        // A container's programs end before its agent.
-        if report.stopped && report.container != 0 && !has_failed {
-            status.ended.extend(self.ended_with_worker(name, entry));
-            return;
-        }
-        let scan_age = Duration::from_millis(usage.map_or(0, |it| it.age_ms)).min(OVERDUE);
-        let is_stuck = scan_age == OVERDUE;
-        if is_reporting(entry) && !is_stuck {
-            status.age_ms = status.age_ms.max((silence + scan_age).as_millis() as u64);
-        }
-        if own.is_none() && !has_failed && !is_stuck && usage.is_some_and(|it| !it.is_cut) {
-            return;
-        }
-        let of_cause = |cause| describe(&self.name, &laggard(cause, ""));
-        let (mut current, secs) = (0, silence.as_secs());
-        let machine = if report.container == 0 {
-            Machine::Host
-        } else {
-            Machine::Container
-        };
-        let mut findings = match own {
-            _ if has_failed => vec![unknown(
-                "failed_worker",
-                format!("its worker ended {secs}s ago, soon after it had started with the stored values"),
-                "read the container's log, and correct the value. If the cause lay elsewhere and the container is gone, add --lost-after 30s",
-            )],
-            _ if report.stopped => vec![unknown(
-                "silent",
-                format!("its cfgstored stopped {secs}s ago, and its sites keep their last values"),
-                machine.revive(),
-            )],
-            _ if !is_reporting(entry) => vec![unknown(
-                "silent",
-                format!("the host has been silent for {secs}s"),
-                machine.revive(),
-            )],
-            _ if usage.is_none() && report.local_readers.is_none() => vec![unknown(
-                "old_host",
-                "the host does not report its processes".into(),
-                "upgrade cfgstore there and on all members, unless it has just started",
-            )],
-            _ if usage.is_none() => vec![of_cause(Cause::Arriving)],
-            Some(own) if !is_stuck && own.values != 0 && own.values != self.stored.0 => {
-                vec![of_cause(Cause::Arriving)]
-            }
-            Some(own) if !is_stuck => {
-                current = own.current;
-                Vec::from_iter(
-                    own.laggards
-                        .iter()
-                        .take(MAX_FINDINGS_OF_HOST)
-                        .map(|it| describe(&self.name, it)),
-                )
-            }
-            _ => vec![of_cause(Cause::UnseenProcesses)],
-        };
-        status.is_arriving |= findings.contains(&of_cause(Cause::Arriving));
-        for finding in &mut findings {
-            finding.next_step = machine.fit(&finding.next_step);
-        }
-
-        let remarks = match own {
-            Some(own) if is_reporting(entry) && !is_stuck => &own.remarks[..],
-            _ => &[],
-        };
-        let in_words = |wants_warnings: bool| {
-            let wanted = remarks
-                .iter()
-                .filter(|remark| is_warning(remark) == wants_warnings);
-            let described = wanted.filter_map(|remark| describe_remark(&self.name, remark));
-            let fitted = described.map(|finding| pb::UsageFinding {
-                next_step: machine.fit(&finding.next_step),
-                ..finding
-            });
-            fitted.take(MAX_FINDINGS_OF_HOST).collect()
-        };
-        status.hosts.push(pb::EnvironmentOnHost {
-            warnings: in_words(true),
-            requests: in_words(false),
-            name: name.into(),
-            data_dir: report.data_dir.clone(),
-            container: report.container_name.clone(),
-            state: self.state_of(
-                &findings,
-                if is_reporting(entry) {
-                    Duration::ZERO
-                } else {
-                    silence
-                },
-            ),
-            current,
-            findings,
-        });
     }
 }

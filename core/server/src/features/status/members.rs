@@ -1,243 +1,375 @@
-//! The state of each member, and of their majority.
+//! Decides the state of each member for `cfgctl cluster status`, and whether a majority of them can commit writes.
+//!
+//! A member is a server that replicates the store. This one has asked each of the others for a report. If answers are
+//! missing, the fault may well be its own, so it first judges the cluster as a whole, and only then each member.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use cfgstore_client::health::NodeState::{Down, Joining, Stalled, Unknown, Up};
-use cfgstore_client::health::Topic::{Member, Stall};
-use cfgstore_client::health::{Level, Topic, UNSTALL};
+use cfgstore_client::health::{Finding, Level, NodeState};
 use cfgstore_join::{Address, pb};
-use cfgstore_replica::MemberInfo;
-use cfgstore_replica::Stall::Link;
+use cfgstore_replica::{MemberInfo, PeerCounters, Stall};
 
-use super::client_port::Fault;
+use super::client_port::PortFault;
 use super::processes::{Processes, is_reporting};
+use super::wording::{MajorityFault, MemberFault, MemberSituation};
 use crate::context::Context;
-use crate::features::join::records::Records;
+use crate::features::join::records::{Identity, Records};
 
-const START: &str = "start its cfgstored, or check the network";
-const UPGRADE: &str =
-    "upgrade it if it is older, or read its log and check that it can reach this member's peer port";
-
-type Reports<'a> = Vec<(&'a MemberInfo, Option<pb::MemberReport>, Option<Fault>)>;
-
-/// Returns the leader, if it can commit, and the size of a majority.
-fn judge_majority(ctx: &Context, members: &Reports, status: &mut pb::ClusterStatus) -> (Option<u64>, usize) {
-    let voters = || members.iter().filter(|it| !it.0.is_learner);
-    let (total, reached) = (voters().count(), voters().filter(|it| it.1.is_some()).count());
-    // A voter that was added and never started does not count yet.
-    let may_commit = reached > total / 2 || voters().any(|it| !it.0.started);
-    let leader = ctx.member.status().leader_id.filter(|_| may_commit);
-    if leader.is_none() {
-        let message = format!("there is no leader, so writes fail: {reached} of {total} voters respond");
-        let start = "start the missing members. Only if they are lost for good,";
-        let remedy = match status.has_tokens {
-            _ if reached > total / 2 => "if this lasts, check the members' logs and network".to_owned(),
-            true => format!(
-                "{start} run `cfgctl backup create` and, if that succeeds, `cfgctl backup restore` on one survivor; see docs/lost-cluster.md"
-            ),
-            false => format!("{start} restart one survivor with --force-new-cluster"),
-        };
-        status.findings.push(Topic::Leader.problem(message, &remedy));
-    } else if members.len() < 3 {
-        let too_few = "it takes three members to survive the loss of any one";
-        let (message, remedy) = match (status.has_tokens, ctx.config.listen.is_empty()) {
-            (true, _) => (
-                too_few,
-                "`cfgctl token create member` prints the command that adds one",
-            ),
-            (false, true) => (
-                "this host is in no cluster, and has a store of its own",
-                ctx.unless_data_is_lost("run `cfgctl join TOKEN`, or begin a cluster with `cfgctl cluster create --address ADDRESS`"),
-            ),
-            (false, false) => (too_few, "see docs/manual-cluster.md"),
-        };
-        status.findings.push(Topic::Member.advice(message, remedy));
-    }
-    (leader, total / 2 + 1)
+/// What came of asking a member about itself.
+#[derive(Clone)]
+pub(super) struct MemberAnswer {
+    /// `None` if the member is unreachable. A report without a version means that it was reached, but did not answer.
+    pub report: Option<pb::MemberReport>,
+    pub port_fault: Option<PortFault>,
 }
 
-/// Says how a member gets a new address.
-fn relocation(member: &MemberInfo, has_joined: bool, is_only_voter: bool) -> String {
-    let MemberInfo { id, name, .. } = member;
-    match (has_joined, is_only_voter) {
-        (false, _) => format!("run `cfgctl member update {id:x} --peer-urls URL` on another member"),
-        (true, false) => format!(
-            "run `cfgctl token create member` on a working member, and `cfgctl join TOKEN --address NEW` on {name}"
-        ),
-        (true, true) => format!(
-            "run `cfgctl backup create` and `cfgctl backup restore --address NEW --name {name}` on it; \
-             docs/lost-cluster.md says how the other machines follow"
-        ),
-    }
+pub(super) struct AskedMember<'a> {
+    pub info: &'a MemberInfo,
+    pub answer: MemberAnswer,
 }
 
+/// Adds the members and the findings about them to the status.
 pub(super) fn judge(
     ctx: &Context,
     records: &Records,
     processes: &Processes,
-    members: Reports,
+    members: Vec<AskedMember<'_>>,
     status: &mut pb::ClusterStatus,
 ) {
-    let reports = || members.iter().filter_map(|it| it.1.as_ref());
-    let revision = reports().map(|it| it.revision).max().unwrap_or(0);
-    status.last_backup = reports().map(|it| it.last_backup).max().unwrap_or(0);
-    let ca_ends = reports().map(|it| it.ca_expires).filter(|at| *at > 0);
-    status.ca_expires = ca_ends.min().unwrap_or(0);
-    let ((leader, majority), mut working) = (judge_majority(ctx, &members, status), 0_usize);
-    let answered = reports().filter(|it| !it.version.is_empty()).count();
-    let has_moved = ctx.config.node.iter().any(|it| processes.has_moved(&it.name)) && answered == 1;
-    // Answers come on the others' connections, so a member that they cannot reach must not blame them.
-    let reached = reports().count();
-    let is_unreachable = answered == 1 && reached > 1 && (ctx.is_cut_off() || has_moved);
-    let has_old_ca = leader.is_none()
-        && members
-            .iter()
-            .any(|it| it.1.is_none() && it.2 == Some(Fault::NewerAuthority));
-    // A restore would be the wrong remedy.
-    let has_wrong_clock = leader.is_none() && members.iter().any(|it| matches!(it.2, Some(Fault::Clock(_))));
-    if has_old_ca || has_wrong_clock || is_unreachable && reached >= majority {
-        status.findings.clear();
+    let newest_revision = reports(&members).map(|report| report.revision).max().unwrap_or(0);
+    status.last_backup = reports(&members)
+        .map(|report| report.last_backup)
+        .max()
+        .unwrap_or(0);
+    let ca_expiries = reports(&members).map(|report| report.ca_expires);
+    status.ca_expires = ca_expiries.filter(|expiry| *expiry > 0).min().unwrap_or(0);
+
+    let majority = Majority::of(ctx, &members, status.has_tokens);
+    let majority_finding = majority
+        .fault
+        .map(|fault| fault.into_finding(ctx, status.has_tokens));
+    let cluster = ClusterView::of(ctx, processes, &members, majority.leader, majority.size);
+    if !cluster.has_simpler_cause() {
+        status.findings.extend(majority_finding);
     }
-    let (peers, mut advice) = (ctx.member.stats().peers(), Vec::new());
-    for (member, report, port) in members {
-        let is_its = |at: &Address| member.peer_urls.contains(&at.peer_url());
-        let identity = records.nodes().find(|it| it.1.address.iter().any(is_its));
-        let id = format!("{:x}", member.id);
-        let name = identity.map_or(if member.started { &member.name } else { &id }, |it| &it.1.name);
-        let or_remove = |first: &str| match identity {
-            _ if leader.is_none() => first.to_owned(),
-            Some(_) => format!("{first}; if it is lost, run `cfgctl cluster remove {name}` and join another"),
-            None => format!("{first}; if it is lost, run `cfgctl member remove {id}`"),
-        };
-        let mut note = |state, topic: Topic, what: &str, remedy: &str| {
-            let finding = if state == Unknown {
-                Topic::warning
-            } else {
-                Topic::problem
-            };
+
+    let mut working_voters = 0_usize;
+    let mut advice = Vec::new();
+    for AskedMember { info, answer } in members {
+        let identity = identity_of(records, info);
+        let name = name_of(info, identity);
+        let condition = cluster.condition_of(info, &name, &answer);
+        let state = condition.state();
+        let is_working = cluster.leader.is_some() && matches!(state, NodeState::Up | NodeState::Unknown);
+        if is_working && !info.is_learner {
+            working_voters += 1;
+        }
+
+        if let MemberCondition::Faulty(fault) = &condition {
             status
                 .findings
-                .push(finding(topic, format!("member {name} {what}"), remedy));
-            state
-        };
-        let (at, is_own) = (member.peer_urls.join(", "), member.id == ctx.member_id);
-        let finish = or_remove(identity.map_or(START, |_| "repeat `cfgctl join` on it"));
-        let mut relocate = relocation(member, identity.is_some(), majority == 1 && !member.is_learner);
-        if identity.is_some() && leader.is_none() && reached < majority {
-            relocate = format!("{relocate}; {}", cfgstore_join::enroll::MAJORITY_HAS_MOVED);
+                .push(cluster.situation(info, &name, identity).finding(fault));
         }
-        let after_dns = |remedy: &str| match identity
-            .and_then(|it| it.1.address.as_ref())
-            .is_some_and(Address::is_name)
-        {
-            true => {
-                format!("if it has just started, wait a minute for the caches of DNS. Otherwise {remedy}")
+        let report = answer.report.unwrap_or_default();
+        for mut finding in report.findings {
+            if Level::of(&finding.level) == Some(Level::Advice) {
+                advice.push(finding);
+            } else {
+                finding.message = format!("member {name}: {}", finding.message);
+                status.findings.push(finding);
             }
-            false => remedy.to_owned(),
-        };
-        // A follower that cannot send its report still responds to heartbeats.
-        let is_blocked = leader == Some(ctx.member_id)
-            && peers
-                .get(&member.id)
-                .is_some_and(|it| it.wants_other_leader.load(Relaxed));
-        let state = match &report {
-            _ if !member.started => note(Joining, Member, "has not finished joining", &finish),
-            _ if is_own && has_moved || report.is_none() && processes.has_moved(name) => {
-                let what = format!("no longer has its address {at}");
-                note(Down, Topic::Address, &what, &after_dns(&relocate))
-            }
-            _ if is_own && is_unreachable => {
-                let what = format!("reaches the others, but they cannot reach it at {at}");
-                let remedy = format!("open that port. If the address has changed, {relocate}");
-                note(Down, Topic::Address, &what, &after_dns(&remedy))
-            }
-            _ if is_own && has_old_ca => {
-                let what = "has missed a rotation of the CA, and the others work without it";
-                let remedy = format!(
-                    "check the peer ports. If its disk was reverted, run `cfgctl cluster remove {name}` and \
-                     `cfgctl token create member` on a working member, and `cfgctl join TOKEN` on {name}"
-                );
-                note(Down, Topic::Certificate, what, &remedy)
-            }
-            None if has_old_ca => Unknown,
-            // A member reports without a user.
-            None if processes
-                .of_node(name)
-                .iter()
-                .any(|it| it.user.is_some() && is_reporting(it)) =>
-            {
-                let remedy =
-                    "run `cfgctl token create member` on a working member, and `cfgctl join TOKEN` on it";
-                note(
-                    Down,
-                    Member,
-                    "is down, and its machine runs as an application host",
-                    remedy,
-                )
-            }
-            // Its heartbeats arrive, and this member's own stall names the cause.
-            None if leader == Some(member.id) && ctx.member.check_progress() == Some(Link) => Unknown,
-            None => match port {
-                Some(Fault::Clock(secs)) => {
-                    let what = format!("runs, but its clock differs from this member's by {secs} seconds");
-                    note(
-                        Down,
-                        Member,
-                        &what,
-                        "correct the wrong one, for example with `timedatectl set-ntp true`",
-                    )
-                }
-                _ => note(Down, Member, "is down", &after_dns(&or_remove(START))),
-            },
-            Some(_) if is_unreachable => Unknown,
-            Some(_) if is_blocked => note(Stalled, Stall, &format!("is stalled: {Link}"), UNSTALL),
-            Some(it) if it.version.is_empty() => note(Unknown, Member, "runs, but reports nothing", UPGRADE),
-            Some(it) if !it.stall.is_empty() => {
-                note(Stalled, Stall, &format!("is stalled: {}", it.stall), UNSTALL)
-            }
-            Some(it) if it.is_cut_off && leader.is_some() => {
-                note(Stalled, Stall, "has lost the leader", UNSTALL)
-            }
-            Some(_) => Up,
-        };
-        if let (Up, Some(Fault::Unreachable(endpoint))) = (state, port) {
-            let what = format!("runs, but its client port {endpoint} is unreachable");
-            note(
-                Up,
-                Topic::Address,
-                &what,
-                "open that port to all members and application hosts",
-            );
         }
-        working += usize::from(!member.is_learner && leader.is_some() && matches!(state, Up | Unknown));
-        let report = report.unwrap_or_default();
-        for mut it in report.findings {
-            if Level::of(&it.level) == Some(Level::Advice) {
-                advice.push(it);
-                continue;
-            }
-            it.message = format!("member {name}: {}", it.message);
-            status.findings.push(it);
-        }
-        let role = if member.is_learner { "learner" } else { "voter" };
-        let shown = Some(report.revision).filter(|it| *it > 0);
+
         status.members.push(pb::NodeStatus {
-            name: name.clone(),
-            role: if leader == Some(member.id) { "leader" } else { role }.to_owned(),
+            name,
+            role: cluster.role_of(info).to_owned(),
             state: state.name(),
-            lag: shown.map_or(0, |shown| revision - shown),
+            lag: if report.revision > 0 {
+                newest_revision - report.revision
+            } else {
+                0
+            },
             certificate_expires: report.certificate_expires,
             version: report.version,
             retired: false,
             silent: false,
         });
     }
-    // It is enough that one member follows a piece of advice.
-    advice.sort_by_key(|it| it.topic.clone());
-    let shared = advice
-        .chunk_by(|a, b| a.topic == b.topic)
-        .filter(|it| it.len() >= answered);
-    status.findings.extend(shared.map(|it| it[0].clone()));
-    status.members.sort_by_key(|it| it.name.clone());
-    status.failures_tolerated = working.saturating_sub(majority) as u32;
+
+    status.findings.extend(shared_advice(advice, cluster.answered));
+    status.members.sort_by_key(|member| member.name.clone());
+    status.failures_tolerated = working_voters.saturating_sub(cluster.majority_size) as u32;
+}
+
+/// Returns the reports of the members that were reached.
+fn reports<'a>(members: &'a [AskedMember<'_>]) -> impl Iterator<Item = &'a pb::MemberReport> {
+    members.iter().filter_map(|member| member.answer.report.as_ref())
+}
+
+/// Returns the record of a member that has joined with a token.
+fn identity_of<'a>(records: &'a Records, member: &MemberInfo) -> Option<&'a Identity> {
+    let is_its_address = |address: &Address| member.peer_urls.contains(&address.peer_url());
+    let mut identities = records.nodes().map(|(_, identity)| identity);
+    identities.find(|identity| identity.address.as_ref().is_some_and(is_its_address))
+}
+
+fn name_of(member: &MemberInfo, identity: Option<&Identity>) -> String {
+    match identity {
+        Some(identity) => identity.name.clone(),
+        None if member.started => member.name.clone(),
+        None => format!("{:x}", member.id),
+    }
+}
+
+/// It is enough that one member follows a piece of advice, so this keeps only what all that `answered` have reported.
+fn shared_advice(mut advice: Vec<Finding>, answered: usize) -> Vec<Finding> {
+    advice.sort_by_key(|finding| finding.topic.clone());
+    advice
+        .chunk_by(|one, other| one.topic == other.topic)
+        .filter(|same_topic| same_topic.len() >= answered)
+        .map(|same_topic| same_topic[0].clone())
+        .collect()
+}
+
+struct Majority {
+    /// The leader, if it can commit.
+    leader: Option<u64>,
+    /// The number of voters that form a majority.
+    size: usize,
+    fault: Option<MajorityFault>,
+}
+
+impl Majority {
+    fn of(ctx: &Context, members: &[AskedMember<'_>], has_tokens: bool) -> Majority {
+        let voters = || members.iter().filter(|member| !member.info.is_learner);
+        let total = voters().count();
+        let reached = voters().filter(|voter| voter.answer.report.is_some()).count();
+        // A voter that was added and never started does not count yet.
+        let may_commit = reached > total / 2 || voters().any(|voter| !voter.info.started);
+        let leader = if may_commit {
+            ctx.member.status().leader_id
+        } else {
+            None
+        };
+
+        let fault = if leader.is_none() {
+            Some(MajorityFault::NoLeader { reached, total })
+        } else if members.len() >= 3 {
+            None
+        } else if !has_tokens && ctx.config.listen.is_empty() {
+            Some(MajorityFault::NoCluster)
+        } else {
+            Some(MajorityFault::TooFewMembers)
+        };
+        Majority {
+            leader,
+            size: total / 2 + 1,
+            fault,
+        }
+    }
+}
+
+enum MemberCondition {
+    Up,
+    /// This member cannot tell, for a reason that has a finding of its own.
+    Unclear,
+    Faulty(MemberFault),
+}
+
+impl MemberCondition {
+    fn state(&self) -> NodeState {
+        let fault = match self {
+            MemberCondition::Up => return NodeState::Up,
+            MemberCondition::Unclear => return NodeState::Unknown,
+            MemberCondition::Faulty(fault) => fault,
+        };
+        match fault {
+            MemberFault::NotStarted => NodeState::Joining,
+            MemberFault::LostAddress
+            | MemberFault::Unreachable
+            | MemberFault::MissedCaRotation
+            | MemberFault::RunsAsHost
+            | MemberFault::WrongClock { .. }
+            | MemberFault::Down => NodeState::Down,
+            MemberFault::Stalled { .. } | MemberFault::LostLeader => NodeState::Stalled,
+            MemberFault::ReportsNothing => NodeState::Unknown,
+            MemberFault::ClientPortClosed { .. } => NodeState::Up,
+        }
+    }
+}
+
+/// What this member concludes from all answers together.
+struct ClusterView<'a> {
+    ctx: &'a Context,
+    processes: &'a Processes<'a>,
+    peers: BTreeMap<u64, Arc<PeerCounters>>,
+    leader: Option<u64>,
+    majority_size: usize,
+    /// The number of members that were reached, including this one.
+    reached: usize,
+    /// The number of those that also sent a report.
+    answered: usize,
+    /// This member's machine has lost its address.
+    has_moved: bool,
+    /// This member reaches the others, but they cannot reach it.
+    is_unreachable: bool,
+    /// The others have replaced the CA without this member.
+    has_old_ca: bool,
+    /// There is no leader, and two members' clocks differ too much for their certificates.
+    has_wrong_clock: bool,
+}
+
+impl<'a> ClusterView<'a> {
+    fn of(
+        ctx: &'a Context,
+        processes: &'a Processes<'a>,
+        members: &[AskedMember<'_>],
+        leader: Option<u64>,
+        majority_size: usize,
+    ) -> ClusterView<'a> {
+        let reached = reports(members).count();
+        let answered = reports(members)
+            .filter(|report| !report.version.is_empty())
+            .count();
+        let hears_nobody = answered == 1;
+        let has_moved = ctx.config.node.iter().any(|node| processes.has_moved(&node.name)) && hears_nobody;
+        // Answers come on the others' connections, so a member that they cannot reach must not blame them.
+        let is_unreachable = hears_nobody && reached > 1 && (ctx.is_cut_off() || has_moved);
+
+        let answers = || members.iter().map(|member| &member.answer);
+        let sees_newer_ca = answers()
+            .any(|answer| answer.report.is_none() && answer.port_fault == Some(PortFault::NewerAuthority));
+        let sees_other_clock = answers().any(|answer| matches!(answer.port_fault, Some(PortFault::Clock(_))));
+        ClusterView {
+            ctx,
+            processes,
+            peers: ctx.member.stats().peers(),
+            leader,
+            majority_size,
+            reached,
+            answered,
+            has_moved,
+            is_unreachable,
+            has_old_ca: leader.is_none() && sees_newer_ca,
+            has_wrong_clock: leader.is_none() && sees_other_clock,
+        }
+    }
+
+    /// Returns whether the other members are not really lost. The finding about the majority would advise a restore,
+    /// which is then the wrong remedy.
+    fn has_simpler_cause(&self) -> bool {
+        self.has_old_ca || self.has_wrong_clock || (self.is_unreachable && self.reached >= self.majority_size)
+    }
+
+    fn condition_of(&self, member: &MemberInfo, name: &str, answer: &MemberAnswer) -> MemberCondition {
+        let is_own = member.id == self.ctx.member_id;
+        if !member.started {
+            return MemberCondition::Faulty(MemberFault::NotStarted);
+        }
+        if (is_own && self.has_moved) || (answer.report.is_none() && self.processes.has_moved(name)) {
+            return MemberCondition::Faulty(MemberFault::LostAddress);
+        }
+        if is_own && self.is_unreachable {
+            return MemberCondition::Faulty(MemberFault::Unreachable);
+        }
+        if is_own && self.has_old_ca {
+            return MemberCondition::Faulty(MemberFault::MissedCaRotation);
+        }
+
+        let port_fault = answer.port_fault.as_ref();
+        match &answer.report {
+            Some(report) => self.condition_of_reached(member, report, port_fault),
+            None => self.condition_of_silent(member, name, port_fault),
+        }
+    }
+
+    fn condition_of_silent(
+        &self,
+        member: &MemberInfo,
+        name: &str,
+        port_fault: Option<&PortFault>,
+    ) -> MemberCondition {
+        if self.has_old_ca {
+            return MemberCondition::Unclear;
+        }
+        // A member reports without a user, so a report with one comes from an agent.
+        let mut machines = self.processes.of_node(name).iter();
+        if machines.any(|entry| entry.user.is_some() && is_reporting(entry)) {
+            return MemberCondition::Faulty(MemberFault::RunsAsHost);
+        }
+        // The leader's heartbeats arrive although its report does not. This member's own stall names the cause.
+        if self.leader == Some(member.id) && self.ctx.member.check_progress() == Some(Stall::Link) {
+            return MemberCondition::Unclear;
+        }
+        match port_fault {
+            Some(&PortFault::Clock(secs)) => MemberCondition::Faulty(MemberFault::WrongClock { secs }),
+            _ => MemberCondition::Faulty(MemberFault::Down),
+        }
+    }
+
+    fn condition_of_reached(
+        &self,
+        member: &MemberInfo,
+        report: &pb::MemberReport,
+        port_fault: Option<&PortFault>,
+    ) -> MemberCondition {
+        if self.is_unreachable {
+            return MemberCondition::Unclear;
+        }
+
+        // A follower that cannot send its report still responds to heartbeats, and so tells the leader of its trouble.
+        let is_blocked = self.leader == Some(self.ctx.member_id)
+            && self
+                .peers
+                .get(&member.id)
+                .is_some_and(|peer| peer.wants_other_leader.load(Relaxed));
+        let fault = if is_blocked {
+            MemberFault::Stalled {
+                reason: Stall::Link.to_string(),
+            }
+        } else if report.version.is_empty() {
+            MemberFault::ReportsNothing
+        } else if !report.stall.is_empty() {
+            MemberFault::Stalled {
+                reason: report.stall.clone(),
+            }
+        } else if report.is_cut_off && self.leader.is_some() {
+            MemberFault::LostLeader
+        } else if let Some(PortFault::Unreachable(endpoint)) = port_fault {
+            MemberFault::ClientPortClosed {
+                endpoint: endpoint.clone(),
+            }
+        } else {
+            return MemberCondition::Up;
+        };
+        MemberCondition::Faulty(fault)
+    }
+
+    fn situation<'m>(
+        &self,
+        member: &'m MemberInfo,
+        name: &'m str,
+        identity: Option<&'m Identity>,
+    ) -> MemberSituation<'m> {
+        MemberSituation {
+            member,
+            name,
+            identity,
+            is_only_voter: self.majority_size == 1 && !member.is_learner,
+            has_leader: self.leader.is_some(),
+            is_majority_reached: self.reached >= self.majority_size,
+        }
+    }
+
+    fn role_of(&self, member: &MemberInfo) -> &'static str {
+        if self.leader == Some(member.id) {
+            "leader"
+        } else if member.is_learner {
+            "learner"
+        } else {
+            "voter"
+        }
+    }
 }

@@ -1,4 +1,8 @@
-//! Decides whether the cluster is healthy, and what its operator should do. It needs no leader.
+//! Decides whether the cluster is healthy, and what its operator should do.
+//!
+//! `cfgctl cluster status`, the console and the health metric all show the *findings* that are collected here. Any
+//! member can answer, also without a leader: it asks the other members about themselves, and has the last report of
+//! each host.
 
 mod address;
 mod client_port;
@@ -8,6 +12,7 @@ mod members;
 pub(super) mod probe;
 pub(super) mod processes;
 mod reachable;
+mod wording;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -17,34 +22,36 @@ use cfgstore_client::health::{Finding, Level, Topic, conclude};
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::{HOST_USER_PREFIX, now, pb};
 use cfgstore_proto::ErrorCode::RecoveryKeyUnsaved;
-use cfgstore_store::AlarmKind;
+use cfgstore_replica::MemberInfo;
+use cfgstore_store::State;
 use futures_util::future::{join, join_all};
 use tokio::sync::Notify;
 use tonic::Response;
 
 use super::hosts::Hosts;
-use super::join::records::Records;
+use super::join::records::{Records, TokenRecord};
 use crate::context::Context;
 use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
 use crate::metrics::{Collector, Samples, catalog};
 use crate::tasks::Tasks;
+use members::{AskedMember, MemberAnswer};
 use processes::Processes;
+use wording::{ClusterFault, TokenExpiry};
 
 const DAY_SECS: u64 = 24 * 3_600;
 const CA_WARNING_SECS: u64 = 180 * DAY_SECS;
 const TOKEN_WARNING_SECS: u64 = 14 * DAY_SECS;
-/// Limits the questions to other members that scrapes can cause.
+/// Limits the questions to other members that scrapes of the metrics can cause.
 const PROBE_PAUSE: Duration = Duration::from_secs(2);
-
-type Answer = (Option<pb::MemberReport>, Option<client_port::Fault>);
 
 pub(crate) struct StatusService {
     ctx: Arc<Context>,
     hosts: Arc<Hosts>,
     mirror: Mirror,
-    /// The last answer of each other member. A scrape cannot wait for new ones, so it asks for the next scrape.
-    answers: Mutex<HashMap<u64, Answer>>,
+    /// The last answer of each other member. A scrape of the metrics cannot wait for new answers, so it uses these, and
+    /// has them renewed for the next scrape.
+    answers: Mutex<HashMap<u64, MemberAnswer>>,
     scraped: Notify,
 }
 
@@ -56,7 +63,7 @@ pub(super) fn start(
 ) -> Arc<StatusService> {
     tasks.spawn(probe::respond(ctx.clone(), mirror.clone()));
     tasks.spawn(reachable::confirm(ctx.clone()));
-    if let Some(address) = ctx.config.node.as_ref().and_then(|it| it.address.clone()) {
+    if let Some(address) = ctx.config.node.as_ref().and_then(|node| node.address.clone()) {
         tasks.spawn(address::watch(ctx.clone(), hosts.clone(), address));
     }
     let service = Arc::new(StatusService {
@@ -77,9 +84,10 @@ impl StatusService {
         request: Request<pb::ClusterStatusRequest>,
     ) -> Reply<pb::ClusterStatus> {
         self.ctx.serializable_as_root(&request.caller()).await?;
-        let (this, own) = (self.clone(), probe::own_report(&self.ctx, &self.mirror));
+        let this = self.clone();
+        let own_report = probe::own_report(&self.ctx, &self.mirror);
         self.ask_others().await;
-        let judge = move || Response::new(this.judge(own));
+        let judge = move || Response::new(this.judge(own_report));
         self.ctx.short_work.run(judge).await
     }
 
@@ -90,8 +98,10 @@ impl StatusService {
         environment::status(&self.ctx, &self.hosts, request).await
     }
 
+    /// Tells a joined host, which may not see the whole status, about its own faults.
     pub async fn own_status(&self, request: Request<pb::ClusterStatusRequest>) -> Reply<pb::ClusterStatus> {
-        let (ctx, entries) = (self.ctx.clone(), self.hosts.entries(Instant::now()));
+        let ctx = self.ctx.clone();
+        let entries = self.hosts.entries(Instant::now());
         let user = request.caller().user.clone().unwrap_or_default();
         let judge = move || {
             let mut status = pb::ClusterStatus::default();
@@ -111,64 +121,93 @@ impl StatusService {
         }
     }
 
+    /// Asks all other members at once, and keeps their answers.
     async fn ask_others(&self) {
-        let (ctx, members) = (&*self.ctx, self.ctx.member.members());
-        let others = Vec::from_iter(members.iter().filter(|it| it.id != ctx.member_id));
-        let ask = |member| async move {
-            match join(client_port::check(ctx, member), probe::ask_other(ctx, member.id)).await {
-                (None, None) => (None, client_port::check_clock(ctx, member).await),
-                (fault, report) => (report, fault),
-            }
-        };
-        let answers = join_all(others.iter().copied().map(ask)).await;
-        *self.answers.lock().ignore_poison() = others.iter().map(|it| it.id).zip(answers).collect();
+        let ctx = &*self.ctx;
+        let members = ctx.member.members();
+        let others = Vec::from_iter(members.iter().filter(|member| member.id != ctx.member_id));
+        let answers = join_all(others.iter().map(|member| ask_member(ctx, member))).await;
+        let ids = others.iter().map(|member| member.id);
+        *self.answers.lock().ignore_poison() = ids.zip(answers).collect();
     }
 
-    fn judge(&self, own: pb::MemberReport) -> pb::ClusterStatus {
-        let (ctx, entries) = (&*self.ctx, self.hosts.entries(Instant::now()));
-        let (state, members) = (ctx.member.state(), ctx.member.members());
+    /// Pairs each member with its last answer.
+    fn with_answers<'a>(
+        &self,
+        members: &'a [MemberInfo],
+        own_report: pb::MemberReport,
+    ) -> Vec<AskedMember<'a>> {
         let mut answers = self.answers.lock().ignore_poison().clone();
         // Nothing is known against a member that has not been asked yet.
-        let unasked = pb::MemberReport {
-            version: own.version.clone(),
-            ..Default::default()
+        let unasked = MemberAnswer {
+            report: Some(pb::MemberReport {
+                version: own_report.version.clone(),
+                ..Default::default()
+            }),
+            port_fault: None,
         };
-        answers.insert(ctx.member_id, (Some(own), None));
-        let reports = members.iter().map(|it| {
-            let (report, port) = answers.remove(&it.id).unwrap_or((Some(unasked.clone()), None));
-            (it, report, port)
-        });
+        let own_answer = MemberAnswer {
+            report: Some(own_report),
+            port_fault: None,
+        };
+        answers.insert(self.ctx.member_id, own_answer);
+
+        let with_answer = |info: &'a MemberInfo| AskedMember {
+            info,
+            answer: answers.remove(&info.id).unwrap_or_else(|| unasked.clone()),
+        };
+        members.iter().map(with_answer).collect()
+    }
+
+    fn judge(&self, own_report: pb::MemberReport) -> pb::ClusterStatus {
+        let ctx = &*self.ctx;
+        let entries = self.hosts.entries(Instant::now());
+        let state = ctx.member.state();
+        let members = ctx.member.members();
+        let asked_members = self.with_answers(&members, own_report);
+        let has_tokens = ctx.config.node.is_some();
+        // A cluster that is set up by hand may have the records of a restored snapshot. They do not count.
+        let records = if has_tokens {
+            Records::of(&state)
+        } else {
+            Records::default()
+        };
+        let processes = Processes::new(ctx, &entries);
+
         let mut status = pb::ClusterStatus {
-            has_tokens: ctx.config.node.is_some(),
+            has_tokens,
             ..Default::default()
         };
-        // A cluster that is set up by hand may have the records of a restored snapshot.
-        let records = ctx.config.node.as_ref().map(|_| Records::of(&state));
-        let (records, processes) = (records.unwrap_or_default(), Processes::new(ctx, &entries));
-        members::judge(ctx, &records, &processes, reports.collect(), &mut status);
+        members::judge(ctx, &records, &processes, asked_members, &mut status);
         hosts::judge(&records, &self.hosts, &processes, &mut status);
         status.findings.extend(hosts::faults(&state, &processes, None));
-        for alarm in state.alarms() {
-            let is_corrupt = alarm.kind == AlarmKind::Corrupt;
-            let (member_id, kind) = (alarm.member_id, if is_corrupt { "CORRUPT" } else { "NOSPACE" });
-            let member = members.iter().find(|it| it.id == member_id);
-            let name = member.map_or(format!("{member_id:x}"), |it| it.name.clone());
-            let message = format!("the alarm {kind} of member {name} stops writes");
-            let remedy = cfgstore_client::Alarm { member_id, kind }.remedy();
-            status.findings.push(Topic::Alarm.problem(message, remedy));
+
+        let mut faults = alarms(&state, &members);
+        faults.extend(ca_fault(&records, &status));
+        faults.extend(outdated_tokens(&records));
+        faults.extend(
+            records
+                .tokens
+                .iter()
+                .filter_map(|(id, token)| expiring_token(id, token)),
+        );
+        status
+            .findings
+            .extend(faults.into_iter().map(ClusterFault::into_finding));
+
+        if let Some(message) = ctx.secrets.unsaved_warning(&state) {
+            status
+                .findings
+                .push(probe::finding(RecoveryKeyUnsaved, message, ""));
         }
-        status.findings.extend(judge_ca(&records, &status));
-        status.findings.extend(judge_tokens(&records));
-        status.findings.extend(expiring_tokens(&records));
-        let unsaved = ctx.secrets.unsaved_warning(&state);
-        status
-            .findings
-            .extend(unsaved.map(|it| probe::finding(RecoveryKeyUnsaved, it, "")));
-        let rotation = ctx.secrets.rotation_warning(&state);
-        status
-            .findings
-            .extend(rotation.map(|it| Topic::Secrets.warning(it, "see docs/secrets.md")));
-        // The other findings would advise repairs of a cluster that is about to be given up.
+        if let Some(message) = ctx.secrets.rotation_warning(&state) {
+            status
+                .findings
+                .push(Topic::Secrets.warning(message, "see docs/secrets.md"));
+        }
+
+        // These findings stand alone, because the others would advise repairs of a cluster that is about to be given
+        // up.
         if let Some(finding) = ctx.superseded_finding().or_else(|| ctx.membership_finding()) {
             status.findings = vec![finding];
         }
@@ -176,65 +215,99 @@ impl StatusService {
     }
 }
 
+/// The health metric has the level of the worst finding about each topic.
 impl Collector for StatusService {
     fn collect(&self, samples: &mut Samples) {
         self.scraped.notify_one();
         let findings = self.judge(probe::own_report(&self.ctx, &self.mirror)).findings;
         for topic in Topic::ALL {
-            let is_about = |it: &&Finding| Topic::of(&it.topic).unwrap_or(Topic::Member) == *topic;
-            let worst = findings.iter().find(is_about);
-            let level = worst.and_then(|it| Level::of(&it.level)).unwrap_or(Level::Advice);
+            // The most urgent findings come first.
+            let is_about_topic =
+                |finding: &&Finding| Topic::of(&finding.topic).unwrap_or(Topic::Member) == *topic;
+            let worst = findings.iter().find(is_about_topic);
+            let level = worst
+                .and_then(|finding| Level::of(&finding.level))
+                .unwrap_or(Level::Advice);
             samples.add(&catalog::HEALTH, &[&topic.name()], level as u64);
         }
     }
 }
 
-/// New machines and CI jobs fail once their reusable token has expired.
-fn expiring_tokens(records: &Records) -> impl Iterator<Item = Finding> {
-    records.tokens.iter().filter_map(|(id, it)| {
-        let when = match it.expires.saturating_sub(now()) {
-            _ if it.max_uses.is_some() => return None,
-            0 if it.uses > 0 => "has expired".to_owned(),
-            0 | TOKEN_WARNING_SECS.. => return None,
-            1..=DAY_SECS => "expires within a day".to_owned(),
-            secs => format!("expires within {} days", secs.div_ceil(DAY_SECS)),
-        };
-        let level = if it.uses > 0 {
-            Level::Warning
-        } else {
-            Level::Advice
-        };
-        let message = format!("the reusable {} token {id} {when}", it.kind.name());
-        let remedy = format!(
-            "run `cfgctl token extend {id} --ttl 365d`, or `cfgctl token revoke {id}` if nothing needs it"
-        );
-        Some(Topic::Token.finding(level, message, &remedy))
-    })
+async fn ask_member(ctx: &Context, member: &MemberInfo) -> MemberAnswer {
+    let (mut port_fault, report) =
+        join(client_port::check(ctx, member), probe::ask_other(ctx, member.id)).await;
+    // If the member is silent although its port is open, a wrong clock may be the cause.
+    if port_fault.is_none() && report.is_none() {
+        port_fault = client_port::check_clock(ctx, member).await;
+    }
+    MemberAnswer { report, port_fault }
 }
 
-fn judge_ca(records: &Records, status: &pb::ClusterStatus) -> Option<Finding> {
+fn alarms<'a>(state: &State, members: &[MemberInfo]) -> Vec<ClusterFault<'a>> {
+    let mut faults = Vec::new();
+    for alarm in state.alarms() {
+        let member_id = alarm.member_id;
+        let name = match members.iter().find(|member| member.id == member_id) {
+            Some(member) => member.name.clone(),
+            None => format!("{member_id:x}"),
+        };
+        faults.push(ClusterFault::Alarm {
+            kind: alarm.kind,
+            member_id,
+            name,
+        });
+    }
+    faults
+}
+
+fn ca_fault<'a>(records: &Records, status: &pb::ClusterStatus) -> Option<ClusterFault<'a>> {
     let awaited = records.awaited_members().join(", ");
     if !awaited.is_empty() {
-        let message = format!("the old CA is still trusted, because its rotation waits for {awaited}");
-        let remedy = "start each, or run `cfgctl cluster remove NAME`";
-        return Some(Topic::Certificate.warning(message, remedy));
+        return Some(ClusterFault::RotationWaits { awaited });
     }
-    (status.has_tokens && status.ca_expires < now() + CA_WARNING_SECS)
-        .then(|| Topic::Certificate.warning("the CA expires soon", "run `cfgctl cluster rotate-ca`"))
+    if status.has_tokens && status.ca_expires < now() + CA_WARNING_SECS {
+        return Some(ClusterFault::CaExpiresSoon);
+    }
+    None
 }
 
-/// A token leads only to the members that existed when it was created.
-fn judge_tokens(records: &Records) -> Option<Finding> {
-    let members = records
-        .nodes()
-        .filter_map(|it| Some(it.1.address.as_ref()?.endpoint()));
-    let members = Vec::from_iter(members);
-    let outdated = records.tokens.iter().filter(|(_, it)| {
-        let known = members.iter().filter(|at| it.endpoints.contains(at)).count();
-        it.max_uses.is_none() && it.check_usable().is_ok() && known <= members.len() / 2
-    });
-    let ids = Vec::from_iter(outdated.map(|it| it.0.as_str())).join(", ");
-    let message = format!("these reusable tokens have the addresses of too few of today's members: {ids}");
-    let remedy = "replace each with `cfgctl token create`, and then revoke it";
-    (!ids.is_empty()).then(|| Topic::Token.warning(message, remedy))
+/// A join token has only the addresses of the members that existed when it was created. This finds the reusable tokens
+/// that no longer have those of a majority.
+fn outdated_tokens(records: &Records) -> Option<ClusterFault<'_>> {
+    let addresses = records.nodes().filter_map(|(_, node)| node.address.as_ref());
+    let endpoints = Vec::from_iter(addresses.map(|address| address.endpoint()));
+    let is_outdated = |token: &TokenRecord| {
+        let known = endpoints
+            .iter()
+            .filter(|endpoint| token.endpoints.contains(endpoint))
+            .count();
+        token.max_uses.is_none() && token.check_usable().is_ok() && known <= endpoints.len() / 2
+    };
+
+    let outdated = records.tokens.iter().filter(|(_, token)| is_outdated(token));
+    let ids = Vec::from_iter(outdated.map(|(id, _)| id.as_str())).join(", ");
+    if ids.is_empty() {
+        return None;
+    }
+    Some(ClusterFault::OutdatedTokens { ids })
+}
+
+/// Warns of the end of a reusable token, because new machines and CI jobs fail once their token has expired.
+fn expiring_token<'a>(id: &'a str, token: &TokenRecord) -> Option<ClusterFault<'a>> {
+    if token.max_uses.is_some() {
+        return None;
+    }
+    let was_used = token.uses > 0;
+    let expiry = match token.expires.saturating_sub(now()) {
+        0 if was_used => TokenExpiry::Expired,
+        0 | TOKEN_WARNING_SECS.. => return None,
+        1..=DAY_SECS => TokenExpiry::WithinOneDay,
+        secs => TokenExpiry::WithinDays(secs.div_ceil(DAY_SECS)),
+    };
+    Some(ClusterFault::ExpiringToken {
+        id,
+        kind: token.kind,
+        expiry,
+        was_used,
+    })
 }

@@ -1,4 +1,7 @@
-//! Asks another member about itself, with notices. An idle cluster sends none.
+//! Asks another member for a report about itself, and answers such questions.
+//!
+//! Both travel as *notices*: messages between members that are neither stored nor repeated. They thus need no leader,
+//! and an idle cluster sends none.
 
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -8,6 +11,7 @@ use cfgstore_client::seal::master::{CHECKS_KEY, lines};
 use cfgstore_join::pb;
 use cfgstore_os::Machine;
 use cfgstore_proto::ErrorCode::{self, AuthDisabled, BackupProblem, SecretsLocked};
+use cfgstore_store::State;
 use cfgstore_tls::Expiry;
 use prost::Message;
 use tokio::time::sleep;
@@ -16,10 +20,13 @@ use crate::context::Context;
 use crate::host::mirror::Mirror;
 use crate::host::rules::LocalAccess;
 use crate::secrets;
+use crate::supervisor::BackupState;
 
+/// How long a member waits for the answer of another.
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 
-/// A question, or with `report` its answer. To the receivers of rosters, these tags make it an empty roster.
+/// A question, or with `report` its answer. All notices share one channel. With these high tags, the receiver of the
+/// lists of hosts (`hosts/roster.rs`) decodes this message as an empty list, and ignores it.
 #[derive(Message)]
 struct Notice {
     #[prost(uint64, tag = "100")]
@@ -28,7 +35,8 @@ struct Notice {
     report: Option<pb::MemberReport>,
 }
 
-/// Takes the topic and the level from the rule for clients that see only the warning.
+/// Returns a finding with a remedy of its own. Its topic and level are those that a client gives to a warning with this
+/// code.
 pub(super) fn finding(code: ErrorCode, message: impl Into<String>, remedy: &str) -> Finding {
     Finding {
         remedy: remedy.to_owned(),
@@ -37,57 +45,90 @@ pub(super) fn finding(code: ErrorCode, message: impl Into<String>, remedy: &str)
 }
 
 pub(super) fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
-    let (status, certificates) = (ctx.member.status(), &ctx.certificates);
-    let backups = ctx.config.supervisor.as_ref().map(|it| &it.backups);
-    let backups = backups.map(|it| it.borrow().clone()).unwrap_or_default();
-    let mut findings = Vec::from_iter(backups.problems.iter().map(|it| finding(BackupProblem, it, "")));
+    let status = ctx.member.status();
+    let backups = match &ctx.config.supervisor {
+        Some(supervisor) => supervisor.backups.borrow().clone(),
+        None => BackupState::default(),
+    };
+    let state = ctx.member.state();
+    let mut findings = backup_findings(&backups);
+    findings.extend(server_findings(ctx, mirror, &state));
+
+    let master_checks = lines(secrets::value(&state, CHECKS_KEY));
+    let held_checks = master_checks.filter(|check| !ctx.secrets.masters(check).is_empty());
+
+    let tls = ctx
+        .certificates
+        .peer
+        .as_ref()
+        .or(ctx.certificates.client.as_ref());
+    let expiries = tls.map(|tls| tls.expiries()).unwrap_or_default();
+    let unix_secs = |expiry: Expiry| Some(expiry.not_after.duration_since(UNIX_EPOCH).ok()?.as_secs());
+
+    let stall = ctx.member.check_progress();
+    pb::MemberReport {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        revision: state.revision(),
+        stall: if status.no_space {
+            "its disk is full".to_owned()
+        } else {
+            stall.map(|stall| stall.to_string()).unwrap_or_default()
+        },
+        is_cut_off: ctx.is_cut_off(),
+        certificate_expires: expiries.identity.and_then(unix_secs).unwrap_or(0),
+        ca_expires: expiries.authority.and_then(unix_secs).unwrap_or(0),
+        last_backup: backups.newest.unwrap_or(0),
+        findings,
+        master_checks: held_checks.map(bytes::Bytes::copy_from_slice).collect(),
+    }
+}
+
+fn backup_findings(backups: &BackupState) -> Vec<Finding> {
+    let mut findings = Vec::from_iter(
+        backups
+            .problems
+            .iter()
+            .map(|problem| finding(BackupProblem, problem, "")),
+    );
     if backups.is_enabled && !backups.has_hook {
         let remedy = Machine::this().copy_backups();
         findings.push(Topic::Backup.advice(cfgstore_client::health::BACKUPS_NEVER_LEAVE, remedy));
     }
-    let mut warnings = certificates.warnings(false);
+    findings
+}
+
+/// Returns the findings about this member's mirror, certificates, authentication, console and secrets.
+fn server_findings(ctx: &Context, mirror: &Mirror, state: &State) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let mut warnings = ctx.certificates.warnings(false);
     warnings.extend(ctx.transport_warnings.iter().cloned().map(Into::into));
-    let shown = mirror.status(&ctx.config.data_dir, &LocalAccess::Owner);
-    if shown.publish_failed {
-        findings.push(Topic::Mirror.problem(shown.last_error, "run `cfgctl doctor` there"));
+
+    let mirror_status = mirror.status(&ctx.config.data_dir, &LocalAccess::Owner);
+    if mirror_status.publish_failed {
+        findings.push(Topic::Mirror.problem(mirror_status.last_error, "run `cfgctl doctor` there"));
     }
-    let state = ctx.member.state();
+
     if ctx.is_closed() {
         let message = "it is locked until authentication is enabled";
         findings.push(finding(AuthDisabled, message, "run `cfgctl auth init`"));
     } else {
         warnings.extend(ctx.config.users_warning(state.auth().is_enabled()));
     }
-    findings.extend(warnings.into_iter().map(|it| of_warning(it.code, it.message)));
-    if let Some((cause, remedy)) = ctx
-        .config
-        .supervisor
-        .as_ref()
-        .and_then(|it| it.console.borrow().clone())
-    {
+    findings.extend(
+        warnings
+            .into_iter()
+            .map(|warning| of_warning(warning.code, warning.message)),
+    );
+
+    let supervisor = ctx.config.supervisor.as_ref();
+    if let Some((cause, remedy)) = supervisor.and_then(|supervisor| supervisor.console.borrow().clone()) {
         findings.push(Topic::Member.warning(format!("its console needs attention: {cause}"), &remedy));
     }
     findings.extend(ctx.split_finding());
-    let locked = ctx.secrets.locked_warning(&state);
-    findings.extend(locked.map(|it| finding(SecretsLocked, it, "")));
-    let held = lines(secrets::value(&state, CHECKS_KEY)).filter(|it| !ctx.secrets.masters(it).is_empty());
-    let tls = certificates.peer.as_ref().or(certificates.client.as_ref());
-    let expiries = tls.map(|tls| tls.expiries()).unwrap_or_default();
-    let secs = |it: Expiry| Some(it.not_after.duration_since(UNIX_EPOCH).ok()?.as_secs());
-    pb::MemberReport {
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        revision: state.revision(),
-        stall: match ctx.member.check_progress() {
-            _ if status.no_space => "its disk is full".to_owned(),
-            stall => stall.map(|it| it.to_string()).unwrap_or_default(),
-        },
-        is_cut_off: ctx.is_cut_off(),
-        certificate_expires: expiries.identity.and_then(secs).unwrap_or(0),
-        ca_expires: expiries.authority.and_then(secs).unwrap_or(0),
-        last_backup: backups.newest.unwrap_or(0),
-        findings,
-        master_checks: held.map(bytes::Bytes::copy_from_slice).collect(),
+    if let Some(message) = ctx.secrets.locked_warning(state) {
+        findings.push(finding(SecretsLocked, message, ""));
     }
+    findings
 }
 
 fn notice(ctx: &Context, report: Option<pb::MemberReport>) -> bytes::Bytes {
@@ -95,12 +136,12 @@ fn notice(ctx: &Context, report: Option<pb::MemberReport>) -> bytes::Bytes {
     Notice { sender, report }.encode_to_vec().into()
 }
 
-/// Never returns.
+/// Answers the questions of the other members. It never returns.
 pub(super) async fn respond(ctx: Arc<Context>, mirror: Mirror) {
     let mut notices = ctx.member.notices().subscribe();
     loop {
         if let Ok(Ok(Notice { sender, report: None })) = notices.recv().await.map(Notice::decode)
-            && ctx.member.members().iter().any(|it| it.id == sender)
+            && ctx.member.members().iter().any(|member| member.id == sender)
         {
             let answer = notice(&ctx, Some(own_report(&ctx, &mirror)));
             ctx.member.notices().post_to(sender, answer);
@@ -116,8 +157,12 @@ pub(crate) async fn ask(ctx: &Context, mirror: &Mirror, id: u64) -> Option<pb::M
     ask_other(ctx, id).await
 }
 
+/// Like [`ask`], for a member that is not this one.
 pub(crate) async fn ask_other(ctx: &Context, id: u64) -> Option<pb::MemberReport> {
-    let (mut notices, mut is_reached) = (ctx.member.notices().subscribe(), false);
+    let mut notices = ctx.member.notices().subscribe();
+    let mut is_reached = false;
+
+    // A notice can get lost, so the question is repeated until the answer comes.
     let asking = async {
         loop {
             let sent = ctx.member.notices().post_to(id, notice(ctx, None));
@@ -127,17 +172,23 @@ pub(crate) async fn ask_other(ctx: &Context, id: u64) -> Option<pb::MemberReport
     };
     let answer = async {
         loop {
-            match notices.recv().await.map(Notice::decode) {
-                Ok(Ok(it)) if it.sender == id && it.report.is_some() => return it.report,
-                _ => {}
+            if let Ok(Ok(Notice { sender, report })) = notices.recv().await.map(Notice::decode)
+                && sender == id
+                && report.is_some()
+            {
+                return report;
             }
         }
     };
+
     let report = tokio::select! {
         biased;
         report = answer => report,
         () = asking => None,
         () = sleep(PATIENCE) => None,
     };
-    report.or_else(|| is_reached.then(Default::default))
+    if report.is_none() && is_reached {
+        return Some(pb::MemberReport::default());
+    }
+    report
 }

@@ -1,4 +1,8 @@
-//! The state of each process that has reported, and which of them are restarts or copies of another.
+//! Sorts the reports of `cfgstored` processes by host, and decides the state of each process.
+//!
+//! A member keeps the last report of each process for a while, so one host may have several. An older one can be from
+//! before a restart, and is then *replaced*. It can also be from another machine with the same identity, such as a
+//! copied virtual machine, and is then kept so that the status can warn.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -11,20 +15,62 @@ use cfgstore_join::HOST_USER_PREFIX;
 use crate::context::Context;
 use crate::features::hosts::Entry;
 
-/// Two intervals of reports, and one in which another member passes a report on.
+/// A report is overdue after two intervals of reports, and one more in which another member passes it on.
 pub(super) const OVERDUE: Duration = REPORT_INTERVAL.saturating_mul(3);
+/// Two processes must have overlapped by more than this to count as running together.
 const SKEW_MS: u64 = 1_000;
 
-/// The name of a host. Unless it has joined, its data directory and user follow.
-type Key<'a> = (&'a str, Option<(&'a str, Option<&'a str>)>);
+/// Identifies a host across restarts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct HostKey<'a> {
+    pub name: &'a str,
+    /// This is `None` for a host that has joined with a token, whose name is unique.
+    pub manual: Option<ManualHost<'a>>,
+}
 
+/// Tells apart hosts that were set up by hand, and have the same name.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct ManualHost<'a> {
+    data_dir: &'a str,
+    pub user: Option<&'a str>,
+}
+
+impl<'a> HostKey<'a> {
+    pub fn joined(name: &'a str) -> HostKey<'a> {
+        HostKey { name, manual: None }
+    }
+
+    fn of(ctx: &Context, entry: &'a Entry) -> HostKey<'a> {
+        let report = &entry.report;
+        let user = entry.user.as_deref();
+        // A member reports without a user. The user of a joined host contains its name.
+        let joined_name = match user {
+            Some(user) => user.strip_prefix(HOST_USER_PREFIX),
+            None => Some(&*report.name),
+        };
+        match joined_name {
+            Some(name) if ctx.config.node.is_some() => HostKey::joined(name),
+            _ => HostKey {
+                name: &report.name,
+                manual: Some(ManualHost {
+                    data_dir: &report.data_dir,
+                    user,
+                }),
+            },
+        }
+    }
+}
+
+/// The processes that have reported to this member.
 pub(crate) struct Processes<'a> {
     pub(super) ctx: &'a Context,
-    /// The last process of each machine, the youngest first.
-    pub(super) by_host: BTreeMap<Key<'a>, Vec<&'a Entry>>,
+    /// For each host, the last process of each of its machines, the youngest first.
+    pub(super) by_host: BTreeMap<HostKey<'a>, Vec<&'a Entry>>,
+    /// The user and instance of each process that a later one has replaced.
     replaced: HashSet<(&'a Option<String>, u64)>,
 }
 
+/// Returns the time since a process started.
 fn age_ms(entry: &Entry, now: Instant) -> u64 {
     let silent_ms = (now - entry.received).as_millis() as u64;
     silent_ms.saturating_add(entry.report.uptime_ms)
@@ -33,43 +79,60 @@ fn age_ms(entry: &Entry, now: Instant) -> u64 {
 /// Returns whether `old` has reported since `new` started. The clocks of the members and the hosts must agree on that,
 /// because a delayed report would make a reboot look like a copy.
 pub(super) fn overlap(old: &Entry, new: &Entry) -> bool {
-    let (now, clock) = (Instant::now(), old.report.time_unix_ms);
-    let started = new.report.time_unix_ms.saturating_sub(new.report.uptime_ms);
-    (now - old.received).as_millis() as u64 + SKEW_MS < age_ms(new, now) && (clock == 0 || clock > started)
+    let now = Instant::now();
+    let old_silence_ms = (now - old.received).as_millis() as u64;
+    let by_member_clock = old_silence_ms + SKEW_MS < age_ms(new, now);
+
+    let old_reported = old.report.time_unix_ms;
+    let new_started = new.report.time_unix_ms.saturating_sub(new.report.uptime_ms);
+    let by_host_clock = old_reported == 0 || old_reported > new_started;
+    by_member_clock && by_host_clock
 }
 
+/// Returns whether a process has reported recently, and has not signed off.
 pub(super) fn is_reporting(entry: &Entry) -> bool {
     !entry.report.stopped && entry.received.elapsed() < OVERDUE
 }
 
 impl<'a> Processes<'a> {
-    /// A user can invent thousands of entries, so no pairs are compared.
+    /// Goes through the reports once, from the youngest process to the oldest. A user can invent thousands of reports,
+    /// so they are not compared in pairs.
     pub fn new(ctx: &'a Context, entries: &'a [Arc<Entry>]) -> Processes<'a> {
-        let (mut entries, now) = (Vec::from_iter(entries), Instant::now());
-        entries.sort_by_key(|it| age_ms(it, now));
-        let mut by_host = BTreeMap::<Key, Vec<&Entry>>::new();
-        let (mut machines, mut replaced) = (HashSet::new(), HashSet::new());
+        let mut entries = Vec::from_iter(entries);
+        let now = Instant::now();
+        entries.sort_by_key(|entry| age_ms(entry, now));
+
+        let mut by_host = BTreeMap::<HostKey, Vec<&Entry>>::new();
+        let mut replaced = HashSet::new();
+        let mut seen_machines = HashSet::new();
+        let mut seen_hosts_on_machines = HashSet::new();
         for entry in entries {
-            let (report, user) = (&entry.report, entry.user.as_deref());
-            let key = match user.map_or(Some(&*report.name), |it| it.strip_prefix(HOST_USER_PREFIX)) {
-                Some(name) if ctx.config.node.is_some() => (name, None),
-                _ => (&*report.name, Some((&*report.data_dir, user))),
-            };
+            let report = &entry.report;
+            let host = HostKey::of(ctx, entry);
+
             // Another identity replaces only a process that has signed off, so that no user can hide a dead host.
             // Containers that follow each other get the same device and inode numbers, but are different hosts.
-            let own = (!report.stopped || report.container != 0).then_some(key);
-            let has_restarted = machines.contains(&(report.machine, own));
-            machines.extend([(report.machine, None), (report.machine, Some(key))]);
-            let younger = by_host.entry(key).or_default();
-            let has_ended = !is_reporting(entry) && younger.first().is_some_and(|it| !overlap(entry, it));
-            if has_ended || has_restarted && report.machine != 0 {
+            let has_younger_on_machine = if report.stopped && report.container == 0 {
+                seen_machines.contains(&report.machine)
+            } else {
+                seen_hosts_on_machines.contains(&(report.machine, host))
+            };
+            seen_machines.insert(report.machine);
+            seen_hosts_on_machines.insert((report.machine, host));
+            let has_restarted = has_younger_on_machine && report.machine != 0;
+
+            let younger = by_host.entry(host).or_default();
+            let ended_before_youngest =
+                !is_reporting(entry) && younger.first().is_some_and(|youngest| !overlap(entry, youngest));
+            if has_restarted || ended_before_youngest {
                 replaced.insert((&entry.user, report.instance));
                 continue;
             }
-            // A copy that was shut down beside its original does no harm.
-            let has_left = |it: &&Entry| it.report.stopped && it.received < entry.received;
-            while younger.last().is_some_and(has_left) {
-                replaced.extend(younger.pop().map(|it| (&it.user, it.report.instance)));
+
+            // A copy that was shut down beside its original does no harm, so the original replaces it.
+            let has_left = |copy: &mut &Entry| copy.report.stopped && copy.received < entry.received;
+            while let Some(copy) = younger.pop_if(has_left) {
+                replaced.insert((&copy.user, copy.report.instance));
             }
             younger.push(entry);
         }
@@ -82,26 +145,40 @@ impl<'a> Processes<'a> {
 
     /// Returns the machines that report as one member or host with a token.
     pub fn of_node(&self, name: &'a str) -> &[&'a Entry] {
-        self.by_host.get(&(name, None)).map_or(&[], |it| it)
+        self.by_host
+            .get(&HostKey::joined(name))
+            .map_or(&[], Vec::as_slice)
     }
 
+    /// Returns whether a member reports that its machine has lost its address.
     pub(super) fn has_moved(&self, name: &'a str) -> bool {
         let mut machines = self.of_node(name).iter();
-        machines.any(|it| is_reporting(it) && it.report.has_moved)
+        machines.any(|entry| is_reporting(entry) && entry.report.has_moved)
     }
 
-    /// Returns `None` if the host has no data of this store.
+    /// Returns the number of revisions by which a report is behind, or `None` if the host has no data of this store.
     pub(super) fn lag(&self, Entry { report, .. }: &Entry) -> Option<i64> {
         let has_data = report.cluster_id == self.ctx.cluster_id() && report.revision > 0;
-        has_data.then(|| (self.ctx.member.state().revision() - report.revision).max(0))
+        if !has_data {
+            return None;
+        }
+        Some((self.ctx.member.state().revision() - report.revision).max(0))
     }
 
     pub fn state(&self, entry: &Entry) -> HostState {
+        if self.replaced.contains(&(&entry.user, entry.report.instance)) {
+            return HostState::Replaced;
+        }
+        if entry.report.stopped {
+            return HostState::Stopped;
+        }
+        if !is_reporting(entry) {
+            return HostState::Silent;
+        }
+        if Duration::from_millis(entry.report.mirror_age_ms) >= OVERDUE {
+            return HostState::Behind;
+        }
         match self.lag(entry) {
-            _ if self.replaced.contains(&(&entry.user, entry.report.instance)) => HostState::Replaced,
-            _ if entry.report.stopped => HostState::Stopped,
-            _ if !is_reporting(entry) => HostState::Silent,
-            _ if Duration::from_millis(entry.report.mirror_age_ms) >= OVERDUE => HostState::Behind,
             None => HostState::Behind,
             Some(0) => HostState::Current,
             Some(_) => HostState::Updating,

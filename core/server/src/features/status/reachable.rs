@@ -1,7 +1,7 @@
-//! Finds out when the other members first reach this one, for the probe `/readyz?reachable=true`.
+//! Finds out when the other members first reach this one, for the readiness probe `/readyz?reachable=true`.
 //!
-//! A new pod reaches the others at once, and so serves reads. But they have its old address until their caches of DNS
-//! expire, and until then it is missing from every majority.
+//! A new pod in Kubernetes reaches the others at once, and so serves reads. But they have its old address until their
+//! caches of DNS expire, and until then it is missing from every majority.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -16,21 +16,27 @@ const INTERVAL: Duration = Duration::from_millis(250);
 /// An old or half-broken member never answers, and must not keep this one out of service.
 const MAX_WAIT_FOR_FOLLOWERS: Duration = Duration::from_secs(120);
 
-/// Sends nothing before the first such probe. Never returns.
+/// Sets `was_reached` once the others reach this member. It sends nothing before the first such probe, and never
+/// returns.
 pub(super) async fn confirm(ctx: Arc<Context>) {
     ctx.reachability_wanted.notified().await;
     let began = Instant::now();
-    while !(ctx.member.is_current() && (began.elapsed() > MAX_WAIT_FOR_FOLLOWERS || all_answer(&ctx).await)) {
+    loop {
+        if ctx.member.is_current() && (began.elapsed() > MAX_WAIT_FOR_FOLLOWERS || all_answer(&ctx).await) {
+            break;
+        }
         tokio::time::sleep(INTERVAL).await;
     }
     ctx.was_reached.store(true, Relaxed);
     std::future::pending().await
 }
 
-/// An answer comes over the other member's own connection. One that is down does not count.
+/// Returns whether each other member that is up answers a question. The answer comes over that member's own connection,
+/// and so proves that it reaches this one.
 async fn all_answer(ctx: &Context) -> bool {
     let members = ctx.member.members();
-    let others = members.iter().filter(|it| it.id != ctx.member_id);
-    let reports = join_all(others.map(|it| probe::ask_other(ctx, it.id))).await;
-    reports.iter().flatten().all(|it| !it.version.is_empty())
+    let others = members.iter().filter(|member| member.id != ctx.member_id);
+    let reports = join_all(others.map(|member| probe::ask_other(ctx, member.id))).await;
+    // A member that is down has no report, and one whose answer did not arrive has an empty one.
+    reports.iter().flatten().all(|report| !report.version.is_empty())
 }

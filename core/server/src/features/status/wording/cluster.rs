@@ -1,0 +1,90 @@
+//! Words the findings of the status about the cluster as a whole: its alarms, its CA and its join tokens.
+
+use cfgstore_client::health::{Finding, Level, Topic};
+use cfgstore_join::Kind as TokenKind;
+use cfgstore_store::AlarmKind;
+
+/// Something that concerns no single machine's state.
+pub enum ClusterFault<'a> {
+    /// A member has raised an alarm, which stops all writes.
+    Alarm {
+        kind: AlarmKind,
+        member_id: u64,
+        name: String,
+    },
+    /// The rotation of the CA waits for these members, whose names are joined with commas.
+    RotationWaits {
+        awaited: String,
+    },
+    CaExpiresSoon,
+    /// These reusable tokens lead to too few of the present members. Their ids are joined with commas.
+    OutdatedTokens {
+        ids: String,
+    },
+    ExpiringToken {
+        id: &'a str,
+        kind: TokenKind,
+        expiry: TokenExpiry,
+        was_used: bool,
+    },
+}
+
+pub enum TokenExpiry {
+    Expired,
+    WithinOneDay,
+    WithinDays(u64),
+}
+
+impl ClusterFault<'_> {
+    pub fn into_finding(self) -> Finding {
+        match self {
+            ClusterFault::Alarm {
+                kind,
+                member_id,
+                name,
+            } => {
+                let kind = if kind == AlarmKind::Corrupt {
+                    "CORRUPT"
+                } else {
+                    "NOSPACE"
+                };
+                let message = format!("the alarm {kind} of member {name} stops writes");
+                Topic::Alarm.problem(message, cfgstore_client::Alarm { member_id, kind }.remedy())
+            }
+            ClusterFault::RotationWaits { awaited } => {
+                let message =
+                    format!("the old CA is still trusted, because its rotation waits for {awaited}");
+                Topic::Certificate.warning(message, "start each, or run `cfgctl cluster remove NAME`")
+            }
+            ClusterFault::CaExpiresSoon => {
+                Topic::Certificate.warning("the CA expires soon", "run `cfgctl cluster rotate-ca`")
+            }
+            ClusterFault::OutdatedTokens { ids } => {
+                let message =
+                    format!("these reusable tokens have the addresses of too few of today's members: {ids}");
+                Topic::Token.warning(
+                    message,
+                    "replace each with `cfgctl token create`, and then revoke it",
+                )
+            }
+            ClusterFault::ExpiringToken {
+                id,
+                kind,
+                expiry,
+                was_used,
+            } => {
+                let when = match expiry {
+                    TokenExpiry::Expired => "has expired".to_owned(),
+                    TokenExpiry::WithinOneDay => "expires within a day".to_owned(),
+                    TokenExpiry::WithinDays(days) => format!("expires within {days} days"),
+                };
+                let level = if was_used { Level::Warning } else { Level::Advice };
+                let message = format!("the reusable {} token {id} {when}", kind.name());
+                let remedy = format!(
+                    "run `cfgctl token extend {id} --ttl 365d`, or `cfgctl token revoke {id}` if nothing needs it"
+                );
+                Topic::Token.finding(level, message, &remedy)
+            }
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Words what `cfgctl env status` says about an environment and about whole hosts.
+//!
+//! The sentences about single processes are in [`cfgstore_link_usage::wording`].
+
+use cfgstore_client::environment::Name;
+use cfgstore_join::pb::UsageFinding;
+use cfgstore_link_usage::wording::{unknown, warning};
+use cfgstore_os::Machine;
+use tonic::Status;
+
+/// Why it is not known whether a host has the stored values.
+pub enum UnknownBecause<'a> {
+    /// The host with this name belonged to the cluster before a restore, and has not reported since.
+    UnheardSinceRestore {
+        name: &'a str,
+    },
+    NoReport,
+    /// A container's worker failed with the stored values.
+    WorkerFailed {
+        secs_ago: u64,
+    },
+    Stopped {
+        secs_ago: u64,
+    },
+    Silent {
+        secs: u64,
+    },
+    /// The host's version of cfgstore does not report its processes.
+    OldHost,
+}
+
+impl UnknownBecause<'_> {
+    pub fn into_finding(self, machine: Machine) -> UsageFinding {
+        match self {
+            UnknownBecause::UnheardSinceRestore { name } => unknown(
+                "silent",
+                "the cluster has not heard from it since the restore, so it may still serve its last values"
+                    .into(),
+                &format!(
+                    "let it join again as in docs/lost-cluster.md. If it is gone, run `cfgctl cluster remove {name}`, or add --lost-after 30s"
+                ),
+            ),
+            UnknownBecause::NoReport => unknown(
+                "silent",
+                "no report of the host is known".into(),
+                machine.revive(),
+            ),
+            UnknownBecause::WorkerFailed { secs_ago } => unknown(
+                "failed_worker",
+                format!("its worker ended {secs_ago}s ago, soon after it had started with the stored values"),
+                "read the container's log, and correct the value. If the cause lay elsewhere and the container is gone, add --lost-after 30s",
+            ),
+            UnknownBecause::Stopped { secs_ago } => unknown(
+                "silent",
+                format!("its cfgstored stopped {secs_ago}s ago, and its sites keep their last values"),
+                machine.revive(),
+            ),
+            UnknownBecause::Silent { secs } => unknown(
+                "silent",
+                format!("the host has been silent for {secs}s"),
+                machine.revive(),
+            ),
+            UnknownBecause::OldHost => unknown(
+                "old_host",
+                "the host does not report its processes".into(),
+                "upgrade cfgstore there and on all members, unless it has just started",
+            ),
+        }
+    }
+}
+
+pub fn no_such_environment(name: &Name, is_restored: bool) -> Status {
+    let after_restore = if is_restored {
+        format!(
+            ". If a restore has removed it, try `sudo cfgctl env export {name} --before-restore` on a host that had it"
+        )
+    } else {
+        String::new()
+    };
+    Status::not_found(format!(
+        "cfgstore: the environment {name} does not exist; see `cfgctl env list`{after_restore}"
+    ))
+}
+
+/// Warns that some `secrets` have changed since the last `cfgctl env export --outage-copy`.
+pub fn outdated_copy(environment: &Name, secrets: &str) -> UsageFinding {
+    let message = format!(
+        "the last exported copy is from before the change of {secrets}, so a container that starts from it gets old secrets"
+    );
+    let next_step = format!(
+        "run `cfgctl env export {environment} --outage-copy` again, and replace the file or Secret in CFGSTORE_OUTAGE_COPY, before you drop an old password"
+    );
+    warning("outdated_copy", message, &next_step)
+}

@@ -1,0 +1,148 @@
+//! Words the findings of the status about application hosts. Hosts with the same fault share one finding.
+
+use cfgstore_client::environment::Name;
+use cfgstore_client::health::{Finding, NodeState, Topic};
+use cfgstore_common::listed;
+
+use crate::features::status::processes::HostKey;
+
+const FOLLOW: &str = "If it has missed a restore to other addresses, instead run `cfgctl token create` here and \
+                      `cfgctl join TOKEN --keep-rights` there";
+const RESTART: &str = "restart cfgstored and run `cfgctl doctor`";
+const RENAME: &str = "run `cfgctl token create host` with the rights that it needs on a member, and `cfgctl join TOKEN \
+    --name NEW` on the copy. If only one machine is left and should keep the name, restart its cfgstored";
+const FREE: &str = "free space on that disk, or read the log there. Until then, a restart may end locks, and a reboot \
+    during an outage may bring back old values";
+const KEYRING: &str =
+    "run `sudo cfgctl doctor` there, which names the programs that lack a keyring or a grant";
+/// Limits the hosts that a suggested `cfgctl env grant` names.
+const MAX_HOSTS_IN_COMMAND: usize = 10;
+
+/// Returns the finding about all hosts in one state, or `None` if that state needs no attention.
+pub fn hosts_in_state(state: NodeState, names: Vec<String>, is_restored: bool) -> Option<Finding> {
+    let what = state.name();
+    let count = names.len();
+    let names = listed(names);
+    let (message, name) = match count {
+        1 => (format!("host {names} is {what}"), &*names),
+        _ => (format!("{count} hosts are {what}: {names}"), "NAME"),
+    };
+
+    let or_remove = |first| format!("{first} there, or remove it with `cfgctl cluster remove {name}`");
+    match state {
+        NodeState::Behind => Some(Topic::Host.problem(message, "run `cfgctl doctor` there")),
+        NodeState::Gone if is_restored => {
+            Some(Topic::Host.problem(message, &format!("{}. {FOLLOW}", or_remove(RESTART))))
+        }
+        NodeState::Gone => Some(Topic::Host.problem(message, &or_remove(RESTART))),
+        NodeState::Joining => Some(Topic::Host.warning(message, &or_remove("repeat `cfgctl join`"))),
+        _ => None,
+    }
+}
+
+/// Something that is wrong on hosts that run.
+pub enum HostFault<'a> {
+    /// Several machines report under one host's identity.
+    Cloned,
+    /// Several machines did so, and the one that is left hides that another is gone.
+    HiddenByClone,
+    FailsToDecrypt,
+    CannotSave,
+    /// A local override replaces some variables. `names` lists them, and is empty if they are unknown.
+    Overridden {
+        environment: Name,
+        names: String,
+    },
+    /// An access rule names a role that the host lacks. `grant_to` is the host's user, if the role exists.
+    MissingRole {
+        role: &'a str,
+        grant_to: Option<&'a str>,
+    },
+    /// A site is linked to an environment with secrets, but its host does not get their keys.
+    LinkWithoutKeys {
+        environment: &'a Name,
+    },
+    LinkToNothing {
+        environment: Name,
+    },
+}
+
+impl HostFault<'_> {
+    /// Returns the finding about the hosts that have this fault.
+    pub fn on(self, hosts: &[HostKey<'_>]) -> Finding {
+        let host_names = listed(hosts.iter().map(|host| host.name.to_owned()));
+        let warn =
+            |topic: Topic, what: &str, remedy: &str| topic.warning(format!("{what} {host_names}"), remedy);
+        match self {
+            HostFault::Cloned => warn(Topic::Clone, "cloned machines share the identity of", RENAME),
+            HostFault::HiddenByClone => warn(
+                Topic::Clone,
+                "a machine is gone, but a clone of it still reports as",
+                RENAME,
+            ),
+            HostFault::FailsToDecrypt => {
+                let what = "PHP has failed to decrypt a sealed value in the last minute on";
+                warn(Topic::Secrets, what, KEYRING)
+            }
+            HostFault::CannotSave => warn(Topic::Host, "the data directory is full or not writable on", FREE),
+            HostFault::Overridden { environment, names } => {
+                let names = if names.is_empty() { "variables" } else { &names };
+                let what = format!("an override outranks the stored {names} of {environment} on");
+                let remedy = format!(
+                    "once the store has the right values, run `sudo cfgctl env override {environment} --remove --when-current` there"
+                );
+                warn(Topic::Host, &what, &remedy)
+            }
+            HostFault::MissingRole { role, grant_to } => {
+                let what = format!("an access rule grants nothing without the role {role:?} on");
+                let command = command_for_role(role, grant_to);
+                let remedy = format!("if that rule is intended, run {command} on a member");
+                warn(Topic::Host, &what, &remedy)
+            }
+            HostFault::LinkWithoutKeys { environment } => {
+                let what = format!("{environment} is linked without the keys of its secrets on");
+                let options: String = hosts
+                    .iter()
+                    .take(MAX_HOSTS_IN_COMMAND)
+                    .map(grant_option)
+                    .collect();
+                let remedy = format!(
+                    "if that link is intended, run `cfgctl env grant {environment}{options}` on a member"
+                );
+                warn(Topic::Secrets, &what, &remedy)
+            }
+            HostFault::LinkToNothing { environment } => {
+                let message =
+                    format!("the environment {environment} does not exist, but is linked on {host_names}");
+                let remedy = format!(
+                    "if its site still works, run `sudo cfgctl env export {environment} --host-copy -o last.env` there, and `cfgctl env import {environment} last.env` on a member. Otherwise import its directory, or run `cfgctl env unlink DIR` there"
+                );
+                Topic::Host.problem(message, &remedy)
+            }
+        }
+    }
+}
+
+/// Returns the command that gives a role to a user, or that creates the role.
+fn command_for_role(role: &str, grant_to: Option<&str>) -> String {
+    // The host has chosen this text, so the command names the role only if it is a plain word.
+    let is_plain = role
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"-_.:/".contains(&byte));
+    let word = if is_plain { role } else { "ROLE" };
+    match grant_to {
+        Some(user) => format!("`cfgctl user grant-role {user} {word}`"),
+        None => format!("`cfgctl role add {word}`"),
+    }
+}
+
+/// Returns the option of `cfgctl env grant` that names a host, with a space before it.
+fn grant_option(host: &HostKey<'_>) -> String {
+    match host.manual {
+        None => format!(" --host {}", host.name),
+        Some(manual) => manual
+            .user
+            .map(|user| format!(" --agent {user}"))
+            .unwrap_or_default(),
+    }
+}

@@ -1,0 +1,209 @@
+//! Words the findings of the status about the members, which are the servers that replicate the store.
+
+use cfgstore_client::health::{Finding, Topic, UNSTALL};
+use cfgstore_join::Address;
+use cfgstore_replica::MemberInfo;
+
+use crate::context::Context;
+use crate::features::join::records::Identity;
+
+const START: &str = "start its cfgstored, or check the network";
+const UPGRADE: &str =
+    "upgrade it if it is older, or read its log and check that it can reach this member's peer port";
+
+/// Why the members together fail, or would fail with the loss of one.
+pub enum MajorityFault {
+    /// Only `reached` of the `total` voters respond, or they cannot agree on a leader.
+    NoLeader {
+        reached: usize,
+        total: usize,
+    },
+    TooFewMembers,
+    /// The store serves only its own host.
+    NoCluster,
+}
+
+impl MajorityFault {
+    pub fn into_finding(self, ctx: &Context, has_tokens: bool) -> Finding {
+        match self {
+            MajorityFault::NoLeader { reached, total } => {
+                let message =
+                    format!("there is no leader, so writes fail: {reached} of {total} voters respond");
+                let start = "start the missing members. Only if they are lost for good,";
+                let remedy = if reached > total / 2 {
+                    "if this lasts, check the members' logs and network".to_owned()
+                } else if has_tokens {
+                    format!(
+                        "{start} run `cfgctl backup create` and, if that succeeds, `cfgctl backup restore` on one survivor; see docs/lost-cluster.md"
+                    )
+                } else {
+                    format!("{start} restart one survivor with --force-new-cluster")
+                };
+                Topic::Leader.problem(message, &remedy)
+            }
+            MajorityFault::TooFewMembers => {
+                let remedy = if has_tokens {
+                    "`cfgctl token create member` prints the command that adds one"
+                } else {
+                    "see docs/manual-cluster.md"
+                };
+                Topic::Member.advice("it takes three members to survive the loss of any one", remedy)
+            }
+            MajorityFault::NoCluster => {
+                let join = "run `cfgctl join TOKEN`, or begin a cluster with `cfgctl cluster create --address ADDRESS`";
+                let message = "this host is in no cluster, and has a store of its own";
+                Topic::Member.advice(message, ctx.unless_data_is_lost(join))
+            }
+        }
+    }
+}
+
+/// What is wrong with one member.
+pub enum MemberFault {
+    NotStarted,
+    /// Its machine no longer has the address at which the others know it.
+    LostAddress,
+    /// It reaches the others, but they cannot reach it.
+    Unreachable,
+    MissedCaRotation,
+    /// It is down, and an agent reports under its name.
+    RunsAsHost,
+    WrongClock {
+        secs: u64,
+    },
+    Down,
+    Stalled {
+        reason: String,
+    },
+    LostLeader,
+    /// It is reachable, but does not answer the question about itself.
+    ReportsNothing,
+    ClientPortClosed {
+        endpoint: String,
+    },
+}
+
+/// The facts about a member on which its remedy depends.
+pub struct MemberSituation<'a> {
+    pub member: &'a MemberInfo,
+    pub name: &'a str,
+    /// A member has an identity if it has joined with a token.
+    pub identity: Option<&'a Identity>,
+    pub is_only_voter: bool,
+    pub has_leader: bool,
+    pub is_majority_reached: bool,
+}
+
+impl MemberSituation<'_> {
+    pub fn finding(&self, fault: &MemberFault) -> Finding {
+        let name = self.name;
+        let peer_urls = self.member.peer_urls.join(", ");
+        let about = |what: &str| format!("member {name} {what}");
+        match fault {
+            MemberFault::NotStarted => {
+                let finish = if self.identity.is_some() {
+                    "repeat `cfgctl join` on it"
+                } else {
+                    START
+                };
+                Topic::Member.problem(about("has not finished joining"), &self.or_remove(finish))
+            }
+            MemberFault::LostAddress => {
+                let what = format!("no longer has its address {peer_urls}");
+                Topic::Address.problem(about(&what), &self.after_dns(&self.relocation()))
+            }
+            MemberFault::Unreachable => {
+                let what = format!("reaches the others, but they cannot reach it at {peer_urls}");
+                let remedy = format!(
+                    "open that port. If the address has changed, {}",
+                    self.relocation()
+                );
+                Topic::Address.problem(about(&what), &self.after_dns(&remedy))
+            }
+            MemberFault::MissedCaRotation => {
+                let what = "has missed a rotation of the CA, and the others work without it";
+                let remedy = format!(
+                    "check the peer ports. If its disk was reverted, run `cfgctl cluster remove {name}` and \
+                     `cfgctl token create member` on a working member, and `cfgctl join TOKEN` on {name}"
+                );
+                Topic::Certificate.problem(about(what), &remedy)
+            }
+            MemberFault::RunsAsHost => {
+                let remedy =
+                    "run `cfgctl token create member` on a working member, and `cfgctl join TOKEN` on it";
+                Topic::Member.problem(
+                    about("is down, and its machine runs as an application host"),
+                    remedy,
+                )
+            }
+            MemberFault::WrongClock { secs } => {
+                let what = format!("runs, but its clock differs from this member's by {secs} seconds");
+                let remedy = "correct the wrong one, for example with `timedatectl set-ntp true`";
+                Topic::Member.problem(about(&what), remedy)
+            }
+            MemberFault::Down => {
+                Topic::Member.problem(about("is down"), &self.after_dns(&self.or_remove(START)))
+            }
+            MemberFault::Stalled { reason } => {
+                Topic::Stall.problem(about(&format!("is stalled: {reason}")), UNSTALL)
+            }
+            MemberFault::LostLeader => Topic::Stall.problem(about("has lost the leader"), UNSTALL),
+            MemberFault::ReportsNothing => Topic::Member.warning(about("runs, but reports nothing"), UPGRADE),
+            MemberFault::ClientPortClosed { endpoint } => {
+                let what = format!("runs, but its client port {endpoint} is unreachable");
+                Topic::Address.problem(
+                    about(&what),
+                    "open that port to all members and application hosts",
+                )
+            }
+        }
+    }
+
+    /// Adds how to remove the member, which is possible only with a leader.
+    fn or_remove(&self, first: &str) -> String {
+        if !self.has_leader {
+            first.to_owned()
+        } else if self.identity.is_some() {
+            format!(
+                "{first}; if it is lost, run `cfgctl cluster remove {}` and join another",
+                self.name
+            )
+        } else {
+            let id = format!("{:x}", self.member.id);
+            format!("{first}; if it is lost, run `cfgctl member remove {id}`")
+        }
+    }
+
+    /// Advises patience first if the member's address is a name.
+    fn after_dns(&self, remedy: &str) -> String {
+        let address = self.identity.and_then(|identity| identity.address.as_ref());
+        if address.is_some_and(Address::is_name) {
+            format!("if it has just started, wait a minute for the caches of DNS. Otherwise {remedy}")
+        } else {
+            remedy.to_owned()
+        }
+    }
+
+    /// Says how the member gets a new address.
+    fn relocation(&self) -> String {
+        let MemberInfo { id, name, .. } = self.member;
+        if self.identity.is_none() {
+            return format!("run `cfgctl member update {id:x} --peer-urls URL` on another member");
+        }
+
+        let relocate = if self.is_only_voter {
+            format!(
+                "run `cfgctl backup create` and `cfgctl backup restore --address NEW --name {name}` on it; \
+                 docs/lost-cluster.md says how the other machines follow"
+            )
+        } else {
+            format!(
+                "run `cfgctl token create member` on a working member, and `cfgctl join TOKEN --address NEW` on {name}"
+            )
+        };
+        if !self.has_leader && !self.is_majority_reached {
+            return format!("{relocate}; {}", cfgstore_join::enroll::MAJORITY_HAS_MOVED);
+        }
+        relocate
+    }
+}
