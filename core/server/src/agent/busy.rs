@@ -1,9 +1,13 @@
-//! Moves an agent that writes often to the leader, which spares each write its way through a follower and back.
+//! Moves an agent that writes often to the cluster's leader.
 //!
-//! The mirror's watch moves along, because a write also waits for the mirror, and a follower learns of a commit later.
-//! The open watches of local processes stay, because one of a quiet key could not resume after a compaction.
+//! An agent forwards the calls of its host's processes to one member. If that is a follower, each write takes a detour
+//! through it to the leader and back.
 //!
-//! Agents that seldom write stay at their endpoints, and so do all once the leader serves many watches.
+//! The watch that feeds the host's mirror moves along, because a write also waits for the mirror, and a follower learns
+//! of a commit later. The open watches of local processes stay, because a watch of a quiet key could not resume after a
+//! compaction.
+//!
+//! Agents that seldom write stay at their endpoints, and so do all agents once the leader serves many watches.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,9 +19,9 @@ use tokio::time::{sleep, timeout};
 /// An agent is busy if it gets this many writes and locks within [`WINDOW`].
 const BUSY_WRITES: usize = 16;
 const WINDOW: Duration = Duration::from_secs(1);
-/// The agent learns of a new leader no sooner than this.
+/// The time between two attempts to move. The agent learns of a new leader no sooner than this.
 const PAUSE: Duration = Duration::from_secs(3);
-/// A firewall may keep this host from the leader for good.
+/// This pause is long, because a firewall may keep this host from the leader for good.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(60);
 
 /// Runs until it is aborted. `writes` signals each write and lock of a local process.

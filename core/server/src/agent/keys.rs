@@ -1,4 +1,8 @@
-//! The data keys that the members have granted to this host. A file keeps them for a reboot during an outage.
+//! Holds the data keys that the members have granted to an agent, with which its host decrypts the secrets of
+//! environments.
+//!
+//! The keys arrive in reports from a member, and are *offered* to the host's mirrors, from which local processes take
+//! them. A file keeps them for a reboot during an outage.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -17,17 +21,21 @@ use crate::secrets::MAX_KEY_WAIT;
 pub(super) struct Keys {
     path: PathBuf,
     held: HostKeys,
+    /// Whether the file has the `held` keys.
     is_saved: bool,
+    /// Since when the mirror has been waiting for the key of a secret.
     waiting_since: Option<Instant>,
 }
 
 impl Keys {
-    /// Offers the saved keys. Without any, the mirrors keep theirs until a member responds.
+    /// Offers the keys in the file. If there is none, the mirrors keep their keys until a member responds.
     pub fn load(path: PathBuf, mirrors: &mut Mirrors) -> Keys {
         let saved = std::fs::read(&path)
             .ok()
-            .and_then(|it| HostKeys::decode(&it[..]).ok());
-        saved.iter().for_each(|it| mirrors.offer_saved_keys(it));
+            .and_then(|bytes| HostKeys::decode(&bytes[..]).ok());
+        if let Some(saved) = &saved {
+            mirrors.offer_saved_keys(saved);
+        }
         Keys {
             path,
             held: saved.unwrap_or_default(),
@@ -36,43 +44,48 @@ impl Keys {
         }
     }
 
+    /// Returns the keys of one environment as a line of text, or `None` if the host has no grant for it.
     fn keyring(&self, environment: &str) -> Option<&str> {
-        let found = self
-            .held
-            .environments
-            .iter()
-            .find(|it| it.environment == environment);
-        found.map(|it| it.keyring.as_str())
+        let mut granted = self.held.environments.iter();
+        let keys = granted.find(|keys| keys.environment == environment)?;
+        Some(&keys.keyring)
     }
 
-    /// Follows a member's report. Keys stay as long as their grant, because a restored member may have lost them.
+    /// Takes the keys in a member's report, saves them, and offers them to the mirrors.
     pub fn set(&mut self, mut reported: HostKeys, mirrors: &mut Mirrors) {
+        // Without authentication, a member sends no keys over the network, and the host keeps those that it has.
         if reported.withheld {
             reported.environments.clone_from(&self.held.environments);
         }
+
+        // An environment's earlier keys stay as long as its grant, because a restored member may have lost them.
         for new in &mut reported.environments {
-            let both = [self.keyring(&new.environment).unwrap_or_default(), &new.keyring];
-            if let Some(all) = both
-                .into_iter()
-                .filter_map(Keyring::from_line)
-                .reduce(Keyring::followed_by)
-            {
-                new.keyring = all.to_line().to_string();
+            let held_and_new = [self.keyring(&new.environment).unwrap_or_default(), &new.keyring];
+            let keyrings = held_and_new.into_iter().filter_map(Keyring::from_line);
+            if let Some(merged) = keyrings.reduce(Keyring::followed_by) {
+                new.keyring = merged.to_line().to_string();
             }
         }
-        let old = std::mem::replace(&mut self.held, reported).environments;
-        self.is_saved &= old == self.held.environments;
+
+        let former = std::mem::replace(&mut self.held, reported).environments;
+        if former != self.held.environments {
+            self.is_saved = false;
+        }
         if let Err(error) = self.save() {
             tracing::warn!(%error, "the encryption keys were not saved for a restart during an outage; it will be retried");
-            if old.iter().any(|it| self.keyring(&it.environment).is_none()) {
-                // A revoked key must not remain.
+            // A revoked key must not remain in the old file.
+            let has_lost_grant = former
+                .iter()
+                .any(|keys| self.keyring(&keys.environment).is_none());
+            if has_lost_grant {
                 let _ = std::fs::remove_file(&self.path);
             }
         }
         mirrors.offer_keys(&self.held);
     }
 
-    /// Without a report, saved or new, the mirrors keep their keys.
+    /// Offers the same keys once more, after the host's readers have changed. Before the first report, saved or new,
+    /// the mirrors keep their keys instead.
     pub fn offer_again(&self, mirrors: &mut Mirrors) {
         if self.held.revision != 0 {
             mirrors.offer_keys(&self.held);
@@ -81,39 +94,46 @@ impl Keys {
 
     /// Writes the file unless it is current.
     pub fn save(&mut self) -> std::io::Result<()> {
-        if !self.is_saved || !(self.held.environments.is_empty() || self.path.exists()) {
+        let is_current = self.is_saved && (self.held.environments.is_empty() || self.path.exists());
+        if !is_current {
             cfgstore_os::replace_file(&self.path, &self.held.encode_to_vec(), 0o600)?;
             self.is_saved = true;
         }
         Ok(())
     }
 
-    /// Returns whether a secret has overtaken its key, which comes on another stream.
+    /// Returns whether the mirror must hold back the unpublished changes. Values and keys come on separate streams, so
+    /// a secret can overtake its key. The wait is bounded, because the key may never come.
     pub fn must_wait(&mut self, backlog: &Backlog) -> bool {
-        let copy = backlog.copy.iter().flat_map(|it| it.mirrored(true));
-        let changes = backlog.changes.iter().flat_map(|it| &it.changes);
-        let mut all = copy
-            .map(|it| (it.mod_revision, &it.key, &it.value))
-            .chain(changes.map(|it| (it.revision, &it.key, &it.value)));
         let gets_keys = !self.held.withheld && !self.held.environments.is_empty();
-        if gets_keys
-            && all.any(|(revision, key, value)| {
-                revision > self.held.revision && self.opens(key, value) == Some(false)
-            })
-        {
-            return self.waiting_since.get_or_insert_with(Instant::now).elapsed() < MAX_KEY_WAIT;
+        if gets_keys && self.has_secret_before_its_key(backlog) {
+            let since = self.waiting_since.get_or_insert_with(Instant::now);
+            return since.elapsed() < MAX_KEY_WAIT;
         }
         self.waiting_since = None;
         false
     }
 
-    /// Returns `None` unless an entry is a secret of an environment that this host was granted.
+    fn has_secret_before_its_key(&self, backlog: &Backlog) -> bool {
+        let is_early = |revision: i64, key: &[u8], value: &[u8]| {
+            revision > self.held.revision && self.opens(key, value) == Some(false)
+        };
+        let mut copied = backlog.copy.iter().flat_map(|copy| copy.mirrored(true));
+        let mut changes = backlog.changes.iter().flat_map(|batch| &batch.changes);
+        copied.any(|entry| is_early(entry.mod_revision, &entry.key, &entry.value))
+            || changes.any(|change| is_early(change.revision, &change.key, &change.value))
+    }
+
+    /// Returns whether the held keys decrypt a value, or `None` if it is no secret of an environment that the host was
+    /// granted.
     fn opens(&self, key: &[u8], value: &[u8]) -> Option<bool> {
+        // A gradual release keeps the value that it tries out under another key, in a wrapper.
         let (key, value) = match key.strip_prefix(CANARY_PREFIX) {
             Some(key) => (key, Candidate::decode(value)?.value?),
             None => (key, value),
         };
-        let id = key_id_of(value)?;
-        Some(self.keyring(Name::of_key(key)?.0.as_str())?.contains(id))
+        let key_id = key_id_of(value)?;
+        let (environment, _variable) = Name::of_key(key)?;
+        Some(self.keyring(environment.as_str())?.contains(key_id))
     }
 }

@@ -1,6 +1,8 @@
-//! Follows the member list, and remembers it for the agent's next start.
+//! Follows the list of the cluster's members, and remembers it for the agent's next start.
 //!
-//! The file has two lines of URLs: the agent's endpoints, and the members that they led to.
+//! An agent is started with the addresses of some members, its *endpoints*. With the whole list, it still finds the
+//! cluster after those have been replaced. The file has two lines of URLs: the endpoints, and the members that they led
+//! to.
 //!
 //! The agent asks every three seconds. It takes at most 16 addresses of voters, with the scheme of its endpoints,
 //! and none if the list lacks the URL by which it reached the member. A listed `http://` address gets the agent's
@@ -15,7 +17,7 @@ use tokio::sync::watch;
 use super::AgentConfig;
 use super::rights::Standing;
 
-/// A new member must be known before the last old one is removed.
+/// The list is read this often, because a new member must be known before the last old one is removed.
 const INTERVAL: Duration = Duration::from_secs(3);
 
 pub(super) struct MemberList {
@@ -29,10 +31,8 @@ pub(super) struct MemberList {
 impl MemberList {
     /// Gives the saved members to the clients of `cluster`.
     pub fn load(config: &AgentConfig, cluster: &ClusterPin) -> MemberList {
-        let (path, heading) = (
-            config.paths().last_members(),
-            config.upstream.urls().join(",") + "\n",
-        );
+        let path = config.paths().last_members();
+        let heading = config.upstream.urls().join(",") + "\n";
         let text = std::fs::read_to_string(&path).unwrap_or_default();
         let saved = text
             .strip_prefix(&heading)
@@ -51,9 +51,9 @@ impl MemberList {
 
     /// Keeps the list and the file current, for as long as `standing` has a sender.
     pub async fn follow(mut self, client: Client, mut standing: watch::Receiver<Standing>) {
-        // Without this condition, a refused agent would cause further logins.
+        // The agent asks only while the cluster admits it, because a refused agent would cause further logins.
         while standing
-            .wait_for(|now| matches!(now, Standing::Admitted(_)))
+            .wait_for(|standing| matches!(standing, Standing::Admitted(_)))
             .await
             .is_ok()
         {
@@ -76,9 +76,9 @@ impl MemberList {
             members = urls,
             "the agent uses these members besides its endpoints"
         );
-        if let Err(error) =
-            super::small_file::replace(&self.path, format!("{}{urls}\n", self.heading).as_bytes())
-        {
+
+        let content = format!("{}{urls}\n", self.heading);
+        if let Err(error) = super::small_file::replace(&self.path, content.as_bytes()) {
             tracing::warn!(%error, "the member list was not saved, so a restarted agent knows only its endpoints");
         }
         self.saved = members;

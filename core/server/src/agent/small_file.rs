@@ -13,10 +13,15 @@ pub(super) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
         .truncate(false)
         .mode(0o600)
         .open(path)?;
-    // On a full disk, another program would take a block that truncating frees.
+
+    // The file is overwritten and then cut, because on a full disk another program would take a block that truncating
+    // frees.
     let written = file.write_all(content);
-    file.set_len(if written.is_ok() { content.len() as u64 } else { 0 })?;
+    let length = if written.is_ok() { content.len() as u64 } else { 0 };
+    file.set_len(length)?;
     written?;
+
     file.sync_all()?;
-    File::open(path.with_file_name("."))?.sync_all()
+    let directory = File::open(path.with_file_name("."))?;
+    directory.sync_all()
 }

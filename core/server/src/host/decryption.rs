@@ -1,40 +1,52 @@
-//! Notices that the programs of this host cannot decrypt their secrets.
+//! Notices that the programs of this host cannot decrypt their secrets, so that the host's report can say so.
+//!
+//! There are two signs. A site may be linked to an environment whose keys this host does not get, and PHP's workers
+//! count each value that they fail to decrypt.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use cfgstore_links::Link;
 
-/// A keyring belongs to a program, so the host sees only its failures, and no repair.
+/// A failure is reported for this long. A keyring belongs to a program, so the host sees its failures, but never its
+/// repair.
 const FAILURE_MEMORY: Duration = Duration::from_secs(60);
+/// Bounds the list of links in a report.
 const MAX_LINKS_BYTES: usize = 256;
 
 #[derive(Default)]
 pub(crate) struct Decryption {
     /// The environments whose keys any mirror has. `None` until the grants are known.
     pub offered: Option<BTreeSet<String>>,
+    /// The linked environments that are not among those, separated by spaces.
     pub keyless_links: String,
     failures: u64,
-    failed: Option<Instant>,
+    last_failure: Option<Instant>,
 }
 
 impl Decryption {
-    /// `failures` is the total of all PHP pools.
+    /// Takes the host's present links, and the number of failures that all PHP pools have counted so far.
     pub fn observe(&mut self, links: &[Link], failures: u64) {
-        if std::mem::replace(&mut self.failures, failures) != failures {
-            self.failed = Some(Instant::now());
+        if failures != self.failures {
+            self.failures = failures;
+            self.last_failure = Some(Instant::now());
         }
-        let is_keyless = |name: &&str| self.offered.as_ref().is_some_and(|it| !it.contains(*name));
+
+        let is_keyless = |name: &&str| {
+            self.offered
+                .as_ref()
+                .is_some_and(|offered| !offered.contains(*name))
+        };
         let keyless = BTreeSet::from_iter(links.iter().map(Link::environment).filter(is_keyless));
         self.keyless_links = Vec::from_iter(keyless).join(" ");
-        // A part of a name would be taken for a missing environment.
+        // Only whole names are cut off, because a part of one would be taken for a missing environment.
         while self.keyless_links.len() > MAX_LINKS_BYTES {
-            self.keyless_links
-                .truncate(self.keyless_links.rfind(' ').unwrap_or(0));
+            let last_space = self.keyless_links.rfind(' ').unwrap_or(0);
+            self.keyless_links.truncate(last_space);
         }
     }
 
     pub fn is_failing(&self) -> bool {
-        self.failed.is_some_and(|at| at.elapsed() < FAILURE_MEMORY)
+        self.last_failure.is_some_and(|at| at.elapsed() < FAILURE_MEMORY)
     }
 }

@@ -1,14 +1,14 @@
 //! Stops a server whose data directory was removed, moved or replaced.
 //!
-//! The lock then excludes nobody, so the next client starts a second server at the same path. The first one must
-//! no longer acknowledge writes or hold locks, and must leave that path alone.
+//! The directory's lock then excludes nobody, so the next client starts a second server at the same path. The first one
+//! must no longer acknowledge writes or hold locks, and must leave that path alone.
 //!
-//! The same holds for `lock`, `wal` and its newest segment. The server then stops within about 0.1 seconds and exits
-//! with status 1, and a member reports its locks as lost. An `embedded:` member stops without ending its application,
-//! and starts again when the store is next opened.
+//! The same holds if only the file `lock`, the log's directory `wal` or its newest segment is *displaced* in that way.
+//! The server then stops within about 0.1 seconds and exits with status 1, and a member reports its locks as lost. An
+//! `embedded:` member stops without ending its application, and starts again when the store is next opened.
 //!
-//! Other files are replaced within about a second. A socket is bound again, unless another program listens there or
-//! its directory is missing. A mirror is published again, and PHP's first read waits up to 3 seconds for that.
+//! Other lost files are restored within about a second. A socket is bound again, unless another program listens there
+//! or its directory is missing. A mirror is published again, and PHP's first read waits up to 3 seconds for that.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -33,6 +33,7 @@ pub(crate) async fn run(paths: HostPaths, lock: Placed, member: Option<Member>, 
     let mut log_file = LogFile::of_stderr(&paths);
     let mut checks = tokio::time::interval(CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     let displaced = loop {
         if lock.is_displaced() {
             break lock.path();
@@ -42,10 +43,17 @@ pub(crate) async fn run(paths: HostPaths, lock: Placed, member: Option<Member>, 
         }
         tokio::select! {
             () = tokio::time::sleep(LOCK_CHECK_INTERVAL) => {}
-            _ = checks.tick(), if log_file.is_some() => log_file.iter_mut().for_each(|file| file.follow(&lock)),
+            _ = checks.tick(), if log_file.is_some() => {
+                if let Some(log_file) = &mut log_file {
+                    log_file.follow(&lock);
+                }
+            }
         }
     };
-    member.iter().for_each(|member| member.displace(displaced));
+
+    if let Some(member) = &member {
+        member.displace(displaced);
+    }
     stop.abandon(format!(
         "{} was removed, moved or replaced while the server ran; stop the server with `cfgctl stop` before you \
          change its data directory",
@@ -60,11 +68,17 @@ struct LogFile {
 }
 
 impl LogFile {
+    /// Returns `None` if stderr goes anywhere else than to the data directory's log file.
     fn of_stderr(paths: &HostPaths) -> Option<LogFile> {
         let stderr = File::from(io::stderr().as_fd().try_clone_to_owned().ok()?);
         let file = Placed::of(paths.log(), &stderr.metadata().ok()?);
-        let repair = Repair::default();
-        (!file.is_displaced()).then_some(LogFile { file, repair })
+        if file.is_displaced() {
+            return None;
+        }
+        Some(LogFile {
+            file,
+            repair: Repair::default(),
+        })
     }
 
     /// Continues in a new file after the old one was removed or rotated.

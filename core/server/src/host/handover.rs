@@ -1,8 +1,11 @@
-//! The locks that a stopping server leaves to the next one, in whichever role that starts.
+//! Passes the locks of local processes from a stopping server to the next one, so that a restart does not end them.
 //!
-//! [`HELD_LOCKS`] lists them as JSON. It counts only while their holders run, so it is not synced, and it is not
-//! cleared at the start, in case this server crashes. A holder *marks* its lock as in use by locking the byte of
-//! [`LOCK_HOLDERS`] whose offset is the lease id.
+//! A process holds a lock through a stream to its host's server, which renews the lock's lease. The next server, in
+//! whichever role it starts, goes on renewing each lock for as long as its holder runs. It knows that because a holder
+//! *marks* its lock, by locking the byte of the file [`LOCK_HOLDERS`] whose offset is the lease id.
+//!
+//! The file [`HELD_LOCKS`] lists the locks as JSON. It counts only while their holders run, so it is not synced. It is
+//! not cleared at the start, in case this server crashes.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -21,7 +24,7 @@ use tokio::sync::watch;
 
 /// The list is padded to this size and overwritten in place, so that hundreds of locks fit on a full disk.
 const RESERVED_BYTES: usize = 64 << 10;
-/// The end of a shorter lock is too close to be worth a write.
+/// A lock is listed against a crash only once it has lasted this long. A shorter one is not worth a write.
 const LONG_HOLD: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -33,10 +36,13 @@ pub(crate) struct HeldLock {
     pub rule: Option<String>,
 }
 
+/// Says where the marks were made: the boot id, and the device and inode of [`LOCK_HOLDERS`].
+type MarksPlace = (String, u64, u64);
+
+/// The content of [`HELD_LOCKS`].
 #[derive(Default, Serialize, Deserialize)]
-struct Saved {
-    /// The boot id, and the device and inode of [`LOCK_HOLDERS`].
-    place: (String, u64, u64),
+struct SavedLocks {
+    place: MarksPlace,
     locks: BTreeMap<i64, HeldLock>,
 }
 
@@ -49,8 +55,10 @@ pub(crate) struct Handover {
     kept: Mutex<Vec<Weak<(i64, HeldLock)>>>,
     /// Each stream has a receiver until its lock is released or left here.
     pub streams: watch::Sender<()>,
-    place: (String, u64, u64),
+    place: MarksPlace,
+    /// [`LOCK_HOLDERS`], unless it could not be opened.
     holders: Option<File>,
+    /// [`HELD_LOCKS`], unless it could not be opened.
     list: Option<File>,
 }
 
@@ -69,40 +77,49 @@ impl Handover {
         let holders = options.open(data_dir.join(LOCK_HOLDERS))?;
         // The file stays empty, and the directory decides who reaches it.
         holders.set_permissions(PermissionsExt::from_mode(0o644))?;
+
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-        let (boot, found) = (boot.trim(), holders.metadata()?);
+        let boot = boot.trim();
+        let holders_file = holders.metadata()?;
         let handover = Handover {
             data_dir: std::path::absolute(data_dir)?.display().to_string(),
             locks: Default::default(),
             kept: Default::default(),
             streams: Default::default(),
-            place: (boot.to_owned(), found.dev(), found.ino()),
+            place: (boot.to_owned(), holders_file.dev(), holders_file.ino()),
             holders: Some(holders),
             list: Some(options.open(data_dir.join(HELD_LOCKS))?),
         };
-        let Saved { place, mut locks } =
+
+        let SavedLocks { place, mut locks } =
             serde_json::from_slice(&fs::read(data_dir.join(HELD_LOCKS))?).unwrap_or_default();
-        // A copy of the disk sees no marks, and must not release the original's locks. It looks like a reboot.
-        let may_release = !boot.is_empty() && (place == handover.place || (is_standalone && place.0 != boot));
+        // An adopted lock without a mark is released. But a copy of the disk sees no marks, and must not release the
+        // original's locks. A copy looks like a reboot, so a reboot counts only if no other machine shares the store.
+        let (saved_boot, ..) = &place;
+        let has_rebooted = saved_boot != boot;
+        let may_release = !boot.is_empty() && (place == handover.place || (is_standalone && has_rebooted));
         locks.retain(|&lease, _| may_release || handover.is_marked(lease));
         handover.locks.send_replace(locks);
         handover.save();
         Ok(handover)
     }
 
+    /// Returns whether the holder of a lock still runs, and has not given it up.
     pub fn is_marked(&self, lease: i64) -> bool {
         let is_locked = |file| cfgstore_os::is_byte_locked(file, lease.cast_unsigned()).unwrap_or(false);
         self.holders.as_ref().is_some_and(is_locked)
     }
 
-    /// Records a lock for the next server. Without a mark, as from an older client, that could not tell when it ends.
+    /// Records a lock for the next server. A lock without a mark, as from an older client, is left out, because that
+    /// server could not tell when it ends.
     pub fn leave(&self, lease: i64, lock: HeldLock) {
         if self.is_marked(lease) {
             self.locks.send_modify(|locks| drop(locks.insert(lease, lock)));
         }
     }
 
-    /// Lists a long lock until the future is dropped, where an entrypoint restarts a crashed server at once.
+    /// In a container, whose entrypoint restarts a crashed server at once, this lists a long lock in case of such a
+    /// crash. The lock stays listed until the future is dropped.
     pub async fn keep_listed(&self, lease: i64, lock: &HeldLock) -> std::convert::Infallible {
         let listed;
         if std::env::var_os(RUN_VARIABLE).is_some() {
@@ -129,13 +146,16 @@ impl Handover {
         let _ = locks.wait_for(|locks| !locks.iter().any(is_ending)).await;
     }
 
+    /// Writes [`HELD_LOCKS`].
     pub fn save(&self) {
         let Some(list) = &self.list else { return };
-        let (place, mut locks) = (self.place.clone(), self.locks.borrow().clone());
+        let place = self.place.clone();
+        let mut locks = self.locks.borrow().clone();
         let mut kept = self.kept.lock().ignore_poison();
-        kept.retain(|it| it.strong_count() > 0);
+        kept.retain(|listed| listed.strong_count() > 0);
         locks.extend(kept.iter().filter_map(Weak::upgrade).map(Arc::unwrap_or_clone));
-        let mut json = serde_json::to_vec(&Saved { place, locks }).expect("JSON takes integers as keys");
+
+        let mut json = serde_json::to_vec(&SavedLocks { place, locks }).expect("JSON takes integers as keys");
         json.resize(json.len().max(RESERVED_BYTES), b' ');
         if let Err(error) = list
             .write_all_at(&json, 0)

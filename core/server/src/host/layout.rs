@@ -1,4 +1,7 @@
-//! The settings of a host's mirrors, and what other threads see of them.
+//! The settings of a host's mirrors, and the state that their thread shares with the rest of the server.
+//!
+//! A *mirror* is a read-only copy of the store in shared memory. The main one is for the server's own user and perhaps
+//! its unix group. Each access [`Rule`] has a further one, with only the keys that its roles may read.
 
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
@@ -7,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use cfgstore_client::host::{HostPaths, Subject};
 use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::{Location, PublisherOptions, Reader, acl, boot_ms};
-use cfgstore_proto::cfgstore::v1::local_reader::Kind;
+use cfgstore_proto::cfgstore::v1::local_reader::Kind as ReaderKind;
 use cfgstore_proto::cfgstore::v1::{HostOverride, LocalReaders, ReleaseCounts};
 use cfgstore_releases::Host;
 use tokio::sync::{Notify, watch};
@@ -23,9 +26,11 @@ use super::usage::Usage;
 use crate::config::HostConfig;
 use crate::placed::Placed;
 
-/// The modes with which an administrator admits the server's group.
+/// Whether the server's unix group may use the main mirror. An administrator allows that with the mode of a directory.
 pub(super) struct GroupAccess {
+    /// A host with access rules admits nobody by mode.
     has_rules: bool,
+    /// In a container, every unix user is admitted like the group.
     pub admits_all_users: bool,
     pub socket_dir: PathBuf,
     /// The mode of `--mirror-dir` counts only at the start, because the server sets it afterwards.
@@ -42,8 +47,10 @@ impl GroupAccess {
 pub(crate) struct Layout {
     pub(super) paths: HostPaths,
     options: PublisherOptions,
+    /// The data directory's lock file. Once it is displaced, this server must leave the directory alone.
     pub(super) lock: Placed,
     pub(super) group: GroupAccess,
+    /// The channels of the main mirror.
     pub main: Reports,
     pub rules: Rules,
     /// The open mirrors of the rules.
@@ -52,7 +59,9 @@ pub(crate) struct Layout {
     pub(super) site_status: Mutex<(u64, Option<String>)>,
     accounts: Accounts,
     pub metrics: Arc<HostMetrics>,
+    /// This host's name and labels, by which a gradual release selects it.
     pub host: Host,
+    /// The file that links the directories of sites to environments.
     pub links_file: PathBuf,
     pub decryption: Mutex<Decryption>,
     /// The requests in the running releases, as of the last scan.
@@ -63,7 +72,9 @@ pub(crate) struct Layout {
     pub first_worker: Notify,
     /// Signals that a reader may wait for the newest revision.
     pub(super) hurry: Arc<Notify>,
+    /// A role that an access rule names and that this host lacks. It is empty if there is none.
     pub missing_role: Mutex<String>,
+    /// The variables to which this host gives other values than the store.
     pub overrides: Mutex<Vec<HostOverride>>,
     pub fails_to_save_copies: AtomicBool,
     pub usage: Usage,
@@ -71,11 +82,13 @@ pub(crate) struct Layout {
 
 impl Layout {
     pub fn new(config: &HostConfig, rules: &Rules) -> Layout {
-        let (paths, mirror_dir) = (config.paths(), config.mirror_dir.as_deref());
+        let paths = config.paths();
+        let mirror_dir = config.mirror_dir.as_deref();
         let mut options = mirror_writer::publisher_options(&paths, mirror_dir);
         if config.admits_all_users {
             options.file_mode = 0o644;
         }
+
         Layout {
             host: Host::new(
                 &host_name(),
@@ -124,15 +137,15 @@ impl Layout {
 
     /// Asks the user database for [`Layout::local_readers`]. This blocks.
     pub fn look_up_accounts(&self) {
-        let group = if self.group.admits_all_users {
-            Kind::Everybody
+        let admitted_without_rule = if !self.group.is_admitted() {
+            None
+        } else if self.group.admits_all_users {
+            Some(ReaderKind::Everybody)
         } else {
-            Kind::Group
+            Some(ReaderKind::Group)
         };
-        if self
-            .accounts
-            .look_up(&self.rules, self.group.is_admitted().then_some(group))
-        {
+        let has_changed = self.accounts.look_up(&self.rules, admitted_without_rule);
+        if has_changed {
             self.news.send_replace(());
         }
     }
@@ -152,6 +165,7 @@ impl Layout {
         Some(reader.heartbeat_boot_ms()).filter(|time| (1..=boot_ms()).contains(time))
     }
 
+    /// Returns the options of the main mirror, whose directory admits the server's group or nobody.
     pub(super) fn main_options(&self) -> PublisherOptions {
         let (Location::Linked { link: dir, .. } | Location::Directory(dir)) = &self.options.location;
         // An existing mirror keeps its readers until the rights are known.
@@ -166,6 +180,8 @@ impl Layout {
         }
     }
 
+    /// Returns the symlink at which processes find a rule's mirror. A rule without roles of its own is that of a site's
+    /// user.
     pub(super) fn link_of(&self, rule: &Rule) -> PathBuf {
         match rule.subject {
             Subject::User(uid) if rule.roles.is_empty() => self.paths.site_link(uid),
@@ -173,6 +189,7 @@ impl Layout {
         }
     }
 
+    /// Returns the options of a rule's mirror, which only that rule's user or group may read.
     pub(super) fn rule_options(&self, link: PathBuf, rule: Option<&Rule>) -> PublisherOptions {
         let root = match &self.options.location {
             Location::Linked { root, .. } => root.clone(),

@@ -1,4 +1,8 @@
-//! Lets another thread use the mirrors while the mirror thread waits for work.
+//! Lets another thread use the mirrors, the host's copies of the store in shared memory, while their own thread is
+//! idle.
+//!
+//! The thread that serves clients then publishes a small change by itself, which is faster than waking the mirror
+//! thread. [`super::shortcut`] does that.
 
 use std::sync::{Arc, Mutex};
 

@@ -1,4 +1,7 @@
-//! Turns the records of a member's state into a generation of the mirrors.
+//! Copies a member's state into its host's mirrors, the read-only copies of the store in shared memory.
+//!
+//! Usually only the changes since the last publish are written. Most reserved keys, such as those of locks, are in no
+//! mirror.
 
 use std::time::SystemTime;
 
@@ -8,9 +11,10 @@ use cfgstore_store::{Range, Record, State};
 use super::mirror_writer;
 use super::mirrors::Mirrors;
 
-/// More changes of mirrored keys at once usually mean that several clients write.
+/// The most changes of mirrored keys that [`few_changes`] returns. More at once usually mean that several clients
+/// write.
 const FEW_CHANGES: usize = 4;
-/// This also counts the changes of other keys, such as those of locks.
+/// The most changes that [`few_changes`] looks at. This also counts those of other keys, such as locks.
 const MAX_SCANNED_CHANGES: usize = 64;
 
 /// Publishes the changes since the last publish, or a full copy if `full` is set or they are unavailable. A
@@ -22,6 +26,7 @@ pub(super) fn publish(mirrors: &mut Mirrors, cluster_id: u64, state: &State, ful
     let is_of_this_store = main
         .current()
         .is_some_and(|current| current.cluster_id() == cluster_id);
+
     if !full
         && published != 0
         && is_of_this_store
@@ -30,7 +35,8 @@ pub(super) fn publish(mirrors: &mut Mirrors, cluster_id: u64, state: &State, ful
         if state.revision() == published && !main.is_failing() {
             return;
         }
-        if publish_records(mirrors, state, &records) || !mirrors.main.needs_full_copy() {
+        let is_published = publish_records(mirrors, state, &records);
+        if is_published || !mirrors.main.needs_full_copy() {
             return;
         }
     }
@@ -45,6 +51,7 @@ pub(super) fn publish_records(mirrors: &mut Mirrors, state: &State, records: &[R
         return false;
     }
 
+    // The metrics show how long the oldest of these changes took to reach the mirror.
     if let Some(oldest) = state.logged_changes_after((published, u32::MAX)).next() {
         mirrors
             .metrics
@@ -54,10 +61,11 @@ pub(super) fn publish_records(mirrors: &mut Mirrors, state: &State, records: &[R
 }
 
 fn publish_full(mirrors: &mut Mirrors, cluster_id: u64, state: &State) {
-    let every = bytes::Bytes::from_static(b"\0");
+    // As in etcd, a range from NUL to NUL has all keys.
+    let nul = bytes::Bytes::from_static(b"\0");
     let range = Range {
-        key: every.clone(),
-        range_end: every,
+        key: nul.clone(),
+        range_end: nul,
         ..Default::default()
     };
     // Reading the current revision cannot fail.
@@ -65,6 +73,7 @@ fn publish_full(mirrors: &mut Mirrors, cluster_id: u64, state: &State) {
         .range(&range)
         .map(|outcome| outcome.records)
         .unwrap_or_default();
+
     let origin = Origin {
         cluster_id,
         revision: state.revision(),
@@ -177,7 +186,8 @@ mod tests {
         config.mirror_dir = Some(paths.mirror_link());
         let layout = Arc::new(Layout::new(&config, &Rules::load(&config).unwrap()));
         let mut mirrors = Mirrors::open(&layout).unwrap();
-        let (old, new) = (store_with(&["old"]), store_with(&["new", "newer"]));
+        let old = store_with(&["old"]);
+        let new = store_with(&["new", "newer"]);
         publish(&mut mirrors, 1, &old.state(), true);
         publish(&mut mirrors, 2, &new.state(), false);
         let current = mirrors.main.current().unwrap();

@@ -1,4 +1,6 @@
-//! Describes who may use this host's socket and mirrors, for `cfgctl env access`.
+//! Describes which unix users and groups may use this host's socket and mirrors.
+//!
+//! The host's report carries that list to the members, and `cfgctl env access` shows from it who can read a secret.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -6,47 +8,57 @@ use std::sync::Mutex;
 use cfgstore_client::host::Subject;
 use cfgstore_common::IgnorePoison;
 use cfgstore_os::{User, effective_user_id, group_members, group_name};
-use cfgstore_proto::cfgstore::v1::local_reader::Kind;
+use cfgstore_proto::cfgstore::v1::local_reader::Kind as ReaderKind;
 use cfgstore_proto::cfgstore::v1::{LocalReader, LocalReaders};
 
 use super::rules::Rules;
 
-/// What the user database said at the last look, which may block.
+/// The names of users and groups as of the last look-up. They are cached, because the user database may block.
 #[derive(Default)]
-pub(crate) struct Accounts(Mutex<Known>);
+pub(crate) struct Accounts(Mutex<KnownAccounts>);
 
 #[derive(Default, PartialEq)]
-struct Known {
+struct KnownAccounts {
+    /// The server's own user. It is empty before the first look-up.
     owner: String,
-    without_rule: Option<Kind>,
-    groups: BTreeMap<u32, (String, Vec<String>)>,
+    /// Whom the socket's mode admits without an access rule.
+    without_rule: Option<ReaderKind>,
+    groups: BTreeMap<u32, UnixGroup>,
     /// The present names of the sites' users. A new user may have the id of a deleted one.
-    users: BTreeMap<u32, String>,
+    site_users: BTreeMap<u32, String>,
+}
+
+#[derive(Clone, Default, PartialEq)]
+struct UnixGroup {
+    name: String,
+    members: Vec<String>,
 }
 
 impl Accounts {
-    /// `without_rule` are those whom the socket's mode admits. Returns whether anything has changed.
-    pub fn look_up(&self, rules: &Rules, without_rule: Option<Kind>) -> bool {
-        let of_rules = rules.iter().filter_map(|rule| match rule.subject {
+    /// Asks the user database again, and returns whether anything has changed. `without_rule` says whom the socket's
+    /// mode admits.
+    pub fn look_up(&self, rules: &Rules, without_rule: Option<ReaderKind>) -> bool {
+        let groups_of_rules = rules.iter().filter_map(|rule| match rule.subject {
             Subject::Group(gid) => Some(gid),
             Subject::Pool { .. } | Subject::User(_) => None,
         });
-        let ids = of_rules.chain(rules.sites.socket_group());
-        let users = rules
-            .sites
-            .rules()
-            .into_iter()
-            .filter_map(|rule| match rule.subject {
-                Subject::User(uid) => Some((uid, User::with_id(uid)?.name)),
-                Subject::Pool { .. } | Subject::Group(_) => None,
-            });
-        let found = Known {
-            users: users.collect(),
+        let group_ids = groups_of_rules.chain(rules.sites.socket_group());
+        let look_up_group = |gid| UnixGroup {
+            name: group_name(gid),
+            members: all_members(gid),
+        };
+
+        let site_rules = rules.sites.rules().into_iter();
+        let site_users = site_rules.filter_map(|rule| match rule.subject {
+            Subject::User(uid) => Some((uid, User::with_id(uid)?.name)),
+            Subject::Pool { .. } | Subject::Group(_) => None,
+        });
+
+        let found = KnownAccounts {
+            site_users: site_users.collect(),
             without_rule,
             owner: User::name_of(effective_user_id()),
-            groups: ids
-                .map(|gid| (gid, (group_name(gid), all_members(gid))))
-                .collect(),
+            groups: group_ids.map(|gid| (gid, look_up_group(gid))).collect(),
         };
         let mut known = self.0.lock().ignore_poison();
         let has_changed = *known != found;
@@ -54,35 +66,45 @@ impl Accounts {
         has_changed
     }
 
-    /// Returns `None` before the first look.
+    /// Returns the list for the host's report, or `None` before the first look-up.
     pub fn readers(&self, rules: &Rules) -> Option<LocalReaders> {
         let known = self.0.lock().ignore_poison();
         if known.owner.is_empty() {
             return None;
         }
-        let reader = |kind: Kind, name: &str| LocalReader {
+        let reader = |kind: ReaderKind, name: &str| LocalReader {
             kind: kind.into(),
             name: name.to_owned(),
             ..LocalReader::default()
         };
-        let group = |gid| {
-            let (name, users) = known.groups.get(&gid).cloned().unwrap_or_default();
+        let group_reader = |gid| {
+            let group = known.groups.get(&gid).cloned().unwrap_or_default();
             LocalReader {
-                users,
-                ..reader(Kind::Group, &name)
+                users: group.members,
+                ..reader(ReaderKind::Group, &group.name)
             }
         };
-        let mut readers = vec![reader(Kind::Owner, "root"), reader(Kind::Owner, &known.owner)];
+
+        // Root and the server's user, who may be the same, can read all its files.
+        let mut readers = vec![
+            reader(ReaderKind::Owner, "root"),
+            reader(ReaderKind::Owner, &known.owner),
+        ];
         readers.dedup();
-        readers.extend(match known.without_rule {
-            Some(Kind::Group) => rules.sites.socket_group().map(group),
-            other => other.map(|kind| reader(kind, "")),
-        });
+
+        match known.without_rule {
+            Some(ReaderKind::Group) => readers.extend(rules.sites.socket_group().map(group_reader)),
+            Some(kind) => readers.push(reader(kind, "")),
+            None => {}
+        }
+
         for rule in rules.with_sites() {
             let subject = match rule.subject {
-                Subject::Group(gid) => group(gid),
-                Subject::Pool { .. } => reader(Kind::Pool, &rule.name),
-                Subject::User(uid) => reader(Kind::User, known.users.get(&uid).unwrap_or(&rule.name)),
+                Subject::Group(gid) => group_reader(gid),
+                Subject::Pool { .. } => reader(ReaderKind::Pool, &rule.name),
+                Subject::User(uid) => {
+                    reader(ReaderKind::User, known.site_users.get(&uid).unwrap_or(&rule.name))
+                }
             };
             readers.push(LocalReader {
                 roles: rule.all_roles(),
@@ -97,20 +119,23 @@ impl Accounts {
     }
 }
 
+/// Returns the users in a group.
+///
 /// A group's entry omits the users who have it as their primary group. A directory service may be too large to search
-/// for those, so this adds the local ones.
+/// for those, so this adds only the local ones.
 fn all_members(gid: u32) -> Vec<String> {
-    let mut names = group_members(gid);
-    for line in String::from_utf8_lossy(&std::fs::read("/etc/passwd").unwrap_or_default()).lines() {
-        if let [name, _, uid, primary, ..] = Vec::from_iter(line.split(':'))[..]
-            && primary.parse() == Ok(gid)
+    let mut members = group_members(gid);
+    let passwd = std::fs::read("/etc/passwd").unwrap_or_default();
+    for line in String::from_utf8_lossy(&passwd).lines() {
+        if let [name, _password, uid, primary_group, ..] = Vec::from_iter(line.split(':'))[..]
+            && primary_group.parse() == Ok(gid)
             && uid.parse() != Ok(effective_user_id())
-            && names.iter().all(|it| it != name)
+            && members.iter().all(|member| member != name)
         {
-            names.push(name.to_owned());
+            members.push(name.to_owned());
         }
     }
-    names
+    members
 }
 
 #[cfg(test)]

@@ -1,7 +1,11 @@
-//! Counts the requests of this host in each running release, from the [page](cfgstore_mirror::releases) of each mirror.
+//! Counts the requests of this host in each running release, so that the leader can withdraw a bad one.
 //!
-//! The readers of a mirror can write anything into its page. A page therefore counts only for the releases of which
-//! its mirror has a candidate. Without a release, nothing here runs.
+//! A gradual *release* gives new values, its *candidates*, to a growing share of requests in *steps*. The requests that
+//! get them are the *canary* group, and the others the *stable* one. A *subject* is a hash of whom a request served.
+//!
+//! PHP's workers count their requests in a shared [page](cfgstore_mirror::releases) beside their mirror, and this file
+//! adds up those pages for the host's report. The readers of a mirror can write anything into its page. A page
+//! therefore counts only for the releases of which its mirror has a candidate. Without a release, nothing here runs.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,11 +24,14 @@ use tokio::sync::watch;
 
 use super::layout::Layout;
 
-/// These three add to the time until a withdrawal. The pause limits what a fleet with many failures costs the members.
+/// The time between two scans of the pages. Like the pauses below, it adds to the time until a withdrawal.
 const SCAN_INTERVAL: Duration = Duration::from_millis(100);
+/// The pause between reports with failed or slow requests. It limits what a fleet with many failures costs the members.
 const MIN_REPORT_PAUSE: Duration = Duration::from_millis(200);
+/// The pause between other reports.
 const MAX_REPORT_PAUSE: Duration = Duration::from_millis(900);
-/// With the [other subjects](cfgstore_releases::subjects::MAX_LISTED), those of all releases fit into a report.
+/// With this limit and that on the [other subjects](cfgstore_releases::subjects::MAX_LISTED), the subjects of all
+/// releases fit into a report.
 const MAX_OVERDUE_SUBJECTS: usize = 16;
 
 /// What the steps have gained in a scan.
@@ -39,11 +46,12 @@ struct Gains {
 #[derive(Default)]
 pub(crate) struct Releases {
     page: Mutex<Option<Page>>,
-    pub(super) shown: watch::Sender<Shown>,
+    pub(super) shown: watch::Sender<ShownSteps>,
 }
 
+/// The running steps that a mirror shows.
 #[derive(Clone, Default, PartialEq)]
-pub(super) struct Shown {
+pub(super) struct ShownSteps {
     cluster_id: u64,
     /// Each step, and whether the mirror has one of its candidates.
     pub steps: Vec<(StepId, bool)>,
@@ -62,24 +70,23 @@ impl Releases {
 
     /// Notes the generation that the mirror shows now.
     pub(super) fn show(&self, published: Option<&Arc<Snapshot>>) {
-        let before = self.shown.borrow().cluster_id;
+        let former_cluster_id = self.shown.borrow().cluster_id;
         let steps = published
             .into_iter()
             .flat_map(|published| published.running_steps());
-        let now = Shown {
-            cluster_id: published.map_or(before, |published| published.cluster_id()),
+        let now_shown = ShownSteps {
+            cluster_id: published.map_or(former_cluster_id, |published| published.cluster_id()),
             steps: Vec::from_iter(steps.map(|(step, has_candidate)| (StepId::from(&step), has_candidate))),
         };
-        // A restored store can repeat the ids and steps of its origin.
-        if before != 0
-            && before != now.cluster_id
-            && let Some(page) = &mut *self.page.lock().ignore_poison()
-        {
+
+        // A restored store can repeat the ids and steps of its origin, so the counts from before must be skipped.
+        let is_other_store = former_cluster_id != 0 && former_cluster_id != now_shown.cluster_id;
+        if is_other_store && let Some(page) = &mut *self.page.lock().ignore_poison() {
             page.skip();
         }
         self.shown.send_if_modified(|shown| {
-            let has_changed = *shown != now;
-            *shown = now;
+            let has_changed = *shown != now_shown;
+            *shown = now_shown;
             has_changed
         });
     }
@@ -106,29 +113,32 @@ pub(crate) fn counts_to_wire(counts: Counts) -> RequestCounts {
     }
 }
 
-/// Adds the requests that hang, as of the last scan.
-fn add_overdue(layout: &Layout, counts: &mut [ReleaseCounts]) {
+/// Adds the requests that were slow and still running at the last scan.
+fn add_overdue(layout: &Layout, releases: &mut [ReleaseCounts]) {
     for mirror in layout.mirrors() {
         let page = mirror.releases.page.lock().ignore_poison();
-        for counts in &mut *counts {
-            let (release, step) = (counts.id, counts.step);
-            for overdue in page
-                .iter()
-                .flat_map(|page| page.overdue(StepId { release, step }))
-            {
-                let subjects = &mut counts.overdue_subjects;
+        let Some(page) = &*page else { continue };
+        for counts in &mut *releases {
+            let step = StepId {
+                release: counts.id,
+                step: counts.step,
+            };
+            for overdue in page.overdue(step) {
                 match overdue {
                     (Group::Stable, None) => counts.overdue_stable += 1,
                     (Group::Canary, None) => counts.overdue_canary += 1,
-                    (_, Some(subject)) => {
-                        if let Err(at) = subjects.binary_search(&subject.0) {
-                            subjects.insert(at, subject.0);
-                            subjects.truncate(MAX_OVERDUE_SUBJECTS);
-                        }
-                    }
+                    (_, Some(subject)) => insert_subject(&mut counts.overdue_subjects, subject.0),
                 }
             }
         }
+    }
+}
+
+/// Adds a subject to a sorted list, which keeps only the lowest ones.
+fn insert_subject(subjects: &mut Vec<u32>, subject: u32) {
+    if let Err(position) = subjects.binary_search(&subject) {
+        subjects.insert(position, subject);
+        subjects.truncate(MAX_OVERDUE_SUBJECTS);
     }
 }
 
@@ -136,40 +146,51 @@ fn add_overdue(layout: &Layout, counts: &mut [ReleaseCounts]) {
 #[derive(Default)]
 struct Totals {
     cluster_id: u64,
-    steps: BTreeMap<StepId, (Tally, Marks, Responses)>,
+    steps: BTreeMap<StepId, StepTotals>,
+}
+
+#[derive(Default)]
+struct StepTotals {
+    tally: Tally,
+    marks: Marks,
+    responses: Responses,
 }
 
 impl Totals {
     /// Adds `gains`, and returns whether they include a failed or slow request.
-    fn add(&mut self, shown: &Shown, gains: Gains) -> bool {
-        if std::mem::replace(&mut self.cluster_id, shown.cluster_id) != shown.cluster_id {
+    fn add(&mut self, shown: &ShownSteps, gains: Gains) -> bool {
+        if self.cluster_id != shown.cluster_id {
+            self.cluster_id = shown.cluster_id;
             self.steps.clear();
         }
         if self.steps.len() > 4 * MAX_RELEASES {
             self.steps
                 .retain(|id, _| shown.steps.iter().any(|(running, _)| running == id));
         }
-        for (id, gain) in &gains.counts {
-            let (total, ..) = self.steps.entry(*id).or_default();
-            *total = *total + *gain;
+
+        let is_troubled = |counts: Counts| counts.failed > 0 || counts.slow > 0;
+        let mut is_urgent = false;
+        for (id, gain) in gains.counts {
+            let totals = self.steps.entry(id).or_default();
+            totals.tally = totals.tally + gain;
+            is_urgent |= is_troubled(gain.stable) || is_troubled(gain.canary);
         }
-        let mut groups = gains
-            .counts
-            .iter()
-            .flat_map(|(_, gain)| [gain.stable, gain.canary]);
-        let mut is_urgent = groups.any(|counts| counts.failed > 0 || counts.slow > 0);
         for (id, mark) in gains.marks {
-            is_urgent |= self.steps.entry(id).or_default().1.add(mark);
+            is_urgent |= self.steps.entry(id).or_default().marks.add(mark);
         }
         for (id, response) in gains.responses {
-            self.steps.entry(id).or_default().2.add(response);
+            self.steps.entry(id).or_default().responses.add(response);
         }
         is_urgent
     }
 
-    fn to_wire(&self, shown: &Shown) -> Vec<ReleaseCounts> {
+    fn to_wire(&self, shown: &ShownSteps) -> Vec<ReleaseCounts> {
         let of_step = |(id, _): &(StepId, bool)| {
-            let (tally, marks, responses) = self.steps.get(id)?;
+            let StepTotals {
+                tally,
+                marks,
+                responses,
+            } = self.steps.get(id)?;
             let ([stable, canary], users) = responses.report();
             let [failed_subjects, slow_subjects, served_subjects] = marks.listed();
             Some(ReleaseCounts {
@@ -198,7 +219,9 @@ impl Totals {
 /// Keeps the counts of the host current, and announces when they should be reported.
 pub(super) async fn count_requests(layout: Arc<Layout>) {
     let mut main = layout.main.releases.shown.subscribe();
-    let (mut totals, mut reported, mut is_urgent) = (Totals::default(), Instant::now(), false);
+    let mut totals = Totals::default();
+    let mut last_report = Instant::now();
+    let mut is_urgent = false;
     loop {
         if main.borrow_and_update().steps.is_empty() {
             layout.release_counts.send_modify(Vec::clear);
@@ -206,6 +229,7 @@ pub(super) async fn count_requests(layout: Arc<Layout>) {
             let _ = main.changed().await;
             continue;
         }
+
         let scanned = layout.clone();
         let scan = move || {
             scanned
@@ -215,19 +239,21 @@ pub(super) async fn count_requests(layout: Arc<Layout>) {
         let Ok(gains) = tokio::task::spawn_blocking(scan).await else {
             return;
         };
+
         let shown = main.borrow().clone();
         is_urgent |= totals.add(&shown, gains);
         let mut counts = totals.to_wire(&shown);
         add_overdue(&layout, &mut counts);
         layout.release_counts.send_replace(counts);
-        if reported.elapsed()
-            >= if is_urgent {
-                MIN_REPORT_PAUSE
-            } else {
-                MAX_REPORT_PAUSE
-            }
-        {
-            (reported, is_urgent) = (Instant::now(), false);
+
+        let pause = if is_urgent {
+            MIN_REPORT_PAUSE
+        } else {
+            MAX_REPORT_PAUSE
+        };
+        if last_report.elapsed() >= pause {
+            last_report = Instant::now();
+            is_urgent = false;
             layout.news.send_replace(());
         }
         tokio::time::sleep(SCAN_INTERVAL).await;
@@ -238,15 +264,17 @@ pub(super) async fn count_requests(layout: Arc<Layout>) {
 mod tests {
     use super::*;
 
-    fn shown(cluster_id: u64, step: u32) -> Shown {
+    fn shown(cluster_id: u64, step: u32) -> ShownSteps {
         let steps = vec![(StepId { release: 1, step }, true)];
-        Shown { cluster_id, steps }
+        ShownSteps { cluster_id, steps }
     }
 
     /// Adds one canary request, and returns whether it is urgent, and the reported total.
-    fn add(totals: &mut Totals, shown: &Shown, failed: u64, slow: u64) -> (bool, u64) {
+    fn add(totals: &mut Totals, shown: &ShownSteps, failed: u64, slow: u64) -> (bool, u64) {
         let mut gain = Tally::default();
-        (gain.canary.requests, gain.canary.failed, gain.canary.slow) = (1, failed, slow);
+        gain.canary.requests = 1;
+        gain.canary.failed = failed;
+        gain.canary.slow = slow;
         let counts = vec![(shown.steps[0].0, gain)];
         let is_urgent = totals.add(
             shown,

@@ -1,4 +1,7 @@
-//! The roles of some processes of this host.
+//! An access rule, which limits some processes of this host to the rights of some roles.
+//!
+//! An administrator writes one as `--local-access user:NAME=ROLE,…`, and may name a unix group or a PHP pool instead of
+//! a user. The unix user of a linked site gets a rule too, whose roles change while the server runs.
 
 use std::fmt;
 
@@ -9,15 +12,16 @@ use tokio::sync::watch;
 
 const MAX_ROLES_PER_RULE: usize = 16;
 const MAX_SUBJECT_BYTES: usize = 100;
+const SYNTAX: &str = "use user:NAME=ROLES, group:NAME=ROLES or pool:NAME@USER=ROLES";
 
 /// An access rule, or the rule of a [site's user](super::site_users).
 pub(crate) struct Rule {
     pub subject: Subject,
     /// The subject's name in the change log and the audit log.
     pub name: String,
-    /// Those of `--local-access`. A site's user has none.
+    /// The roles from `--local-access`. The rule of a site's user has none.
     pub roles: Vec<String>,
-    /// These change while connections are open.
+    /// The roles for the sites of this user. They can change while connections are open.
     site_roles: watch::Sender<Vec<String>>,
 }
 
@@ -48,10 +52,9 @@ impl Rule {
         let mut changes = self.site_roles.subscribe();
         let mut known = changes.borrow().clone();
         async move {
-            let has_lost = |now: &Vec<String>| {
-                std::mem::replace(&mut known, now.clone())
-                    .iter()
-                    .any(|it| !now.contains(it))
+            let has_lost = |present: &Vec<String>| {
+                let former = std::mem::replace(&mut known, present.clone());
+                former.iter().any(|role| !present.contains(role))
             };
             if changes.wait_for(has_lost).await.is_err() {
                 std::future::pending().await
@@ -61,42 +64,15 @@ impl Rule {
 
     /// Parses `SUBJECT=ROLE,…`.
     pub fn parse(text: &str) -> Result<Rule, String> {
-        let syntax = "use user:NAME=ROLES, group:NAME=ROLES or pool:NAME@USER=ROLES";
-        let (subject, roles) = text.split_once('=').ok_or(syntax)?;
-        let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'/';
-        if subject.len() > MAX_SUBJECT_BYTES || !subject.bytes().all(is_plain) {
-            return Err(format!(
-                "the part before = must be at most {MAX_SUBJECT_BYTES} ASCII characters, without spaces or slashes"
-            ));
-        }
-        let uid = |name| User::id_of(name).ok_or("the unix user does not exist");
-        let (subject, name) = match subject.split_once(':').ok_or(syntax)? {
-            ("user", name) => (Subject::User(uid(name)?), name),
-            ("group", name) => {
-                let gid = cfgstore_os::group_id(name);
-                (
-                    Subject::Group(gid.ok_or("the unix group does not exist")?),
-                    subject,
-                )
-            }
-            ("pool", both) => {
-                let (name, user) = both.split_once('@').ok_or(syntax)?;
-                (
-                    Subject::Pool {
-                        name: name.to_owned(),
-                        uid: uid(user)?,
-                    },
-                    both,
-                )
-            }
-            _ => return Err(syntax.to_owned()),
-        };
+        let (subject, roles) = text.split_once('=').ok_or(SYNTAX)?;
+        let (subject, name) = parse_subject(subject)?;
         if [0, effective_user_id()].map(Subject::User).contains(&subject) {
             return Err(
                 "root and the user of cfgstored can read all its files; run the program as another user"
                     .to_owned(),
             );
         }
+
         let roles: Vec<String> = roles.split(',').map(|role| role.trim().to_owned()).collect();
         if roles.len() > MAX_ROLES_PER_RULE || roles.iter().any(String::is_empty) {
             return Err(format!(
@@ -106,6 +82,7 @@ impl Rule {
         Ok(Rule::new(subject, name.to_owned(), roles))
     }
 
+    /// Returns the unix user or group that gets access to the rule's files.
     pub fn grantee(&self) -> Grantee {
         match self.subject {
             Subject::Pool { uid, .. } | Subject::User(uid) => Grantee::User(uid),
@@ -114,6 +91,33 @@ impl Rule {
     }
 }
 
+/// Parses the part of a rule before `=`. Returns the subject, and its name in the logs.
+fn parse_subject(text: &str) -> Result<(Subject, &str), String> {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'/';
+    if text.len() > MAX_SUBJECT_BYTES || !text.bytes().all(is_plain) {
+        return Err(format!(
+            "the part before = must be at most {MAX_SUBJECT_BYTES} ASCII characters, without spaces or slashes"
+        ));
+    }
+
+    let uid_of = |user| User::id_of(user).ok_or("the unix user does not exist");
+    match text.split_once(':').ok_or(SYNTAX)? {
+        ("user", user) => Ok((Subject::User(uid_of(user)?), user)),
+        ("group", group) => {
+            let gid = cfgstore_os::group_id(group).ok_or("the unix group does not exist")?;
+            Ok((Subject::Group(gid), text))
+        }
+        ("pool", pool_at_user) => {
+            let (pool, user) = pool_at_user.split_once('@').ok_or(SYNTAX)?;
+            let subject = Subject::Pool {
+                name: pool.to_owned(),
+                uid: uid_of(user)?,
+            };
+            Ok((subject, pool_at_user))
+        }
+        _ => Err(SYNTAX.to_owned()),
+    }
+}
 impl PartialEq for Rule {
     fn eq(&self, other: &Rule) -> bool {
         self.subject == other.subject && self.name == other.name

@@ -1,8 +1,9 @@
-//! Publishes small changes on the thread that serves the clients, in a store without peers.
+//! Publishes small changes to the mirrors on the thread that serves the clients, in a store without peers.
 //!
-//! That thread has just applied the change, and answers the writer as soon as the mirror shows it. Waking the mirror
-//! thread and being woken by it would take longer than the publish. Whatever might take long is left to the mirror
-//! thread: many or large changes, a new base, new rights or keys, and the recovery from a failure.
+//! The mirrors, the host's copies of the store in shared memory, have a thread of their own. But the serving thread has
+//! just applied the change, and answers the writer as soon as the mirror shows it. Waking the mirror thread and being
+//! woken by it would take longer than the publish. Whatever might take long is left to the mirror thread: many or large
+//! changes, a new base file, new rights or keys, and the recovery from a failure.
 //!
 //! The revision of a lock changes no key of the mirror, and its holder [does not wait](super::mirror::Mirror::revision_with_keys_of)
 //! for it. Such revisions are collected for a moment, unless a reader [asks](super::mirror::Mirror::hurry) for the newest one.
@@ -27,7 +28,8 @@ use crate::secrets::Seen;
 
 /// How long the mirror may lack a revision that changes none of its keys.
 const MAX_DELAY: Duration = Duration::from_millis(5);
-/// Each mirror costs a file, and a host has one for each access rule and each user of a site.
+/// With more mirrors, a publish is not quick. Each costs a file, and a host has one for each access rule and each user
+/// of a site.
 const MAX_MIRRORS: usize = 4;
 
 /// The users, roles and keys that the mirror thread has given to the mirrors. Clones share them.
@@ -66,9 +68,11 @@ pub(super) struct Shortcut {
     member: Member,
     applied: watch::Receiver<i64>,
     settled: SettledRights,
+    /// Signals that a reader waits for the newest revision.
     hurry: Arc<Notify>,
     /// When the revisions that were delayed must be published.
     due: Option<Instant>,
+    /// Passes a revision on to the mirror thread.
     left_over: watch::Sender<i64>,
 }
 
@@ -80,9 +84,11 @@ enum Urgency {
 }
 
 /// What has become of the member's newest revision.
-enum Outcome {
+enum Publication {
     Shown,
+    /// It changes no key of the mirror, and waits for further revisions.
     Delayed,
+    /// The mirror thread must publish it.
     LeftOver,
 }
 
@@ -109,14 +115,14 @@ impl Shortcut {
     pub async fn run(mut self, lender: Lender) {
         while let Some(urgency) = self.next_turn().await {
             let state = self.member.state();
-            let outcome = lender.borrow(|mirrors| self.publish(&state, urgency, mirrors));
+            let publication = lender.borrow(|mirrors| self.publish(&state, urgency, mirrors));
 
-            match outcome.unwrap_or(Outcome::LeftOver) {
-                Outcome::Shown => self.due = None,
-                Outcome::Delayed => {
+            match publication.unwrap_or(Publication::LeftOver) {
+                Publication::Shown => self.due = None,
+                Publication::Delayed => {
                     self.due.get_or_insert_with(|| Instant::now() + MAX_DELAY);
                 }
-                Outcome::LeftOver => {
+                Publication::LeftOver => {
                     self.due = None;
                     self.left_over.send_replace(state.revision());
                 }
@@ -146,23 +152,23 @@ impl Shortcut {
         }
     }
 
-    fn publish(&self, state: &State, urgency: Urgency, mirrors: &mut Mirrors) -> Outcome {
+    fn publish(&self, state: &State, urgency: Urgency, mirrors: &mut Mirrors) -> Publication {
         let shown = *mirrors.main.progress().borrow();
         if shown.cluster_id != self.member.cluster_id() || !self.settled.are_those_of(state) {
-            return Outcome::LeftOver;
+            return Publication::LeftOver;
         }
         if shown.revision == state.revision() {
-            return Outcome::Shown;
+            return Publication::Shown;
         }
 
         let Some(records) = few_changes(state, shown.revision) else {
-            return Outcome::LeftOver;
+            return Publication::LeftOver;
         };
         if records.is_empty() && urgency == Urgency::MayWait {
-            return Outcome::Delayed;
+            return Publication::Delayed;
         }
         if !is_quick(mirrors, &records) {
-            return Outcome::LeftOver;
+            return Publication::LeftOver;
         }
 
         mirrors
@@ -170,15 +176,16 @@ impl Shortcut {
             .known_revision
             .fetch_max(state.revision(), Relaxed);
         if publish_records(mirrors, state, &records) {
-            Outcome::Shown
+            Publication::Shown
         } else {
             // The mirror thread may succeed with a full copy.
             mirrors.main.end_backoff();
-            Outcome::LeftOver
+            Publication::LeftOver
         }
     }
 }
 
+/// Returns whether all mirrors can take these changes without holding up the clients.
 fn is_quick(mirrors: &Mirrors, records: &[Record]) -> bool {
     let size_of = |record: &Record| record.key().len() + record.value().len();
     let bytes = records.iter().map(size_of).sum();

@@ -1,7 +1,12 @@
 //! Admits the [unix users of sites](cfgstore_links::site_users) while the server runs.
 //!
-//! They only gain rights. A user with a [rule](super::rules) has its site's roles beside that rule's. Any other gets a
-//! rule of its own, which applies unless the server's group admits the process. No failure here stops the server.
+//! `cfgctl env link` lists a site's user in a file, so that its PHP can read the linked environment. This module
+//! follows that file. It gives each listed user a role for its environment, and opens the socket to it with access
+//! control lists.
+//!
+//! A listed user only gains rights. If it has an [access rule](super::rules), it has its sites' roles beside that
+//! rule's. Any other user gets a rule of its own, which applies unless the process is admitted through the server's
+//! unix group. No failure here stops the server.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -28,8 +33,8 @@ pub(crate) struct Sites {
     paths: HostPaths,
     socket: PathBuf,
     admits_all_users: bool,
-    /// The host's access rules.
-    fixed: Arc<[Arc<Rule>]>,
+    /// The host's access rules from `--local-access`, which never change.
+    access_rules: Arc<[Arc<Rule>]>,
     state: Mutex<State>,
     /// Whether the main mirror admits the server's group.
     pub is_group_admitted: AtomicBool,
@@ -39,10 +44,12 @@ pub(crate) struct Sites {
 
 #[derive(Debug, Default)]
 struct State {
+    /// The content of the file.
     list: SiteUsers,
-    /// A removed user's rule stays without roles, or a connection in the socket's queue would count as the group's.
+    /// By user id, the rules of the listed users that have no access rule. A removed user's rule stays, without roles.
+    /// Otherwise its connection in the socket's queue would get the rights of the server's group.
     rules: BTreeMap<u32, Arc<Rule>>,
-    /// The users that the access control lists may name.
+    /// The users that the access control lists may name at present.
     admitted: BTreeSet<u32>,
     socket_group: Option<u32>,
     read_error: Option<String>,
@@ -50,7 +57,7 @@ struct State {
 }
 
 impl Sites {
-    pub fn load(config: &HostConfig, fixed: Arc<[Arc<Rule>]>) -> Sites {
+    pub fn load(config: &HostConfig, access_rules: Arc<[Arc<Rule>]>) -> Sites {
         let paths = config.paths();
         let admitted = paths.site_links().into_iter().map(|(uid, _)| uid).collect();
         let sites = Sites {
@@ -60,9 +67,10 @@ impl Sites {
                 admitted,
                 ..State::default()
             }),
-            is_group_admitted: (fixed.is_empty() && acl::group_may_search(&paths.mirror_link())).into(),
+            is_group_admitted: (access_rules.is_empty() && acl::group_may_search(&paths.mirror_link()))
+                .into(),
             changes: watch::Sender::default(),
-            fixed,
+            access_rules,
             paths,
         };
         sites.read_list();
@@ -82,52 +90,63 @@ impl Sites {
         has_changed
     }
 
-    /// An unreadable file changes nothing.
+    /// Reads the file, gives its users their roles, and returns whether it has changed. An unreadable file changes
+    /// nothing.
     fn read_list(&self) -> bool {
         let file = self.paths.site_users();
         let read = SiteUsers::read(&file).map_err(|error| format!("cannot read {}: {error}", file.display()));
         let mut state = self.state();
-        note(&mut state.read_error, read.as_ref().err().cloned());
-        let Some(list) = read.ok().filter(|it| *it != state.list) else {
+        note_error(&mut state.read_error, read.as_ref().err().cloned());
+        let Ok(list) = read else { return false };
+        if list == state.list {
             return false;
-        };
-        for user in list.iter() {
-            let subject = Subject::User(user.uid);
-            if self.fixed.iter().all(|it| it.subject != subject) {
-                let new = Arc::new(Rule::new(subject, user.name.clone(), Vec::new()));
-                let known = state.rules.entry(user.uid).or_insert_with(|| new.clone());
-                // A new user may have the id of a deleted one.
-                if list.iter().all(|it| it.uid != user.uid || it.name != known.name) {
-                    std::mem::replace(known, new).set_site_roles(Vec::new());
-                }
-            }
         }
-        for rule in self.fixed.iter().chain(state.rules.values()) {
-            let own = list.iter().filter(|it| rule.grantee() == Grantee::User(it.uid));
-            let roles = own.map(|it| SiteRole {
-                environment: it.environment.as_str(),
-                writes_variables: it.writes_variables,
-            });
-            rule.set_site_roles(roles.map(|it| it.to_string()).collect());
+
+        self.add_rules(&list, &mut state.rules);
+        for rule in self.access_rules.iter().chain(state.rules.values()) {
+            rule.set_site_roles(site_roles_of(rule, &list));
         }
         state.list = list;
         self.changes.send_replace(());
         true
     }
 
-    /// Lets the users reach their mirrors and the host's socket, which may still have a temporary name.
+    /// Gives a rule of its own to each listed user that has no access rule.
+    fn add_rules(&self, list: &SiteUsers, rules: &mut BTreeMap<u32, Arc<Rule>>) {
+        for user in list.iter() {
+            let subject = Subject::User(user.uid);
+            if self.access_rules.iter().any(|rule| rule.subject == subject) {
+                continue;
+            }
+            let new_rule = Arc::new(Rule::new(subject, user.name.clone(), Vec::new()));
+            let rule = rules.entry(user.uid).or_insert_with(|| new_rule.clone());
+
+            // A new user may have the id of a deleted one, whose connections then lose their roles.
+            let is_same_user = list
+                .iter()
+                .any(|listed| listed.uid == user.uid && listed.name == rule.name);
+            if !is_same_user {
+                let of_deleted_user = std::mem::replace(rule, new_rule);
+                of_deleted_user.set_site_roles(Vec::new());
+            }
+        }
+    }
+
+    /// Lets the listed users reach their mirrors and the host's socket, which may still have a temporary name. Users
+    /// that have left the list lose that access, unless an access rule names them.
     pub fn open_paths(&self, socket: &Path) {
         let mut state = self.state();
-        let wanted = state.list.user_ids();
-        state.admitted.extend(&wanted);
-        let mut former = Vec::from_iter(state.admitted.difference(&wanted).copied().map(Grantee::User));
-        former.retain(|user| self.fixed.iter().all(|it| it.grantee() != *user));
+        let listed = state.list.user_ids();
+        state.admitted.extend(&listed);
+        let mut former = Vec::from_iter(state.admitted.difference(&listed).copied().map(Grantee::User));
+        former.retain(|user| self.access_rules.iter().all(|rule| rule.grantee() != *user));
+
         let update = |path: &Path, permissions| -> io::Result<()> {
             if !former.is_empty() {
                 acl::revoke(path, &former, permissions)?;
             }
-            if !wanted.is_empty() {
-                acl::grant(path, wanted.iter().copied().map(Grantee::User), permissions)?;
+            if !listed.is_empty() {
+                acl::grant(path, listed.iter().copied().map(Grantee::User), permissions)?;
             }
             Ok(())
         };
@@ -145,32 +164,37 @@ impl Sites {
                 )
             })
         });
+
+        // After a failure, the former users stay noted, so that the next attempt revokes their access.
         if result.is_ok() {
-            state.admitted = wanted;
+            state.admitted = listed;
         }
-        state.socket_group = socket.metadata().map(|it| it.gid()).ok().or(state.socket_group);
-        note(&mut state.acl_error, result.err());
+        if let Ok(metadata) = socket.metadata() {
+            state.socket_group = Some(metadata.gid());
+        }
+        note_error(&mut state.acl_error, result.err());
     }
 
-    /// Returns the rules of the users that have no access rule.
+    /// Returns the rules of the listed users that have no access rule.
     pub fn rules(&self) -> Vec<Arc<Rule>> {
         let state = self.state();
-        state
-            .rules
-            .values()
-            .filter(|it| !it.site_roles().is_empty())
-            .cloned()
-            .collect()
+        let in_use = state.rules.values().filter(|rule| !rule.site_roles().is_empty());
+        in_use.cloned().collect()
     }
 
-    /// Returns the rule of a process to which no access rule applies.
+    /// Returns the rule for a process to which no access rule applies. One that has the rights of the server's group
+    /// needs none.
     pub fn rule_of(&self, process: &Process) -> Option<Arc<Rule>> {
         let state = self.state();
         let rule = state.rules.get(&process.uid)?;
-        let is_in_group =
-            self.admits_all_users || state.socket_group.is_some_and(|it| process.groups.contains(&it));
-        let has_rights_of_group = is_in_group && self.is_group_admitted.load(Relaxed);
-        (!has_rights_of_group).then(|| rule.clone())
+        let is_in_group = self.admits_all_users
+            || state
+                .socket_group
+                .is_some_and(|gid| process.groups.contains(&gid));
+        if is_in_group && self.is_group_admitted.load(Relaxed) {
+            return None;
+        }
+        Some(rule.clone())
     }
 
     pub fn has_user(&self, uid: u32) -> bool {
@@ -193,9 +217,23 @@ impl Sites {
     }
 }
 
-/// Logs each error once.
-fn note(known: &mut Option<String>, new: Option<String>) {
-    if let Some(reason) = new.as_ref().filter(|_| *known != new) {
+/// Returns the roles for the sites of a rule's user.
+fn site_roles_of(rule: &Rule, list: &SiteUsers) -> Vec<String> {
+    list.iter()
+        .filter(|user| rule.grantee() == Grantee::User(user.uid))
+        .map(|user| SiteRole {
+            environment: user.environment.as_str(),
+            writes_variables: user.writes_variables,
+        })
+        .map(|role| role.to_string())
+        .collect()
+}
+
+/// Replaces the known error, and logs a new one once.
+fn note_error(known: &mut Option<String>, new: Option<String>) {
+    if let Some(reason) = &new
+        && *known != new
+    {
         tracing::error!(
             reason,
             "the unix users of linked sites may lack their access; it will be retried"

@@ -1,4 +1,9 @@
-//! Which values the processes of this host have, for its reports and its metrics.
+//! Keeps the result of the last [scan](super::usage_scan) for which values of each environment this host's processes
+//! have.
+//!
+//! It goes into the host's metrics, and into its reports to the members, from which `cfgctl env status` answers. A
+//! *laggard* is a process or a cause by which the stored values are not in use. A *remark* is an observation that does
+//! not affect the host's state. A report has little room, so both may be cut.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -14,15 +19,17 @@ use prost::Message;
 
 use crate::metrics::{Samples, catalog};
 
-/// The limits for this part of a report.
+/// The size of this part of a report.
 const MAX_BYTES: usize = 3 << 10;
+/// The laggards that a report names for one environment.
 const MAX_LAGGARDS: usize = 16;
+/// The warnings that a report has for one environment, and as many other remarks.
 const MAX_REMARKS: usize = 8;
 
 #[derive(Default)]
 pub(crate) struct Usage {
-    last: Mutex<Option<Found>>,
-    /// The environments that pools have from `cfgstore.environment`.
+    last_scan: Mutex<Option<LastScan>>,
+    /// The environments that PHP's pools have from the setting `cfgstore.environment`, instead of a link.
     pub of_settings: Mutex<BTreeSet<Name>>,
     /// The digests of each environment's saved copies.
     pub saved: Mutex<BTreeMap<Name, BTreeSet<u64>>>,
@@ -30,20 +37,39 @@ pub(crate) struct Usage {
     pub displaced: Mutex<BTreeMap<Name, Arc<Displaced>>>,
 }
 
-struct Found {
+/// What a scan has found, before it is cut to the size of a report.
+pub(crate) struct ScanResult {
+    pub environments: Vec<ScannedEnvironment>,
+    /// Whether the scan has seen all processes and environments.
+    pub is_complete: bool,
+}
+
+pub(crate) struct ScannedEnvironment {
+    /// A process records only a hash of the name, so the host may not know it.
+    pub name: Option<Name>,
+    pub usage: EnvironmentUsage,
+}
+
+struct LastScan {
     began: Instant,
     report: HostUsage,
-    /// The number of processes of an environment in a state.
-    counts: Vec<(Name, &'static str, u64)>,
+    counts: Vec<ProcessCount>,
+}
+
+/// A sample of the metric: the number of an environment's processes in one state.
+struct ProcessCount {
+    environment: Name,
+    state: &'static str,
+    processes: u64,
 }
 
 impl Usage {
     /// Returns the result of the last scan. This does no I/O.
     pub fn report(&self) -> Option<HostUsage> {
-        let last = self.last.lock().ignore_poison();
-        last.as_ref().map(|it| HostUsage {
-            age_ms: it.began.elapsed().as_millis() as u64,
-            ..it.report.clone()
+        let last_scan = self.last_scan.lock().ignore_poison();
+        last_scan.as_ref().map(|scan| HostUsage {
+            age_ms: scan.began.elapsed().as_millis() as u64,
+            ..scan.report.clone()
         })
     }
 
@@ -61,73 +87,97 @@ impl Usage {
     }
 
     pub fn collect(&self, samples: &mut Samples) {
-        for (name, state, count) in self.last.lock().ignore_poison().iter().flat_map(|it| &it.counts) {
-            samples.add(&catalog::LINKED_PROCESSES, &[name.as_str(), state], *count);
+        let last_scan = self.last_scan.lock().ignore_poison();
+        for count in last_scan.iter().flat_map(|scan| &scan.counts) {
+            let labels = [count.environment.as_str(), count.state];
+            samples.add(&catalog::LINKED_PROCESSES, &labels, count.processes);
         }
     }
 
     /// Takes the result of a scan, and returns whether its [`Gist`] is new.
-    pub fn replace(
-        &self,
-        began: Instant,
-        environments: Vec<(Option<Name>, EnvironmentUsage)>,
-        is_complete: bool,
-    ) -> bool {
-        let mut counts = Vec::new();
-        for (name, usage) in environments
-            .iter()
-            .filter_map(|(name, it)| Some((name.as_ref()?, it)))
-        {
-            counts.push((name.clone(), CURRENT, usage.current.into()));
-            for state in [OUTDATED, UNKNOWN] {
-                let own = usage.laggards.iter().filter(|it| state_of(it.cause()) == state);
-                counts.push((name.clone(), state, own.map(|it| u64::from(it.count)).sum()));
-            }
+    pub fn replace(&self, began: Instant, scan: ScanResult) -> bool {
+        let counts = count_processes(&scan.environments);
+
+        // The remarks get only the room that everything else leaves.
+        let mut environments = Vec::new();
+        let mut remarks = Vec::new();
+        for ScannedEnvironment { mut usage, .. } in scan.environments {
+            remarks.push(std::mem::take(&mut usage.remarks));
+            environments.push(usage);
         }
-        let mut environments = Vec::from_iter(environments.into_iter().map(|it| it.1));
-        let remarks = Vec::from_iter(
-            environments
-                .iter_mut()
-                .map(|usage| std::mem::take(&mut usage.remarks)),
-        );
         let mut report = bounded(environments);
         add_remarks(&mut report, &remarks);
-        report.is_cut |= !is_complete;
-        let news = gist(&report);
-        let former = self.last.lock().ignore_poison().replace(Found {
+        report.is_cut |= !scan.is_complete;
+
+        let new_gist = gist(&report);
+        let former = self.last_scan.lock().ignore_poison().replace(LastScan {
             began,
             report,
             counts,
         });
-        former.is_none_or(|it| gist(&it.report) != news)
+        former.is_none_or(|former| gist(&former.report) != new_gist)
     }
 }
 
-/// What the members should learn before the next regular report: each tag with its values, its causes
-/// and the negated kinds of its remarks, but no count.
-pub(crate) type Gist = Vec<(u32, u32, Vec<i32>)>;
+fn count_processes(environments: &[ScannedEnvironment]) -> Vec<ProcessCount> {
+    let mut counts = Vec::new();
+    for ScannedEnvironment { name, usage } in environments {
+        let Some(name) = name else { continue };
+        let mut add = |state, processes| {
+            counts.push(ProcessCount {
+                environment: name.clone(),
+                state,
+                processes,
+            })
+        };
+        add(CURRENT, usage.current.into());
+        for state in [OUTDATED, UNKNOWN] {
+            let in_state = usage
+                .laggards
+                .iter()
+                .filter(|laggard| state_of(laggard.cause()) == state);
+            add(state, in_state.map(|laggard| u64::from(laggard.count)).sum());
+        }
+    }
+    counts
+}
+
+/// The part of a report whose change the members should learn before the next regular report. It has no counts of
+/// processes, which change all the time.
+pub(crate) type Gist = Vec<EnvironmentGist>;
+
+#[derive(PartialEq)]
+pub(crate) struct EnvironmentGist {
+    tag: u32,
+    values: u32,
+    /// The cause of each laggard, followed by the kind of each remark. The kinds are negated to tell them apart.
+    causes_and_kinds: Vec<i32>,
+}
 
 pub(crate) fn gist(usage: &HostUsage) -> Gist {
-    let of_environment = |it: &EnvironmentUsage| {
-        let kinds = it.remarks.iter().map(|remark| -remark.kind);
-        (
-            it.tag,
-            it.values,
-            it.laggards.iter().map(|it| it.cause).chain(kinds).collect(),
-        )
+    let of_environment = |environment: &EnvironmentUsage| {
+        let causes = environment.laggards.iter().map(|laggard| laggard.cause);
+        let kinds = environment.remarks.iter().map(|remark| -remark.kind);
+        EnvironmentGist {
+            tag: environment.tag,
+            values: environment.values,
+            causes_and_kinds: causes.chain(kinds).collect(),
+        }
     };
     usage.environments.iter().map(of_environment).collect()
 }
 
 /// Fills the room that the report has left, with the warnings first. `remarks` has a list for each environment.
 fn add_remarks(report: &mut HostUsage, remarks: &[Vec<Remark>]) {
-    // A remark needs a tag and a length, and may lengthen the length of its environment.
+    // In protobuf, a remark needs a tag and a length, and the length of its environment may need another byte.
     const FRAME_BYTES: usize = 4;
     let mut room = MAX_BYTES.saturating_sub(report.encoded_len());
 
     for wants_warnings in [true, false] {
-        for (usage, own) in report.environments.iter_mut().zip(remarks) {
-            let wanted = own.iter().filter(|remark| is_warning(remark) == wants_warnings);
+        for (usage, own_remarks) in report.environments.iter_mut().zip(remarks) {
+            let wanted = own_remarks
+                .iter()
+                .filter(|remark| is_warning(remark) == wants_warnings);
             for remark in wanted.take(MAX_REMARKS) {
                 if let Some(rest) = room.checked_sub(remark.encoded_len() + FRAME_BYTES) {
                     room = rest;
@@ -138,19 +188,19 @@ fn add_remarks(report: &mut HostUsage, remarks: &[Vec<Remark>]) {
     }
 }
 
-/// Drops laggards first, and then environments. Neither makes one look current.
+/// Cuts a report to [`MAX_BYTES`] without making any environment look current. It first replaces more and more laggards
+/// with their number. If that is not enough, it drops environments, and marks the report as cut.
 fn bounded(environments: Vec<EnvironmentUsage>) -> HostUsage {
     let mut usage = HostUsage {
         environments,
         ..HostUsage::default()
     };
     for kept in (0..=MAX_LAGGARDS).rev() {
-        for EnvironmentUsage { laggards, .. } in usage
-            .environments
-            .iter_mut()
-            .filter(|it| it.laggards.len() > kept)
-        {
-            let count = laggards.drain(kept..).map(|it| it.count).sum();
+        for EnvironmentUsage { laggards, .. } in &mut usage.environments {
+            if laggards.len() <= kept {
+                continue;
+            }
+            let count = laggards.drain(kept..).map(|dropped| dropped.count).sum();
             laggards.push(Laggard {
                 count,
                 ..laggard(Cause::Other, "")
@@ -160,6 +210,7 @@ fn bounded(environments: Vec<EnvironmentUsage>) -> HostUsage {
             return usage;
         }
     }
+
     usage.is_cut = true;
     while usage.encoded_len() > MAX_BYTES {
         usage.environments.pop();
@@ -211,7 +262,7 @@ mod tests {
                 (is_cut, is_cut)
             );
             for kept in usage.environments {
-                assert_eq!(kept.laggards.iter().map(|it| it.count).sum::<u32>(), 40);
+                assert_eq!(kept.laggards.iter().map(|laggard| laggard.count).sum::<u32>(), 40);
             }
         }
     }

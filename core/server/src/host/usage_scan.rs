@@ -1,4 +1,8 @@
-//! Compares the processes, overrides and saved copies of this host with its mirror.
+//! Finds out whether everything on this host has the stored values of each environment that it uses.
+//!
+//! Each process records a fingerprint of the values that it has read. A scan compares those with the host's mirror of
+//! the store, and also looks for whatever would give a new process other values, such as an override or an outdated
+//! saved copy. Each such finding is a *laggard*. [`super::usage`] keeps the result for the host's reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -12,6 +16,7 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_link_fallback::{SealedOverrides, digest};
 use cfgstore_link_usage::notes::Note;
 use cfgstore_link_usage::{Cause, Evidence, Fingerprint, Laggard, Records, Survey, Tag, Values, laggard};
+use cfgstore_links::Link;
 use cfgstore_links::file::{self, CHECK_EVERY_MS};
 use cfgstore_mirror::Snapshot;
 use cfgstore_os::service_links::is_set_by_service;
@@ -20,27 +25,35 @@ use cfgstore_releases::canary_key;
 
 use super::layout::Layout;
 use super::pools;
+use super::usage::{ScanResult, ScannedEnvironment};
 
 /// After this time, every process has noticed a change of the host's files, and has recorded what it read before.
 const SETTLING_TIME: Duration = Duration::from_millis(CHECK_EVERY_MS * 3 / 2);
-/// No report has room for more.
+/// No report has room for more environments.
 const MAX_ENVIRONMENTS: usize = 256;
 
 #[derive(Default)]
 pub(super) struct Scanner {
-    known: BTreeMap<Tag, Known>,
+    /// What the last scan has read, by the hash of each environment's name.
+    on_host: BTreeMap<Tag, HostValues>,
 }
 
-/// What a new process gets.
+/// The values of one environment that a new process on this host gets.
 #[derive(Clone, Copy)]
-struct Known {
+struct HostValues {
+    /// The digest of the variables in the mirror.
     digest: u64,
+    /// The digest of the host's overrides, or 0 if there are none.
     overrides: u64,
+    /// Whether a gradual release gives some requests other values.
     has_release: bool,
     has_secrets: bool,
-    /// A container's server has the same variables as its command.
+    /// Whether a variable has a name that Kubernetes also sets for a service. The server can tell that for a
+    /// container's command, because it has the same variables.
     has_service_link: bool,
+    /// The fingerprint of the values in the store, without the overrides.
     stored: Fingerprint,
+    /// When a scan first saw these values.
     since: Instant,
 }
 
@@ -58,99 +71,135 @@ pub(super) fn start(scanner: Arc<Mutex<Scanner>>, layout: Arc<Layout>, shown: Sh
         let Ok(mut scanner) = scanner.try_lock() else {
             return;
         };
-        let (environments, is_complete) = scanner.scan(&layout, shown);
-        if layout.usage.replace(began, environments, is_complete) {
+        let result = scanner.scan(&layout, shown);
+        let has_news = layout.usage.replace(began, result);
+        if has_news {
             layout.news.send_replace(());
         }
     });
 }
 
 impl Scanner {
-    /// Returns the used environments, with their names if the host knows them, and whether they are all. This blocks.
-    fn scan(&mut self, layout: &Layout, shown: Shown) -> (Vec<(Option<Name>, EnvironmentUsage)>, bool) {
-        let (began, text) = (Instant::now(), file::read(&layout.links_file));
-        let links = file::parse(text.as_deref().unwrap_or_default());
-        let links = Vec::from_iter(
-            links
-                .iter()
-                .filter_map(|it| Some((it.environment().parse::<Name>().ok()?, it))),
-        );
-        let survey = survey(layout);
-        let used = used(layout, links.iter().map(|it| &it.0), &survey);
-        let is_complete = (text.is_ok() || !layout.links_file.exists())
-            && !survey.is_incomplete
-            && used.len() <= MAX_ENVIRONMENTS;
-        let read = |(tag, name): (&Tag, &Option<Name>)| {
-            Some((
-                *tag,
-                Known::read(
-                    layout,
-                    shown.main.as_deref()?,
-                    name.as_ref()?,
-                    self.known.get(tag),
-                )?,
-            ))
-        };
-        self.known = used.iter().take(MAX_ENVIRONMENTS).filter_map(read).collect();
+    /// Examines each environment that the host uses. This blocks.
+    fn scan(&mut self, layout: &Layout, shown: Shown) -> ScanResult {
+        let began = Instant::now();
+        let links_text = file::read(&layout.links_file);
+        let all_links = file::parse(links_text.as_deref().unwrap_or_default());
+        let links: Vec<(Name, &Link)> = (all_links.iter())
+            .filter_map(|link| Some((link.environment().parse().ok()?, link)))
+            .collect();
+
+        let survey = survey_processes(layout);
+        let used = used_environments(layout, links.iter().map(|(name, _)| name), &survey);
+        let knows_links = links_text.is_ok() || !layout.links_file.exists();
+        let is_complete = knows_links && !survey.is_incomplete && used.len() <= MAX_ENVIRONMENTS;
+
+        self.read_values(layout, shown.main.as_deref(), &used);
         // A worker writes its note before its record ends, so the notes must be read after the survey.
         let notes = if used.is_empty() {
             Vec::new()
         } else {
             shown.notes()
         };
-        // A site's directory may be on a file system that hangs.
+        // The mirrors are released before any site's directory is read, because that may be on a file system that
+        // hangs.
         drop(shown);
+
+        let observations = Observations {
+            layout,
+            began,
+            links,
+            survey,
+            notes,
+        };
         let describe = |(tag, name): (Tag, Option<Name>)| {
-            let mut usage = EnvironmentUsage {
-                tag: tag.0,
-                ..EnvironmentUsage::default()
+            let mut usage = match (&name, self.on_host.get(&tag)) {
+                (Some(name), Some(values)) => observations.usage_of(tag, name, values),
+                _ => EnvironmentUsage {
+                    tag: tag.0,
+                    laggards: vec![laggard(Cause::Unreadable, "")],
+                    ..EnvironmentUsage::default()
+                },
             };
-            match name.as_ref().zip(self.known.get(&tag)) {
-                Some((name, known)) => {
-                    let wanted = Values {
-                        tag,
-                        fingerprint: known.stored.overridden(known.overrides),
-                    };
-                    let own_links = Vec::from_iter(links.iter().filter(|it| it.0 == *name).map(|it| it.1));
-                    usage.values = known.stored.0;
-                    usage.current = survey.count_current(wanted);
-                    usage.laggards = known.laggards(layout, name, !own_links.is_empty(), began);
-                    usage
-                        .laggards
-                        .extend(survey.laggards(wanted, own_links.iter().copied()));
-                    for found in &mut usage.laggards {
-                        found.has_service_link =
-                            known.has_service_link && found.cause() == Cause::OwnVariables;
-                    }
-
-                    let all_notes = notes.iter().chain(&survey.container.0);
-                    let own_notes = all_notes.filter(|note| note.environment == name.as_str());
-                    let evidence = Evidence {
-                        notes: own_notes.collect(),
-                        links: &own_links,
-                    };
-                    usage.laggards.extend(evidence.own_caches());
-                    usage.remarks = evidence.missing_workers(&survey, tag);
-                    usage.remarks.extend(survey.unused_own_variables(tag));
-                    usage.remarks.extend(evidence.ignored_edits());
-                    usage.remarks.extend(evidence.requests());
-                }
-                None => usage.laggards.push(laggard(Cause::Unreadable, "")),
-            }
-
-            // It comes first, because a report has room for only some warnings.
-            if let Some(remark) = name
-                .as_ref()
-                .and_then(|name| layout.usage.remark_on_restore(name))
+            // This remark comes first, because a report has room for only some warnings.
+            if let Some(name) = &name
+                && let Some(remark) = layout.usage.remark_on_restore(name)
             {
                 usage.remarks.insert(0, remark);
             }
-            (name, usage)
+            ScannedEnvironment { name, usage }
         };
-        (
-            used.into_iter().take(MAX_ENVIRONMENTS).map(describe).collect(),
+        ScanResult {
+            environments: used.into_iter().take(MAX_ENVIRONMENTS).map(describe).collect(),
             is_complete,
-        )
+        }
+    }
+
+    /// Reads the used environments from the main mirror. Those that cannot be read are left out.
+    fn read_values(
+        &mut self,
+        layout: &Layout,
+        mirror: Option<&Snapshot>,
+        used: &BTreeMap<Tag, Option<Name>>,
+    ) {
+        let read = |(tag, name): (&Tag, &Option<Name>)| {
+            let values = HostValues::read(layout, mirror?, name.as_ref()?, self.on_host.get(tag))?;
+            Some((*tag, values))
+        };
+        self.on_host = used.iter().take(MAX_ENVIRONMENTS).filter_map(read).collect();
+    }
+}
+
+/// What one scan has seen of the host's sites and processes.
+struct Observations<'a> {
+    layout: &'a Layout,
+    began: Instant,
+    /// Each link with the environment that it names.
+    links: Vec<(Name, &'a Link)>,
+    survey: Survey,
+    /// What processes have noted to outlast them, such as a served request or a worker's exit.
+    notes: Vec<Note>,
+}
+
+impl Observations<'_> {
+    /// Compares the processes that use an environment with the values that a new one would get.
+    fn usage_of(&self, tag: Tag, name: &Name, values: &HostValues) -> EnvironmentUsage {
+        let survey = &self.survey;
+        let wanted = Values {
+            tag,
+            fingerprint: values.stored.overridden(values.overrides),
+        };
+        let own_links: Vec<&Link> = (self.links.iter())
+            .filter(|(environment, _)| environment == name)
+            .map(|(_, link)| *link)
+            .collect();
+        let current = survey.count_current(wanted);
+
+        let mut laggards = values.laggards(self.layout, name, !own_links.is_empty(), self.began);
+        laggards.extend(survey.laggards(wanted, own_links.iter().copied()));
+        for laggard in &mut laggards {
+            laggard.has_service_link = values.has_service_link && laggard.cause() == Cause::OwnVariables;
+        }
+
+        let all_notes = self.notes.iter().chain(&survey.container.0);
+        let own_notes = all_notes.filter(|note| note.environment == name.as_str());
+        let evidence = Evidence {
+            notes: own_notes.collect(),
+            links: &own_links,
+        };
+        laggards.extend(evidence.own_caches());
+        let mut remarks = evidence.missing_workers(survey, tag);
+        remarks.extend(survey.unused_own_variables(tag));
+        remarks.extend(evidence.ignored_edits());
+        remarks.extend(evidence.requests());
+
+        EnvironmentUsage {
+            tag: tag.0,
+            values: values.stored.0,
+            current,
+            laggards,
+            remarks,
+        }
     }
 }
 
@@ -164,10 +213,11 @@ impl Shown {
     }
 }
 
-fn survey(layout: &Layout) -> Survey {
+/// Reads what the host's commands and PHP's workers have recorded about their values.
+fn survey_processes(layout: &Layout) -> Survey {
     let mut survey = Survey::of(&layout.group.socket_dir);
     if survey.is_incomplete {
-        // The disk may have been full at the start. The report shows another failure.
+        // The disk may have been too full for the records at the start. If this fails again, the report shows it.
         let _ = Records::prepare(&layout.group.socket_dir);
     }
     match pools::variables(layout) {
@@ -177,104 +227,123 @@ fn survey(layout: &Layout) -> Survey {
     survey
 }
 
-fn used<'a>(
+/// Returns the environments that a link names or a process uses, by the hashes of their names. A process records only
+/// that hash, so a name may be unknown.
+fn used_environments<'a>(
     layout: &Layout,
     linked: impl Iterator<Item = &'a Name>,
     survey: &Survey,
 ) -> BTreeMap<Tag, Option<Name>> {
-    let entry = |name: &Name| (Tag::of(name), Some(name.clone()));
-    let granted = || {
-        layout
-            .decryption
-            .lock()
-            .ignore_poison()
-            .offered
-            .clone()
-            .unwrap_or_default()
-    };
+    let tagged = |name: &Name| (Tag::of(name), Some(name.clone()));
     let mut of_settings = layout.usage.of_settings.lock().ignore_poison();
-    of_settings.retain(|it| !lacks_keys(layout, it));
-    let mut used = BTreeMap::from_iter(linked.map(entry).chain(of_settings.iter().map(entry)));
-    let others = Vec::from_iter(survey.tags().into_iter().filter(|it| !used.contains_key(it)));
-    if !others.is_empty() {
-        let mut names = BTreeMap::from_iter(granted().iter().filter_map(|it| Some(entry(&it.parse().ok()?))));
-        used.extend(others.into_iter().map(|it| (it, names.remove(&it).flatten())));
+    of_settings.retain(|name| !lacks_keys(layout, name));
+    let mut used = BTreeMap::from_iter(linked.map(tagged).chain(of_settings.iter().map(tagged)));
+
+    // The name of any other environment in use may be among those whose keys the host gets.
+    let unnamed = Vec::from_iter(survey.tags().into_iter().filter(|tag| !used.contains_key(tag)));
+    if !unnamed.is_empty() {
+        let granted = layout.decryption.lock().ignore_poison().offered.clone();
+        let granted_names = granted
+            .iter()
+            .flatten()
+            .filter_map(|name| name.parse::<Name>().ok());
+        let mut names_by_tag = BTreeMap::from_iter(granted_names.map(|name| (Tag::of(&name), name)));
+        used.extend(unnamed.into_iter().map(|tag| (tag, names_by_tag.remove(&tag))));
     }
-    // A pool may have no workers for a while.
-    of_settings.extend(survey.tags_of_settings().filter_map(|it| used.get(&it)?.clone()));
+
+    // The environments from the settings of pools are remembered, because a pool may have no workers for a while.
+    of_settings.extend(
+        survey
+            .tags_of_settings()
+            .filter_map(|tag| used.get(&tag)?.clone()),
+    );
     used
 }
 
 fn lacks_keys(layout: &Layout, name: &Name) -> bool {
-    let found = layout.decryption.lock().ignore_poison();
-    !found
+    let decryption = layout.decryption.lock().ignore_poison();
+    decryption
         .offered
         .as_ref()
-        .is_some_and(|it| it.contains(name.as_str()))
+        .is_none_or(|offered| !offered.contains(name.as_str()))
 }
 
-impl Known {
-    fn read(layout: &Layout, snapshot: &Snapshot, name: &Name, last: Option<&Known>) -> Option<Known> {
+impl HostValues {
+    /// Returns `None` unless the mirror has the whole environment. If nothing has changed, the result is `last`.
+    fn read(
+        layout: &Layout,
+        snapshot: &Snapshot,
+        name: &Name,
+        last: Option<&HostValues>,
+    ) -> Option<HostValues> {
         let folder = name.folder().into_bytes();
-        snapshot
-            .get(&folder)
-            .ok()?
-            .filter(|_| snapshot.covers_prefix(&folder))?;
+        let is_declared = snapshot.get(&folder).ok()?.is_some();
+        if !is_declared || !snapshot.covers_prefix(&folder) {
+            return None;
+        }
+
         let has_release = digest(snapshot, &canary_key(&folder)).ok()? != 0;
         let digest = digest(snapshot, &folder).ok()?;
         let overrides = SealedOverrides::read(&layout.paths, name).ok()?.digest();
-        if let Some(last) =
-            last.filter(|it| (it.digest, it.overrides, it.has_release) == (digest, overrides, has_release))
+        if let Some(last) = last
+            && last.digest == digest
+            && last.overrides == overrides
+            && last.has_release == has_release
         {
             return Some(*last);
         }
+
         let entries: Vec<_> = snapshot.iter_prefix(&folder).collect::<Result<_, _>>().ok()?;
-        Some(Known {
+        Some(HostValues {
             digest,
             overrides,
             has_release,
-            has_secrets: entries.iter().any(|it| is_managed(it.value)),
+            has_secrets: entries.iter().any(|entry| is_managed(entry.value)),
             has_service_link: entries
                 .iter()
                 .any(|entry| is_set_by_service(&String::from_utf8_lossy(&entry.key[folder.len()..]))),
-            stored: Fingerprint::of_entries(name, entries.iter().map(|it| (it.key, it.value))),
+            stored: Fingerprint::of_entries(name, entries.iter().map(|entry| (entry.key, entry.value))),
             since: Instant::now(),
         })
     }
 
     /// Returns why a process that starts after `now` could lack the stored values.
     fn laggards(&self, layout: &Layout, name: &Name, is_linked: bool, now: Instant) -> Vec<Laggard> {
-        let mut found = Vec::new();
+        let mut laggards = Vec::new();
         if self.overrides != 0 {
-            let all = layout.overrides.lock().ignore_poison();
-            let own = all.iter().find(|it| it.environment == name.as_str());
-            found.push(laggard(
-                Cause::Override,
-                &own.map(|it| it.names.join(", ")).unwrap_or_default(),
-            ));
+            let overrides = layout.overrides.lock().ignore_poison();
+            let own = overrides.iter().find(|local| local.environment == name.as_str());
+            let names = own.map(|local| local.names.join(", ")).unwrap_or_default();
+            laggards.push(laggard(Cause::Override, &names));
         }
-        found.extend(self.has_release.then(|| laggard(Cause::Release, "")));
-        let is_saved = match layout.usage.saved.lock().ignore_poison().get(name) {
-            Some(digests) => *digests == BTreeSet::from([self.digest]),
-            // A container has only its agent's copy of the whole mirror.
-            None if layout.group.admits_all_users => layout
-                .metrics
-                .saved_until
-                .lock()
-                .ignore_poison()
-                .is_none_or(|it| it > self.since),
-            None => !is_linked,
-        };
+        if self.has_release {
+            laggards.push(laggard(Cause::Release, ""));
+        }
+
+        let is_saved = self.is_saved(layout, name, is_linked);
         if self.has_secrets && lacks_keys(layout, name) {
-            found.push(laggard(Cause::Unreadable, ""));
-        } else if now < self.since + SETTLING_TIME || layout.progress().any(|it| it.publish_failed) {
-            found.push(laggard(Cause::Arriving, ""));
+            laggards.push(laggard(Cause::Unreadable, ""));
+        } else if now < self.since + SETTLING_TIME || layout.progress().any(|mirror| mirror.publish_failed) {
+            laggards.push(laggard(Cause::Arriving, ""));
         } else if !is_saved
             || layout.fails_to_save_copies.load(Relaxed)
             || layout.metrics.fails_to_save.load(Relaxed)
         {
-            found.push(laggard(Cause::Unsaved, ""));
+            laggards.push(laggard(Cause::Unsaved, ""));
         }
-        found
+        laggards
+    }
+
+    /// Returns whether a reboot during an outage would bring back these values, and no older ones.
+    fn is_saved(&self, layout: &Layout, name: &Name, is_linked: bool) -> bool {
+        match layout.usage.saved.lock().ignore_poison().get(name) {
+            Some(digests) => *digests == BTreeSet::from([self.digest]),
+            // A container has only its agent's copy of the whole mirror.
+            None if layout.group.admits_all_users => {
+                let saved_until = *layout.metrics.saved_until.lock().ignore_poison();
+                saved_until.is_none_or(|until| until > self.since)
+            }
+            None => !is_linked,
+        }
     }
 }

@@ -1,4 +1,7 @@
-//! The requests and errors of pools over time. Step `n` ends at `n * STEP_SECS` of unix time, on every host.
+//! Counts the requests and errors of PHP's pools of workers over time, for a host's reports and a member's sums of
+//! them.
+//!
+//! Time is divided into *steps*. Step `n` ends at `n * STEP_SECS` of unix time, on every host.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +10,10 @@ use cfgstore_proto::cfgstore::v1::{PoolTraffic, Traffic};
 use super::totals::OTHER;
 
 pub(crate) const STEP_SECS: u64 = 5;
-/// The steps in the report of a host.
+/// The number of steps in the report of a host.
 pub(crate) const REPORTED_STEPS: u64 = 4;
-/// Includes [`OTHER`], which stands for further pools and for those with longer names.
+/// The number of pools that are told apart. It includes [`OTHER`], which stands for further pools and those with long
+/// names.
 pub(crate) const MAX_SERIES: usize = super::MAX_POOLS + 1;
 const MAX_NAME_BYTES: usize = 128;
 
@@ -21,6 +25,7 @@ pub(crate) fn last_step() -> u64 {
 /// Holds only the steps with requests, so it is empty without PHP.
 #[derive(Default)]
 pub(crate) struct Series {
+    /// The numbers of requests and of errors, by pool and step.
     pools: BTreeMap<String, BTreeMap<u64, [u32; 2]>>,
 }
 
@@ -50,7 +55,11 @@ impl Series {
         });
     }
 
+    /// Returns the steps from `first` to `last` of each pool, or `None` if there were no requests.
     pub fn to_wire(&self, first: u64, last: u64) -> Option<Traffic> {
+        if self.pools.is_empty() {
+            return None;
+        }
         let pools = self.pools.iter().map(|(name, steps)| {
             let counts = (first..=last).map(|step| steps.get(&step).copied().unwrap_or_default());
             let (requests, errors) = counts.map(<(u32, u32)>::from).unzip();
@@ -60,7 +69,7 @@ impl Series {
                 errors,
             }
         });
-        (!self.pools.is_empty()).then(|| Traffic {
+        Some(Traffic {
             end_unix_secs: last * STEP_SECS,
             pools: pools.collect(),
         })

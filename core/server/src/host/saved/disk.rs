@@ -1,4 +1,9 @@
-//! Decides what a picture of the mirrors means for each saved copy, and writes that on a thread of its own.
+//! Writes and removes the saved copies of environments, from which sites start while the server is down.
+//!
+//! A thread of its own gets each [`Picture`] of the mirrors, and makes the files agree. Usually a copy just follows its
+//! mirror. But it stays if the mirror has less than the copy, as after a power cut or the loss of the store, because
+//! the sites would otherwise lose their last values. It goes when its readers lose their rights. [`fate_of`] decides
+//! that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,15 +19,16 @@ use tokio::runtime::Builder;
 use tokio::sync::watch;
 
 use super::displaced::Replacement;
-use super::{Authority, Content, PRIVATE, Picture, Shown};
+use super::{Authority, MirrorContent, MirrorPicture, PRIVATE, Picture};
 use crate::host::layout::Layout;
 
 /// The files are read again after this many pictures, so that a damaged or deleted one is replaced.
 const PICTURES_BETWEEN_READS: u32 = 10;
 
+/// The handle of the thread that writes the copies.
 pub(super) struct Saver {
     layout: Arc<Layout>,
-    /// A host without links needs no thread.
+    /// The thread starts with the first picture, because a host without links needs none.
     running: Option<(watch::Sender<Picture>, JoinHandle<()>)>,
 }
 
@@ -34,45 +40,23 @@ impl Saver {
         }
     }
 
-    /// A slow disk skips pictures, but not the first. Only that one is certain to show that a store is new.
+    /// Passes a picture to the thread. A slow disk skips pictures, but never the first, because only that one is
+    /// certain to show that a store is new.
     pub fn send(&mut self, picture: Picture) {
         if let Some((pictures, _)) = &self.running {
             pictures.send_replace(picture);
         } else if let Err(error) = self.start(picture) {
-            note(&self.layout, Err(error));
+            note_result(&self.layout, Err(error));
         }
     }
 
     fn start(&mut self, first: Picture) -> io::Result<()> {
-        let (sender, mut pictures) = watch::channel(first.clone());
+        let (sender, pictures) = watch::channel(first.clone());
         let layout = self.layout.clone();
-        let body = move || {
-            let runtime = Builder::new_current_thread()
-                .build()
-                .expect("a runtime without drivers needs no resources");
-            let mut disk = Disk::default();
-            let later = std::iter::from_fn(|| {
-                runtime.block_on(pictures.changed()).ok()?;
-                Some(pictures.borrow_and_update().clone())
-            });
-            for picture in [first].into_iter().chain(later) {
-                if layout.lock.is_displaced() {
-                    break;
-                }
-                note(&layout, disk.follow(&layout, &picture));
-                *layout.usage.displaced.lock().ignore_poison() = disk.displaced();
-                // A container starts from its agent's copy of the whole mirror.
-                if !layout.group.admits_all_users {
-                    *layout.usage.saved.lock().ignore_poison() = disk.digests();
-                }
-            }
-        };
-        self.running = Some((
-            sender,
-            std::thread::Builder::new()
-                .name("cfgstore-saver".to_owned())
-                .spawn(body)?,
-        ));
+        let thread = std::thread::Builder::new()
+            .name("cfgstore-saver".to_owned())
+            .spawn(move || save_pictures(&layout, first, pictures))?;
+        self.running = Some((sender, thread));
         Ok(())
     }
 
@@ -84,155 +68,268 @@ impl Saver {
     }
 }
 
-fn note(layout: &Layout, result: io::Result<()>) {
+/// The body of the thread. It ends when no more pictures can come, or when the data directory is no longer this
+/// server's.
+fn save_pictures(layout: &Layout, first: Picture, mut pictures: watch::Receiver<Picture>) {
+    let runtime = Builder::new_current_thread()
+        .build()
+        .expect("a runtime without drivers needs no resources");
+    let later = std::iter::from_fn(|| {
+        runtime.block_on(pictures.changed()).ok()?;
+        Some(pictures.borrow_and_update().clone())
+    });
+
+    let mut disk = Disk::default();
+    for picture in [first].into_iter().chain(later) {
+        if layout.lock.is_displaced() {
+            break;
+        }
+        note_result(layout, disk.follow(layout, &picture));
+        *layout.usage.displaced.lock().ignore_poison() = disk.displaced();
+        // A container starts from its agent's copy of the whole mirror, so these copies do not matter for its status.
+        if !layout.group.admits_all_users {
+            *layout.usage.saved.lock().ignore_poison() = disk.digests();
+        }
+    }
+}
+
+/// Notes for the host's report whether saving fails, and logs the first failure in a row.
+fn note_result(layout: &Layout, result: io::Result<()>) {
     let was_failing = layout.fails_to_save_copies.swap(result.is_err(), Relaxed);
-    if let (Err(error), false) = (result, was_failing) {
+    if let Err(error) = result
+        && !was_failing
+    {
         tracing::warn!(%error, "the linked environments were not saved for a start without this server; it will be retried");
     }
 }
 
-/// What the files are known to hold.
+/// Collects the results of independent steps, because one failure must keep no other copy from being written or
+/// removed.
 #[derive(Default)]
-struct Disk {
-    folders: BTreeMap<Folder, Known>,
-    pictures: u32,
+struct FirstError(Option<io::Error>);
+
+impl FirstError {
+    fn note(&mut self, result: io::Result<()>) {
+        if self.0.is_none() {
+            self.0 = result.err();
+        }
+    }
+
+    fn into_result(self) -> io::Result<()> {
+        self.0.map_or(Ok(()), Err)
+    }
 }
 
+/// What the files are known to hold, so that they need not be read for each picture.
 #[derive(Default)]
-struct Known {
+struct Disk {
+    folders: BTreeMap<Folder, KnownFolder>,
+    pictures_since_read: u32,
+}
+
+/// What the folder of one mirror's copies is known to hold.
+#[derive(Default)]
+struct KnownFolder {
+    /// Whom the folder admits. `None` means that this must be set again.
     readers: Option<Readers>,
+    /// An environment has `None` if it is known to have no copy, and no entry if its file must be read.
     copies: BTreeMap<Name, Option<Arc<SavedCopy>>>,
     displaced: BTreeMap<Name, Arc<Displaced>>,
 }
 
+/// The application of one picture to one folder.
+struct FolderUpdate<'a> {
+    paths: &'a HostPaths,
+    folder: &'a Folder,
+    mirror: &'a MirrorPicture,
+    picture: &'a Picture,
+    /// The environments that had a file when the update began.
+    had_file: Vec<Name>,
+    /// Whether a copy stays although it is not what the mirror has.
+    has_older_copy: bool,
+    errors: FirstError,
+}
+
 impl Disk {
+    /// Returns the digests of each environment's copies in all folders.
     fn digests(&self) -> BTreeMap<Name, BTreeSet<u64>> {
-        let mut all = BTreeMap::<_, BTreeSet<_>>::new();
-        for (name, copy) in self.folders.values().flat_map(|it| &it.copies) {
-            all.entry(name.clone())
-                .or_default()
-                .extend(copy.as_ref().map(|it| it.digest));
+        let mut digests = BTreeMap::<_, BTreeSet<_>>::new();
+        for (name, copy) in self.folders.values().flat_map(|known| &known.copies) {
+            let digest = copy.as_ref().map(|copy| copy.digest);
+            digests.entry(name.clone()).or_default().extend(digest);
         }
-        all
+        digests
     }
 
+    /// Returns the values from before a restore, for the environments in which the store still lacks some.
     fn displaced(&self) -> BTreeMap<Name, Arc<Displaced>> {
         let all = self.folders.values().flat_map(|known| known.displaced.clone());
         all.filter(|(_, displaced)| !displaced.missing.is_empty())
             .collect()
     }
 
-    /// One failure keeps no other copy from being written or removed.
     fn follow(&mut self, layout: &Layout, picture: &Picture) -> io::Result<()> {
-        self.pictures = (self.pictures + 1) % PICTURES_BETWEEN_READS;
-        self.folders.retain(|it, _| picture.mirrors.contains_key(it));
-        let mut result = Ok(());
-        for former in Folder::all(&layout.paths)
-            .iter()
-            .filter(|it| !picture.mirrors.contains_key(it))
-        {
-            result = result.and(former.remove_all());
+        self.pictures_since_read = (self.pictures_since_read + 1) % PICTURES_BETWEEN_READS;
+        let mut errors = FirstError::default();
+
+        // The copies of a mirror that no longer exists are removed.
+        self.folders
+            .retain(|folder, _| picture.mirrors.contains_key(folder));
+        for folder in Folder::all(&layout.paths) {
+            if !picture.mirrors.contains_key(&folder) {
+                errors.note(folder.remove_all());
+            }
         }
-        for (folder, shown) in picture
-            .mirrors
-            .iter()
-            .filter_map(|(folder, it)| Some((folder, it.as_ref()?)))
-        {
+
+        for (folder, mirror) in &picture.mirrors {
+            let Some(mirror) = mirror else { continue };
             let known = self.folders.entry(folder.clone()).or_default();
-            if self.pictures == 0 {
+            if self.pictures_since_read == 0 {
                 known.copies.clear();
             }
-            result = result.and(known.follow(&layout.paths, folder, shown, picture));
+            errors.note(known.follow(&layout.paths, folder, mirror, picture));
 
-            // During an outage, the entrypoint may replace a copy with the exported one.
+            // During an outage, a container's entrypoint may replace a copy with the exported one, so the files are
+            // read again.
             if picture.is_of_container && !picture.is_current {
                 known.copies.clear();
             }
         }
-        result
+        errors.into_result()
     }
 }
 
-impl Known {
+impl KnownFolder {
     fn follow(
         &mut self,
         paths: &HostPaths,
         folder: &Folder,
-        shown: &Shown,
+        mirror: &MirrorPicture,
         picture: &Picture,
     ) -> io::Result<()> {
         // The owner may have keys that the group must not see. So the folder closes before its files change, and opens after.
-        if shown.readers == PRIVATE {
+        if mirror.readers == PRIVATE {
             self.admit(folder, PRIVATE)?;
         }
-        let present = folder.environments();
-        self.copies.retain(|name, copy| {
-            copy.is_some() == present.contains(name) && shown.environments.contains_key(name)
-        });
-        let mut result = folder.retain(|it| shown.environments.contains_key(it));
-        let mut has_older_copy = false;
+        let mut update = FolderUpdate {
+            paths,
+            folder,
+            mirror,
+            picture,
+            had_file: folder.environments(),
+            has_older_copy: false,
+            errors: FirstError::default(),
+        };
+
+        // Forget the files that have appeared or vanished, and remove those of environments that are no longer linked.
+        let is_linked = |name: &Name| mirror.environments.contains_key(name);
+        self.copies
+            .retain(|name, copy| copy.is_some() == update.had_file.contains(name) && is_linked(name));
+        update.errors.note(folder.retain(is_linked));
+
         self.displaced.clear();
-        for (name, content) in &shown.environments {
-            let read = || folder.read(name).ok().flatten().map(Arc::new);
-            let old = self.copies.remove(name).unwrap_or_else(read);
-            let kept = old.as_ref().and_then(|it| kept(it, content, shown, picture));
-            has_older_copy |= kept.is_some();
-            let mut wanted = match content {
-                Content::Present(new) => kept.or_else(|| Some(new.clone())),
-                _ => kept,
-            };
-            wanted = wanted.map(|copy| with_ancestors(copy, old.as_ref(), picture));
-
-            let replacement = Replacement {
-                folder,
-                name,
-                old: old.as_deref(),
-                wanted: wanted.as_deref(),
-                content,
-                picture,
-            };
-            let outcome = replacement.follow();
-            result = result.and(outcome.error.map_or(Ok(()), Err));
-            if let Some(displaced) = outcome.displaced {
-                self.displaced.insert(name.clone(), displaced.into());
-            }
-            if outcome.needs_old_copy {
-                wanted = old.as_deref().map(behind_the_mirror);
-                has_older_copy = true;
-            }
-
-            let changed = match (old, wanted) {
-                (Some(old), Some(new)) if old.is_like(&new) && old.ancestors == new.ancestors => {
-                    Ok(Some(old))
-                }
-                (Some(old), Some(new)) => {
-                    if let Some((old, new)) = old.keyring().zip(new.keyring()) {
-                        result = result.and(SealedOverrides::follow_keys(paths, name, &old, &new));
-                    }
-                    folder.write(name, &new).map(|()| Some(new))
-                }
-                (None, Some(new)) => {
-                    // The folder may be new. Without older files it can open first, so that a crash hides no copy.
-                    self.readers = None;
-                    if present.is_empty() {
-                        result = result.and(folder.create().and_then(|()| self.admit(folder, shown.readers)));
-                    }
-                    folder.write(name, &new).map(|()| Some(new))
-                }
-                _ if present.contains(name) && !matches!(content, Content::Unknown) => {
-                    folder.remove_copy(name).map(|()| None)
-                }
-                _ => Ok(None),
-            };
-            result = result.and(changed.map(|it| drop(self.copies.insert(name.clone(), it))));
+        for (name, content) in &mirror.environments {
+            self.follow_environment(&mut update, name, content);
         }
-        // The folder of one user or group has never had the keys of anybody else.
-        if !has_older_copy || matches!(shown.readers, Readers::Only(_)) {
-            self.admit(folder, shown.readers)?;
+
+        // An older copy may have keys that the present readers must not see. The folder of one user or group opens
+        // nevertheless, because it has never had the keys of anybody else.
+        if !update.has_older_copy || matches!(mirror.readers, Readers::Only(_)) {
+            self.admit(folder, mirror.readers)?;
         }
-        result
+        update.errors.into_result()
     }
 
+    fn follow_environment(&mut self, update: &mut FolderUpdate<'_>, name: &Name, content: &MirrorContent) {
+        let FolderUpdate {
+            folder,
+            mirror,
+            picture,
+            ..
+        } = *update;
+        let read_file = || folder.read(name).ok().flatten().map(Arc::new);
+        let old = self.copies.remove(name).unwrap_or_else(read_file);
+
+        // The file is to have the old copy if that must stay, and otherwise whatever the mirror has.
+        let kept = old
+            .as_ref()
+            .and_then(|old| kept_copy(old, content, mirror, picture));
+        update.has_older_copy |= kept.is_some();
+        let wanted = match content {
+            MirrorContent::Present(new) if kept.is_none() => Some(new.clone()),
+            _ => kept,
+        };
+        let mut wanted = wanted.map(|copy| with_ancestors(copy, old.as_ref(), picture));
+
+        // If a restore replaces the old copy, its values first move to a file of their own.
+        let replacement = Replacement {
+            folder,
+            name,
+            old: old.as_deref(),
+            wanted: wanted.as_deref(),
+            content,
+            picture,
+        };
+        let displacement = replacement.follow();
+        if let Some(error) = displacement.error {
+            update.errors.note(Err(error));
+        }
+        if let Some(displaced) = displacement.displaced {
+            self.displaced.insert(name.clone(), displaced.into());
+        }
+        if displacement.needs_old_copy {
+            wanted = old.as_deref().map(behind_the_mirror);
+            update.has_older_copy = true;
+        }
+
+        let changed = match wanted {
+            Some(new) => self.write_copy(update, name, old, new).map(Some),
+            None if update.had_file.contains(name) && !matches!(content, MirrorContent::Unknown) => {
+                folder.remove_copy(name).map(|()| None)
+            }
+            None => Ok(None),
+        };
+        match changed {
+            Ok(on_disk) => drop(self.copies.insert(name.clone(), on_disk)),
+            Err(error) => update.errors.note(Err(error)),
+        }
+    }
+
+    /// Writes a copy, unless only its revision differs from the old one. Returns what the file then holds.
+    fn write_copy(
+        &mut self,
+        update: &mut FolderUpdate<'_>,
+        name: &Name,
+        old: Option<Arc<SavedCopy>>,
+        new: Arc<SavedCopy>,
+    ) -> io::Result<Arc<SavedCopy>> {
+        let folder = update.folder;
+        match old {
+            Some(old) if old.is_like(&new) && old.ancestors == new.ancestors => return Ok(old),
+            Some(old) => {
+                // The host's overrides are encrypted with the environment's keys, and must stay readable with the new
+                // ones.
+                if let Some((old_keys, new_keys)) = old.keyring().zip(new.keyring()) {
+                    let followed = SealedOverrides::follow_keys(update.paths, name, &old_keys, &new_keys);
+                    update.errors.note(followed);
+                }
+            }
+            None => {
+                // The folder may be new. Without older files it can open first, so that a crash hides no copy.
+                self.readers = None;
+                if update.had_file.is_empty() {
+                    let opened = folder
+                        .create()
+                        .and_then(|()| self.admit(folder, update.mirror.readers));
+                    update.errors.note(opened);
+                }
+            }
+        }
+        folder.write(name, &new)?;
+        Ok(new)
+    }
+
+    /// Lets exactly these readers into the folder.
     fn admit(&mut self, folder: &Folder, readers: Readers) -> io::Result<()> {
         if self.readers != Some(readers) {
             folder.admit(readers)?;
@@ -242,7 +339,8 @@ impl Known {
     }
 }
 
-/// Adds the ancestors of its store, by which a later restore of an older backup is told from a move.
+/// Notes in a copy from which stores' backups its own store descends. That later tells the restore of an older backup
+/// from the host's move to another cluster.
 fn with_ancestors(
     mut copy: Arc<SavedCopy>,
     old: Option<&Arc<SavedCopy>>,
@@ -266,39 +364,68 @@ fn with_ancestors(
     copy
 }
 
-/// Returns a copy that serves no program beside a current mirror.
+/// Returns the same copy without the mark by which it stands in for the store, so that programs prefer a current
+/// mirror.
 fn behind_the_mirror(copy: &SavedCopy) -> Arc<SavedCopy> {
     let mut unmarked = copy.clone();
     unmarked.stands_in = None;
     Arc::new(unmarked)
 }
 
-/// Returns a copy as it must remain, if it is better than what its mirror has.
-fn kept(
+/// What becomes of a copy that is on disk.
+enum Fate {
+    /// The copy is replaced with what the mirror has, or removed.
+    FollowsMirror,
+    Stays,
+    /// The copy stays, and programs prefer it even to a current mirror, because the store lacks something.
+    StandsIn(Lack),
+}
+
+/// Returns a copy as it must remain, or `None` if it is to follow its mirror.
+fn kept_copy(
     copy: &Arc<SavedCopy>,
-    content: &Content,
-    shown: &Shown,
+    content: &MirrorContent,
+    mirror: &MirrorPicture,
     picture: &Picture,
 ) -> Option<Arc<SavedCopy>> {
-    let standing_in = |lack| {
-        let mut marked = SavedCopy::clone(copy);
-        marked.stands_in = Some(lack);
-        Some(Arc::new(marked))
-    };
-    let is_mirror_newer = picture.is_current || copy.is_reached_by(shown.cluster_id, shown.revision);
-    let is_of_earlier_store = copy.stands_in == Some(Lack::Environment);
+    match fate_of(copy, content, mirror, picture) {
+        Fate::FollowsMirror => None,
+        Fate::Stays => Some(copy.clone()),
+        Fate::StandsIn(lack) => {
+            let mut marked = SavedCopy::clone(copy);
+            marked.stands_in = Some(lack);
+            Some(Arc::new(marked))
+        }
+    }
+}
+
+/// Decides whether a copy is better than what its mirror has.
+fn fate_of(copy: &SavedCopy, content: &MirrorContent, mirror: &MirrorPicture, picture: &Picture) -> Fate {
+    let stays_if = |stays| if stays { Fate::Stays } else { Fate::FollowsMirror };
+
+    // A host that the cluster refuses keeps nothing.
+    if picture.authority == Authority::Refusal {
+        return Fate::FollowsMirror;
+    }
+    // A copy from an earlier store stays until the present store has a usable environment of that name.
+    if copy.stands_in == Some(Lack::Environment) {
+        let has_arrived =
+            picture.is_current && matches!(content, MirrorContent::Present(new) if new.is_usable());
+        return stays_if(!has_arrived);
+    }
+
     // Only a store that nobody has written to is at revision 1.
-    let is_store_new = picture.is_current && shown.revision == 1;
-    let stays = match content {
-        _ if picture.authority == Authority::Refusal => false,
-        Content::Unknown => true,
-        Content::Present(new) if is_of_earlier_store => !(picture.is_current && new.is_usable()),
-        _ if is_of_earlier_store => true,
-        Content::Missing | Content::Denied if is_store_new => return standing_in(Lack::Environment),
-        Content::Locked => return standing_in(Lack::MasterKey),
-        Content::Present(_) | Content::Missing => !is_mirror_newer,
-        Content::Keyless if copy.keys.is_empty() => true,
-        Content::Denied | Content::Keyless => !is_mirror_newer && picture.authority != Authority::Members,
-    };
-    stays.then(|| copy.clone())
+    let is_store_new = picture.is_current && mirror.revision == 1;
+    let is_mirror_newer = picture.is_current || copy.is_reached_by(mirror.cluster_id, mirror.revision);
+    match content {
+        MirrorContent::Unknown => Fate::Stays,
+        MirrorContent::Missing | MirrorContent::Denied if is_store_new => Fate::StandsIn(Lack::Environment),
+        MirrorContent::Locked => Fate::StandsIn(Lack::MasterKey),
+        MirrorContent::Present(_) | MirrorContent::Missing => stays_if(!is_mirror_newer),
+        MirrorContent::Keyless if copy.keys.is_empty() => Fate::Stays,
+        // The readers have lost a right. That counts unless the rights may be older than the copy.
+        MirrorContent::Denied | MirrorContent::Keyless => {
+            stays_if(!is_mirror_newer && picture.authority != Authority::Members)
+        }
+    }
 }

@@ -1,4 +1,9 @@
-//! Decides when the values of a saved copy are kept because a restore replaces it, and when they are removed.
+//! Keeps the values that a restore of an older backup takes from the store, so that an administrator can get them back.
+//!
+//! A host's saved copy of an environment may be the only place with the values that were written after the backup.
+//! Before the restored store replaces that copy, its values move to a file of *displaced* values, which `cfgctl env
+//! export
+//! --before-restore` reads. The file goes when it expires, or when the host may no longer have those values.
 
 use std::io::{self, ErrorKind};
 
@@ -7,7 +12,7 @@ use cfgstore_link_fallback::{Displaced, Folder, Lack, SavedCopy};
 use cfgstore_proto::cfgstore::v1::{Restore, RestoredBackup};
 use cfgstore_store::State;
 
-use super::{Authority, Content, Picture};
+use super::{Authority, MirrorContent, Picture};
 
 /// Tells a host about the restores from which a store comes. Returns `None` if there was none.
 pub(crate) fn last_restore(state: &State, cluster_id: u64) -> Option<Restore> {
@@ -27,15 +32,17 @@ pub(crate) fn last_restore(state: &State, cluster_id: u64) -> Option<Restore> {
 pub(super) struct Replacement<'a> {
     pub folder: &'a Folder,
     pub name: &'a Name,
+    /// The copy that is on disk.
     pub old: Option<&'a SavedCopy>,
+    /// The copy that is to take its place, or `None` if it is to be removed.
     pub wanted: Option<&'a SavedCopy>,
-    pub content: &'a Content,
+    pub content: &'a MirrorContent,
     pub picture: &'a Picture,
 }
 
 /// The displaced values of one environment in one folder.
 #[derive(Default)]
-pub(super) struct Outcome {
+pub(super) struct Displacement {
     pub displaced: Option<Displaced>,
     pub error: Option<io::Error>,
     /// Whether the old copy must stay for now, because no other file has its values.
@@ -43,63 +50,79 @@ pub(super) struct Outcome {
 }
 
 impl Replacement<'_> {
-    /// This comes before the copy changes, so that a crash neither loses values nor misses a revocation.
-    pub fn follow(&self) -> Outcome {
-        let losing = self.old.filter(|old| self.loses_values_of(old));
-        self.try_follow(losing).unwrap_or_else(|error| Outcome {
+    /// Creates, updates or removes the file of displaced values. This comes before the copy changes, so that a crash
+    /// neither loses values nor misses a revocation.
+    pub fn follow(&self) -> Displacement {
+        let doomed = self.old.filter(|old| self.loses_values_of(old));
+        self.try_follow(doomed).unwrap_or_else(|error| Displacement {
             displaced: None,
             error: Some(error),
-            needs_old_copy: losing.is_some() && !self.is_withdrawn(true),
+            needs_old_copy: doomed.is_some() && !self.is_withdrawn(true),
         })
     }
 
-    fn try_follow(&self, losing: Option<&SavedCopy>) -> io::Result<Outcome> {
+    /// `doomed` is the old copy, if this replacement would lose its values.
+    fn try_follow(&self, doomed: Option<&SavedCopy>) -> io::Result<Displacement> {
         let earlier = self.read_unexpired()?;
-        let mut added = None;
-        if let Some(old) = losing {
-            let mut all = Displaced::of(self.name, old, earlier.as_ref()).map_err(io::Error::other)?;
-            if let Some(present) = self.present() {
-                all.note_equal(self.name, present);
-            }
-            added = Some(all).filter(|all| !all.missing.is_empty());
-        }
-
-        let is_new = added.is_some();
-        let Some(mut displaced) = added.or(earlier) else {
-            return Ok(Outcome::default());
+        let newly_displaced = match doomed {
+            Some(old) => self.displace(old, earlier.as_ref())?,
+            None => None,
+        };
+        let is_new = newly_displaced.is_some();
+        let Some(mut displaced) = newly_displaced.or(earlier) else {
+            return Ok(Displacement::default());
         };
         if self.is_withdrawn(displaced.has_secrets()) {
             self.folder.remove_displaced(self.name)?;
-            return Ok(Outcome::default());
+            return Ok(Displacement::default());
         }
 
         let has_changed = self.note_arrivals(&mut displaced);
-        let mut outcome = Outcome::default();
+        let mut displacement = Displacement::default();
         if is_new {
             let written = self.folder.write_displaced(self.name, &displaced);
-            // Newer values in the store matter more for a reboot than those that nobody misses.
-            outcome.needs_old_copy = written.is_err() && !displaced.missing.is_empty();
-            outcome.error = written.err();
+            // After a failure, the old copy stays only if the store lacks some of its values. Otherwise the store's
+            // newer values matter more for a reboot.
+            displacement.needs_old_copy = written.is_err() && !displaced.missing.is_empty();
+            displacement.error = written.err();
         } else if has_changed {
-            // The file still has all values, and the next picture repeats this.
+            // A failure does no harm: the file still has all values, and the next picture repeats this.
             let _ = self.folder.write_displaced(self.name, &displaced);
         }
-        outcome.displaced = Some(displaced);
-        Ok(outcome)
+        displacement.displaced = Some(displaced);
+        Ok(displacement)
     }
 
-    /// A file whose time cannot be read is removed too, or its secrets would stay for good.
-    fn read_unexpired(&self) -> io::Result<Option<Displaced>> {
-        match self.folder.read_displaced(self.name) {
-            Ok(Some(displaced)) if displaced.until_unix_ms <= cfgstore_os::now_unix_ms() => {}
-            Err(error) if error.kind() == ErrorKind::InvalidData => {}
-            found => return found,
+    /// Merges the old copy with the values from an `earlier` restore. Returns `None` if the store has all of them.
+    fn displace(&self, old: &SavedCopy, earlier: Option<&Displaced>) -> io::Result<Option<Displaced>> {
+        let mut displaced = Displaced::of(self.name, old, earlier).map_err(io::Error::other)?;
+        if let Some(present) = self.present() {
+            displaced.note_equal(self.name, present);
         }
-        self.folder.remove_displaced(self.name)?;
-        Ok(None)
+        if displaced.missing.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(displaced))
     }
 
-    /// Returns whether fewer values are missing now.
+    /// Reads the file, or removes it if it has expired. A damaged one is removed too, or its secrets would stay for
+    /// good.
+    fn read_unexpired(&self) -> io::Result<Option<Displaced>> {
+        let found = self.folder.read_displaced(self.name);
+        let is_obsolete = match &found {
+            Ok(Some(displaced)) => displaced.until_unix_ms <= cfgstore_os::now_unix_ms(),
+            Ok(None) => false,
+            Err(error) => error.kind() == ErrorKind::InvalidData,
+        };
+        if is_obsolete {
+            self.folder.remove_displaced(self.name)?;
+            return Ok(None);
+        }
+        found
+    }
+
+    /// Notes the variables that the store has got back or rewritten since. Returns whether fewer values are missing
+    /// now.
     fn note_arrivals(&self, displaced: &mut Displaced) -> bool {
         let before = displaced.missing.len();
         if let Some(present) = self.present() {
@@ -120,23 +143,25 @@ impl Replacement<'_> {
             .is_some_and(|restore| restore.cluster_id != copy.cluster_id)
     }
 
-    /// Tells the copy of an ancestor, or of another restore of one, from that of a store which the host has left.
+    /// Returns whether a copy comes from an ancestor of the restored store, or from another restore of one. Otherwise
+    /// it is from an unrelated store, which the host has left.
     fn is_related(&self, copy: &SavedCopy) -> bool {
-        // A container has a folder for each token, and its exported copy names no ancestors.
+        // A container has a folder for each token, so all copies in it are related. Its exported copy names no
+        // ancestors.
         if self.picture.is_of_container {
             return true;
         }
 
         let backups = self.restore().map_or(&[][..], |restore| &restore.backups);
-        let mut known = backups
+        let mut ancestors = backups
             .iter()
             .map(|backup| backup.cluster_id)
             .filter(|id| *id != 0);
-        if known.any(|id| id == copy.cluster_id || copy.ancestors.contains(&id)) {
+        if ancestors.any(|id| id == copy.cluster_id || copy.ancestors.contains(&id)) {
             return true;
         }
 
-        // A backup that does not name its store may be of any that the host has not left.
+        // A backup that does not name its store may be of any store that the host has not left.
         let is_unknown = backups.last().is_some_and(|backup| backup.cluster_id == 0);
         is_unknown && copy.stands_in != Some(Lack::Environment)
     }
@@ -144,37 +169,42 @@ impl Replacement<'_> {
     /// Returns what the restored store has, once the mirror shows it.
     fn present(&self) -> Option<&SavedCopy> {
         match self.content {
-            Content::Present(copy) if self.restore()?.cluster_id == copy.cluster_id => Some(copy),
+            MirrorContent::Present(copy) if self.restore()?.cluster_id == copy.cluster_id => Some(copy),
             _ => None,
         }
     }
 
+    /// Returns whether this replacement drops an old copy whose values may be newer than the restored backup.
     fn loses_values_of(&self, old: &SavedCopy) -> bool {
+        if !self.is_from_before_restore(old) || !self.is_related(old) {
+            return false;
+        }
         // A host that was down since before the backup has only older values.
         let mut backups = self.restore().into_iter().flat_map(|restore| &restore.backups);
-        if !self.is_from_before_restore(old)
-            || !self.is_related(old)
-            || backups.any(|backup| old.is_reached_by(backup.cluster_id, backup.revision))
-        {
+        if backups.any(|backup| old.is_reached_by(backup.cluster_id, backup.revision)) {
             return false;
         }
 
-        // An agent gets the keys of the restored store before its values.
-        let is_replaced = |wanted: &SavedCopy| wanted.cluster_id != old.cluster_id || !wanted.is_usable();
-        self.wanted.is_none_or(is_replaced) && old.is_usable()
+        // An agent gets the keys of the restored store before its values, and they may not open the old secrets. So a
+        // copy that becomes unusable counts as replaced too.
+        let is_replacement = |wanted: &SavedCopy| wanted.cluster_id != old.cluster_id || !wanted.is_usable();
+        self.wanted.is_none_or(is_replacement) && old.is_usable()
     }
 
-    /// A host cannot tell a grant that the backup lacks from one that was revoked since, so both count.
+    /// Returns whether the folder's readers may no longer have the displaced values.
     fn is_withdrawn(&self, has_secrets: bool) -> bool {
+        // A redaction erases old values on purpose, and these may be among them.
         let has_redaction = self.restore().is_some_and(|restore| restore.has_later_redaction);
         if self.picture.authority == Authority::Refusal || has_redaction {
             return true;
         }
 
+        // The readers may get no keys from the restored store. A host cannot tell a grant that the backup lacks from
+        // one that was revoked since, so both count.
         if let Some(wanted) = self.wanted {
             return has_secrets && wanted.keys.is_empty() && !self.is_from_before_restore(wanted);
         }
-        let is_deleted = self.old.is_some_and(|old| !self.is_from_before_restore(old));
-        is_deleted || matches!(self.content, Content::Denied)
+        let is_deleted_since_restore = self.old.is_some_and(|old| !self.is_from_before_restore(old));
+        is_deleted_since_restore || matches!(self.content, MirrorContent::Denied)
     }
 }

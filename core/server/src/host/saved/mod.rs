@@ -1,7 +1,11 @@
-//! Keeps a [saved copy](cfgstore_link_fallback) of each linked environment for the readers of each mirror.
+//! Keeps a [saved copy](cfgstore_link_fallback) on disk of each environment that a site on this host is linked to.
 //!
-//! The mirror thread describes the mirrors once a second, and after each change of the rights. Another thread makes the
-//! [`disk`] agree, so that no publish waits for a sync. It also keeps what a restore has [`displaced`].
+//! Sites normally read their variables from a mirror in shared memory, which a reboot empties. The copies let them work
+//! until the server is back. Each mirror has its own folder of copies, with only what that mirror's readers may see.
+//!
+//! The mirror thread takes a [`Picture`] of the mirrors once a second, and after each change of the rights. Another
+//! thread makes the [`disk`] agree, so that no publish waits for a sync. It also keeps the values that a restore has
+//! [`displaced`].
 
 mod disk;
 mod displaced;
@@ -21,17 +25,19 @@ use super::mirror_writer::MirrorWriter;
 use disk::Saver;
 pub(crate) use displaced::last_restore;
 
+/// A folder with this mode admits only the server's own user.
 const PRIVATE: Readers = Readers::Mode(0o700);
 
-/// These bound a host's report.
+/// The number of environments whose overrides a host's report names.
 const MAX_REPORTED_OVERRIDES: usize = 8;
+/// If the names of an environment's overridden variables are longer than this, the report leaves them out.
 const MAX_REPORTED_NAME_BYTES: usize = 256;
 
-/// What all mirrors show.
+/// What all mirrors show at one moment.
 #[derive(Clone)]
 struct Picture {
-    /// A mirror that cannot be opened has `None`.
-    mirrors: BTreeMap<Folder, Option<Shown>>,
+    /// Each mirror, by the folder of its copies. A mirror that cannot be opened has `None`.
+    mirrors: BTreeMap<Folder, Option<MirrorPicture>>,
     /// Whether the data is known to be up to date.
     is_current: bool,
     is_of_container: bool,
@@ -40,16 +46,16 @@ struct Picture {
 }
 
 impl Picture {
+    /// Returns whether the store could bring back an environment's copy, if that were deleted.
     fn can_replace(&self, name: &Name) -> bool {
-        let mut contents = self
-            .mirrors
-            .values()
-            .flatten()
-            .flat_map(|it| it.environments.get(name));
-        self.is_current && contents.any(|it| matches!(it, Content::Present(copy) if copy.is_usable()))
+        let mirrors = self.mirrors.values().flatten();
+        let mut contents = mirrors.filter_map(|mirror| mirror.environments.get(name));
+        self.is_current
+            && contents.any(|content| matches!(content, MirrorContent::Present(copy) if copy.is_usable()))
     }
 
-    /// Returns whether a file has values from before the restore. They reach their own file before they leave the copy.
+    /// Returns whether a file has values from before the last restore. Such values reach a file of their own before
+    /// they leave the copy, so reading the copy first cannot miss them.
     fn may_have_displaced(&self, name: &Name) -> bool {
         let Some(restore) = &self.restore else {
             return false;
@@ -62,22 +68,29 @@ impl Picture {
     }
 }
 
+/// What one mirror shows.
 #[derive(Clone)]
-struct Shown {
+struct MirrorPicture {
+    /// Who may read the mirror, and so also its copies.
     readers: Readers,
     cluster_id: u64,
     revision: i64,
-    /// It has every linked environment.
-    environments: BTreeMap<Name, Content>,
+    /// This has an entry for every linked environment.
+    environments: BTreeMap<Name, MirrorContent>,
 }
 
+/// What a mirror has of one environment.
 #[derive(Clone)]
-enum Content {
+enum MirrorContent {
+    /// The mirror's rights, keys or values are not known for sure.
     Unknown,
+    /// The mirror's readers may not read the environment.
     Denied,
-    /// The mirror is not up to date, but its readers have no keys.
+    /// The mirror is not up to date, but its readers are known to get no keys.
     Keyless,
+    /// The members have lost the keys of the environment's secrets.
     Locked,
+    /// The store has no such environment.
     Missing,
     Present(Arc<SavedCopy>),
 }
@@ -98,141 +111,155 @@ pub(crate) enum Authority {
 pub(crate) struct SavedCopies {
     layout: Arc<Layout>,
     pub authority: Authority,
-    /// That of the store from which the rights and keys come. The mirrors may still show an earlier one.
+    /// The last restore of the store from which the rights and keys come. The mirrors may still show an earlier store.
     pub restore: Option<Restore>,
+    /// The environments that get copies.
     linked: BTreeSet<Name>,
-    /// The copies from before this start that no link names. A pool may have one from `cfgstore.environment`, which
-    /// shows only with a request. So each stays until the store could replace it.
+    /// The copies from before this start that no link names. A PHP pool may use one through `cfgstore.environment`,
+    /// which shows only with a request. So each copy stays until the store could replace it.
     unclaimed: BTreeSet<Name>,
-    last: Option<Picture>,
+    last_picture: Option<Picture>,
     saver: Saver,
 }
 
 impl SavedCopies {
     pub fn new(layout: &Arc<Layout>) -> SavedCopies {
-        let found = Folder::all_owners(&layout.paths);
+        let on_disk = Folder::all_owners(&layout.paths);
         SavedCopies {
-            linked: found.clone(),
-            unclaimed: found,
+            linked: on_disk.clone(),
+            unclaimed: on_disk,
             saver: Saver::new(layout),
             layout: layout.clone(),
             authority: Authority::Files,
             restore: None,
-            last: None,
+            last_picture: None,
         }
     }
 
+    /// Takes a picture of the mirrors, and has the copies brought in line with it.
     pub fn follow<'a>(
         &mut self,
         mirrors: impl Iterator<Item = (Folder, Option<&'a MirrorWriter>)>,
         is_current: bool,
     ) {
         let had_links = !self.linked.is_empty();
-        // An unreadable file unlinks nothing.
-        if let Ok(text) = file::read(&self.layout.links_file) {
-            self.linked = file::parse(&text)
-                .iter()
-                .filter_map(|it| it.environment().parse().ok())
-                .collect();
-            self.unclaimed.retain(|it| !self.linked.contains(it));
-        }
-        self.linked.extend(self.unclaimed.iter().cloned());
-        self.linked.extend(
-            self.layout
-                .usage
-                .of_settings
-                .lock()
-                .ignore_poison()
-                .iter()
-                .cloned(),
-        );
-        if !had_links && self.linked.is_empty() && self.last.is_none() {
+        self.update_linked();
+        if !had_links && self.linked.is_empty() && self.last_picture.is_none() {
             return;
         }
-        let show = |(folder, writer): (Folder, Option<&MirrorWriter>)| {
-            let shown = writer.map(|it| self.show(&folder, it));
-            (folder, shown)
+
+        let with_picture = |(folder, writer): (Folder, Option<&MirrorWriter>)| {
+            let mirror = writer.map(|writer| self.picture_of(&folder, writer));
+            (folder, mirror)
         };
         let picture = Picture {
-            mirrors: mirrors.map(show).collect(),
+            mirrors: mirrors.map(with_picture).collect(),
             is_current,
             is_of_container: self.layout.group.admits_all_users,
             authority: self.authority,
             restore: self.restore.clone(),
         };
+
         self.unclaimed
             .retain(|name| !picture.can_replace(name) || picture.may_have_displaced(name));
-        self.saver.send(self.last.insert(picture).clone());
+        self.last_picture = Some(picture.clone());
+        self.saver.send(picture);
     }
 
-    fn show(&self, folder: &Folder, writer: &MirrorWriter) -> Shown {
-        let last = self.last.as_ref().and_then(|it| it.mirrors.get(folder)?.as_ref());
-        let content = |name: &Name| {
-            let known = last.and_then(|it| it.environments.get(name));
-            (
-                name.clone(),
-                self.content(writer, name, known).unwrap_or(Content::Unknown),
-            )
+    fn update_linked(&mut self) {
+        // An unreadable file unlinks nothing.
+        if let Ok(text) = file::read(&self.layout.links_file) {
+            let links = file::parse(&text);
+            self.linked = links
+                .iter()
+                .filter_map(|link| link.environment().parse().ok())
+                .collect();
+            self.unclaimed.retain(|name| !self.linked.contains(name));
+        }
+        self.linked.extend(self.unclaimed.iter().cloned());
+
+        let of_settings = self.layout.usage.of_settings.lock().ignore_poison();
+        self.linked.extend(of_settings.iter().cloned());
+    }
+
+    fn picture_of(&self, folder: &Folder, writer: &MirrorWriter) -> MirrorPicture {
+        let last_picture = self.last_picture.as_ref();
+        let last_mirror = last_picture.and_then(|picture| picture.mirrors.get(folder)?.as_ref());
+        let with_content = |name: &Name| {
+            let last_content = last_mirror.and_then(|mirror| mirror.environments.get(name));
+            let content = self.content(writer, name, last_content);
+            (name.clone(), content.unwrap_or(MirrorContent::Unknown))
         };
         let readers = if self.layout.group.admits_all_users {
             PRIVATE
         } else {
             writer.readers()
         };
-        Shown {
+        MirrorPicture {
             readers,
-            cluster_id: writer.current().map_or(0, |it| it.cluster_id()),
-            revision: writer.current().map_or(0, |it| it.revision()),
-            environments: self.linked.iter().map(content).collect(),
+            cluster_id: writer.current().map_or(0, |snapshot| snapshot.cluster_id()),
+            revision: writer.current().map_or(0, |snapshot| snapshot.revision()),
+            environments: self.linked.iter().map(with_content).collect(),
         }
     }
 
-    fn content(&self, writer: &MirrorWriter, name: &Name, known: Option<&Content>) -> Option<Content> {
+    /// Returns what a mirror has of an environment, or `None` if that is unknown. An unchanged copy is taken from
+    /// `last`.
+    fn content(
+        &self,
+        writer: &MirrorWriter,
+        name: &Name,
+        last: Option<&MirrorContent>,
+    ) -> Option<MirrorContent> {
         let folder = name.folder().into_bytes();
         if self.authority == Authority::Files {
             return None;
-        } else if !writer.may_show(&folder)? {
-            return Some(Content::Denied);
-        } else if writer.locked.iter().any(|it| it == name.as_str()) {
-            return Some(Content::Locked);
         }
+        if !writer.may_show(&folder)? {
+            return Some(MirrorContent::Denied);
+        }
+        if writer.locked.iter().any(|locked| locked == name.as_str()) {
+            return Some(MirrorContent::Locked);
+        }
+
         let keys = writer.keys_of(name.as_str())?;
-        let Some(snapshot) = writer
-            .current()
-            .filter(|it| !it.is_restored() && !writer.is_failing() && it.covers_prefix(&folder))
-        else {
-            return keys.is_empty().then_some(Content::Keyless);
+        let up_to_date = writer.current().filter(|snapshot| {
+            !snapshot.is_restored() && !writer.is_failing() && snapshot.covers_prefix(&folder)
+        });
+        let Some(snapshot) = up_to_date else {
+            return keys.is_empty().then_some(MirrorContent::Keyless);
         };
-        if let Some(Content::Present(copy)) = known
-            && (copy.cluster_id, copy.digest, &*copy.keys)
-                == (snapshot.cluster_id(), digest(snapshot, &folder).ok()?, keys)
-        {
-            return known.cloned();
+
+        if let Some(MirrorContent::Present(copy)) = last {
+            let digest = digest(snapshot, &folder).ok()?;
+            if copy.cluster_id == snapshot.cluster_id() && copy.digest == digest && copy.keys == keys {
+                return last.cloned();
+            }
         }
-        let copy = SavedCopy::of(snapshot, name, keys.to_owned()).ok()?;
-        Some(copy.map_or(Content::Missing, |it| Content::Present(it.into())))
+        match SavedCopy::of(snapshot, name, keys.to_owned()).ok()? {
+            Some(copy) => Some(MirrorContent::Present(copy.into())),
+            None => Some(MirrorContent::Missing),
+        }
     }
 
-    /// Looks for overrides, which `cfgctl` writes without the server.
+    /// Looks for overrides, which give variables other values on this host, and notes them for the host's report.
+    /// `cfgctl` writes them without telling the server.
     pub fn report_overrides(&self, main: &MirrorWriter) {
         let paths = &self.layout.paths;
         let describe = |environment: Name| {
             let keyring = main.keys_of(environment.as_str()).and_then(Keyring::from_line);
             let opened = SealedOverrides::read(paths, &environment)
-                .and_then(|it| it.open(&environment, keyring.as_ref()));
+                .and_then(|sealed| sealed.open(&environment, keyring.as_ref()));
             let names = Vec::from_iter(opened.unwrap_or_default().into_keys());
-            let fits = names.iter().map(|it| it.len() + 2).sum::<usize>() <= MAX_REPORTED_NAME_BYTES;
+            let fits = names.iter().map(|name| name.len() + 2).sum::<usize>() <= MAX_REPORTED_NAME_BYTES;
             HostOverride {
                 environment: environment.to_string(),
                 names: if fits { names } else { Vec::new() },
             }
         };
-        let found = Vec::from_iter(
-            SealedOverrides::environments(paths)
-                .into_iter()
-                .take(MAX_REPORTED_OVERRIDES)
-                .map(describe),
-        );
+        let overridden = SealedOverrides::environments(paths).into_iter();
+        let found = Vec::from_iter(overridden.take(MAX_REPORTED_OVERRIDES).map(describe));
+
         let mut known = self.layout.overrides.lock().ignore_poison();
         if *known != found {
             *known = found;
