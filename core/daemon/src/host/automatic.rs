@@ -1,4 +1,8 @@
 //! What a host does without a command: it joins with the token in its environment, and renews its certificate.
+//!
+//! Containers and machines from an image get a join token as an environment variable. The server acts on each such
+//! token once, at its start or while it runs, and records the token's id. It must also start during an outage of the
+//! cluster, so it tells a failure that may pass from a *refusal*, which ends it.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -12,98 +16,122 @@ use cfgstore_mirror::Snapshot;
 use cfgstore_os::data_dir;
 use cfgstore_replica::{Member, MemberConfig};
 use cfgstore_server::{Agent, remove_mirrors};
-use futures_util::FutureExt;
 use tokio::time::{Instant, sleep};
 
-use super::commands::refused;
 use super::join::{self, own_content};
 use super::settings::{has_entrypoint, is_autostarted};
-use super::{Host, LOG, Outcome};
+use super::wording::{JoinWarning, StartRefusal, refused, token_rejected};
+use super::{Host, LOG, ServeResult};
 use crate::readiness;
-use crate::rejection::Rejected;
 
 pub(super) const TICK: Duration = Duration::from_secs(1);
 /// How often a healthy host asks for new members and CAs, and thereby shows that it still exists.
 const REPORT_PERIOD: Duration = Duration::from_secs(20);
 pub(super) const MAX_RETRY_DELAY: Duration = Duration::from_secs(8);
 
-/// The token from the client that has started this server. It is read at once, so that it does not stay in the pipe.
+/// The token that the client or entrypoint which has started this server passes on stdin. It is read at once, so that
+/// it does not stay in the pipe.
 pub(super) static PIPED_TOKEN: LazyLock<Option<Secret>> = LazyLock::new(|| {
     let has_starter = is_autostarted() || has_entrypoint();
-    let is_piped = has_starter && std::env::var_os(join_token::FILE_VARIABLE)? == join_token::PIPED;
-    is_piped.then(|| Secret::new(std::io::read_to_string(std::io::stdin()).unwrap_or_default()))
+    if !has_starter || std::env::var_os(join_token::FILE_VARIABLE)? != join_token::PIPED {
+        return None;
+    }
+    Some(Secret::new(
+        std::io::read_to_string(std::io::stdin()).unwrap_or_default(),
+    ))
 });
 
-fn text_of_environment() -> Option<Result<Secret>> {
+/// Returns the text of the token that this server was given, if there is one.
+fn token_text() -> Option<Result<Secret>> {
     PIPED_TOKEN.clone().map(Ok).or_else(join_token::read)
 }
 
 pub(super) fn token_of_environment() -> Result<Option<Token>> {
-    let text = text_of_environment().transpose()?;
-    text.map(|text| Token::parse(text.expose().as_bytes()))
-        .transpose()
+    let Some(text) = token_text().transpose()? else {
+        return Ok(None);
+    };
+    Token::parse(text.expose().as_bytes())
+        .map(Some)
         .map_err(|error| refused(format!("{TOKEN_VARIABLE}: {}", error.message)))
 }
 
-async fn join_by_itself(host: &Host, token: &Token) -> Result<()> {
-    let request = local::Join {
-        token: token.expose(),
-        // An administrator has chosen the rights of a host that joined by a command.
-        keep_rights: host.node()?.is_some_and(|it| !it.is_ephemeral),
-        ..Default::default()
-    };
-    let (keeps_rights, mut changed) = (request.keep_rights, local::Changed::default());
-    join::prepare(host, request, None, &mut changed)
-        .await?
-        .map_or(Ok(()), |commit| commit())?;
-    if keeps_rights {
-        changed
-            .warnings
-            .push("a host that joined by a command keeps its rights; `cfgctl join` changes them".to_owned());
-    }
-    changed
-        .warnings
-        .iter()
-        .for_each(|it| tracing::warn!(target: LOG, "{TOKEN_VARIABLE}: {it}"));
-    Ok(())
+/// Returns `None` if the environment has no usable token.
+pub(super) fn id_of_environment_token() -> Option<String> {
+    Some(token_of_environment().ok()??.id())
 }
 
 /// Returns the token of the environment, if the host has not acted on it yet.
 fn new_token(node: &Node) -> Option<Token> {
-    token_of_environment()
-        .ok()?
-        .filter(|it| it.id() != node.environment_token)
+    let token = token_of_environment().ok()?;
+    token.filter(|token| token.id() != node.environment_token)
 }
 
-/// Judges by the CA and the addresses if no member answers, because a host must start during an outage.
+/// Follows a token and commits the change. The caller must have the host's `turn`.
+async fn join_by_itself(host: &Host, token: &Token) -> Result<()> {
+    // An administrator has chosen the rights of a host that joined by a command.
+    let keep_rights = host.node()?.is_some_and(|node| !node.is_ephemeral);
+    let request = local::Join {
+        token: token.expose(),
+        keep_rights,
+        ..Default::default()
+    };
+    let mut changed = local::Changed::default();
+    if let Some(commit) = join::prepare(host, request, None, &mut changed).await? {
+        commit()?;
+    }
+
+    if keep_rights {
+        changed.warnings.push(JoinWarning::KeepsChosenRights.to_string());
+    }
+    for warning in &changed.warnings {
+        tracing::warn!(target: LOG, "{TOKEN_VARIABLE}: {warning}");
+    }
+    Ok(())
+}
+
+async fn join_in_turn(host: &Host, token: &Token) -> Result<()> {
+    let _turn = host.turn.lock().await;
+    join_by_itself(host, token).await
+}
+
+/// Returns whether a token is for another cluster than the host's own.
 async fn is_foreign(host: &Host, node: &Node, token: &Token) -> bool {
-    let (folder, own) = (host.folder(), node.endpoints());
-    let (shares_ca, shares_address) = (
-        folder.trusts(token),
-        token.endpoints.iter().any(|it| own.contains(it)),
-    );
+    let folder = host.folder();
+    let own_endpoints = node.endpoints();
+    let shares_ca = folder.trusts(token);
+    let shares_address = token
+        .endpoints
+        .iter()
+        .any(|endpoint| own_endpoints.contains(endpoint));
     if shares_ca && shares_address {
         return false;
     }
+
     if let Ok(cluster) = enroll::discover(token).await
         && let Ok(relation) = join::relation(&folder, node, &cluster).await
     {
         return relation.is_foreign;
     }
-    !shares_ca
-        && match enroll::authorities(&folder, &own).await {
-            Ok(all) => !all.iter().any(|pem| token.names_authority(pem)),
-            Err(_) => !shares_address,
-        }
+
+    // The token's cluster does not answer. A host must start during an outage, so it judges by the CA and the
+    // addresses.
+    if shares_ca {
+        return false;
+    }
+    match enroll::authorities(&folder, &own_endpoints).await {
+        Ok(authorities) => !authorities.iter().any(|pem| token.names_authority(pem)),
+        Err(_) => !shares_address,
+    }
 }
 
-/// Keeps a copied disk from serving its old cluster to the programs of another.
-pub(super) async fn check_at_start(host: &Host) -> Outcome<()> {
+/// Fails if a host that has joined is started with the token of another cluster. That keeps a copied disk from serving
+/// its old cluster to the programs of another.
+pub(super) async fn check_at_start(host: &Host) -> ServeResult<()> {
     let Some(node) = host.node()? else { return Ok(()) };
     if let Err(error) = token_of_environment() {
         // A joined host may lose its token, but a damaged one may have been meant for another cluster.
-        if text_of_environment().is_some_and(|it| it.is_ok_and(|text| text.expose().contains(Token::PREFIX)))
-        {
+        let is_damaged = matches!(token_text(), Some(Ok(text)) if text.expose().contains(Token::PREFIX));
+        if is_damaged {
             withdraw_mirrors(host)?;
             return Err(error.message.into());
         }
@@ -115,9 +143,11 @@ pub(super) async fn check_at_start(host: &Host) -> Outcome<()> {
     if !is_foreign(host, &node, &token).await {
         return Ok(());
     }
+
     // Release 0.3.0 did not record that `cfgctl join` had overruled the token, but it set that cluster's identity aside.
     let folder = host.folder();
-    if folder.lacks_environment_token() && Folder::former(&host.data_dir).any(|it| it.trusts(&token)) {
+    if folder.lacks_environment_token() && Folder::former(&host.data_dir).any(|former| former.trusts(&token))
+    {
         tracing::warn!(target: LOG, "{TOKEN_VARIABLE} is for a cluster that this host has left, and is ignored");
         host.lock()?;
         return Ok(folder.save_node(&Node {
@@ -125,20 +155,20 @@ pub(super) async fn check_at_start(host: &Host) -> Outcome<()> {
             ..node
         })?);
     }
+
+    // Programs must find the old cluster's values neither in the mirrors nor in the saved copies.
     withdraw_mirrors(host)?;
-    for folder in cfgstore_link_fallback::Folder::all(&HostPaths::new(&host.data_dir)) {
-        folder.remove_all()?;
+    for copies in cfgstore_link_fallback::Folder::all(&HostPaths::new(&host.data_dir)) {
+        copies.remove_all()?;
     }
-    Err(format!(
-        "{TOKEN_VARIABLE} is for the cluster at {}, but this host belongs to another cluster, at {}, as {}; correct or remove the \
-         token, or run `cfgctl leave --force` and start cfgstored again to join the token's cluster",
-        token.endpoints.join(", "),
-        node.endpoints().join(", "),
-        node.name
-    ).into())
+    Err(StartRefusal::ForeignToken {
+        token: &token,
+        node: &node,
+    }
+    .into())
 }
 
-fn withdraw_mirrors(host: &Host) -> Outcome<()> {
+fn withdraw_mirrors(host: &Host) -> ServeResult<()> {
     host.lock()?;
     Ok(remove_mirrors(
         &HostPaths::new(&host.data_dir),
@@ -146,88 +176,104 @@ fn withdraw_mirrors(host: &Host) -> Outcome<()> {
     )?)
 }
 
-/// Only a seed is served before the host has joined, because a private store would give wrong answers. Returns whether
-/// the host is to serve that for now.
-pub(super) async fn join_at_start(host: &Host) -> Outcome<bool> {
+/// Joins with the token in the environment, if there is one, on a host that is in no cluster.
+///
+/// Until the host has joined, it serves no store of its own, which would give wrong answers. It may only serve a
+/// *seed*, a file with a copy of the cluster's data. Returns whether the host has not joined yet, and is to serve that
+/// for now.
+pub(super) async fn join_at_start(host: &Host) -> ServeResult<bool> {
     let Some(token) = token_of_environment()? else {
         return Ok(false);
     };
     host.check_flags_before_join(token.kind)?;
     host.lock()?;
+
     if data_dir::role(&host.data_dir).has_store {
-        let mut config = MemberConfig::new(&host.data_dir);
-        config.refuse_cluster = true;
-        let member = Member::open(config).await?;
-        let content = own_content(&member.state());
-        member.shutdown().await?;
-        if let Some(content) = content {
-            let advice = "start cfgstored without it, and run `cfgctl join`";
-            return Err(
-                format!("{TOKEN_VARIABLE} is set, but this host has {content} of its own; {advice}").into(),
-            );
-        }
+        check_store_is_empty(host).await?;
         // Programs would read the empty store until the cluster's first copy arrives.
         withdraw_mirrors(host)?;
     } else if host.data_dir.join(data_dir::LEFT).exists() {
         withdraw_mirrors(host)?;
     }
-    // An entrypoint lends the copy of another container with this token.
-    let lent = has_entrypoint().then(|| host.data_dir.join(data_dir::LAST_COPY));
-    let has_seed = host.flags.seed().into_iter().chain(lent).any(|it| it.exists());
+
+    // An entrypoint lends the copy of another container with this token, which serves like a seed.
+    let lent_copy = has_entrypoint().then(|| host.data_dir.join(data_dir::LAST_COPY));
+    let has_seed = host
+        .flags
+        .seed()
+        .into_iter()
+        .chain(lent_copy)
+        .any(|file| file.exists());
     if has_seed && token.kind == Kind::Host && !data_dir::role(&host.data_dir).has_store {
-        let joined = tokio::time::timeout(TICK, keep_joining(host, true)).await;
-        return joined.map_or(Ok(true), |it| it.map(|()| false));
+        let Ok(joined) = tokio::time::timeout(TICK, keep_joining(host, true)).await else {
+            return Ok(true);
+        };
+        joined?;
+        return Ok(false);
     }
-    // A client shows the reason only if its server exits, and then tries again.
-    keep_joining(host, !is_autostarted()).await.map(|()| false)
+
+    // A client that has started this server shows the reason for a failure only if the server exits, and then tries
+    // again.
+    let may_retry = !is_autostarted();
+    keep_joining(host, may_retry).await?;
+    Ok(false)
 }
 
-/// Returns the stores of the copies on which a container can run.
+/// Opens the host's own store, and fails if joining would set some of its content aside.
+async fn check_store_is_empty(host: &Host) -> ServeResult<()> {
+    let mut config = MemberConfig::new(&host.data_dir);
+    config.refuse_cluster = true;
+    let member = Member::open(config).await?;
+    let content = own_content(&member.state());
+    member.shutdown().await?;
+    match content {
+        Some(content) => Err(StartRefusal::OwnContent { content }.into()),
+        None => Ok(()),
+    }
+}
+
+/// Returns the cluster ids of the copies on which a container can run without its cluster.
 fn stores_of_copies(host: &Host) -> Vec<u64> {
-    let in_volume = Snapshot::open_file(&host.data_dir.join(data_dir::LAST_COPY)).map(|it| it.cluster_id());
+    let last_copy = host.data_dir.join(data_dir::LAST_COPY);
+    let in_volume = Snapshot::open_file(&last_copy).map(|copy| copy.cluster_id());
     let exported = std::env::var(EXPORTED_FROM_VARIABLE)
         .ok()
-        .and_then(|it| it.parse().ok());
-    in_volume
-        .into_iter()
-        .chain(exported)
-        .filter(|_| has_entrypoint())
-        .collect()
+        .and_then(|id| id.parse().ok());
+    if !has_entrypoint() {
+        return Vec::new();
+    }
+    in_volume.into_iter().chain(exported).collect()
 }
 
 /// Decides whether a failed join ends the server, and with it a container.
-///
-/// Only the store of a container's copy can take that away. A stranger at the members' addresses fails in TLS, and a
-/// restored store does not know the tokens that are younger than its backup.
 async fn is_refusal(host: &Host, error: &Error) -> bool {
     if enroll::is_transient(error) {
         return false;
     }
+
+    // A container can run on a copy of the data, and only the store from which that copy comes can take it away.
     let stores = stores_of_copies(host);
     match (error.kind, token_of_environment()) {
         _ if stores.is_empty() => true,
+        // A stranger at the members' addresses fails in TLS.
         (ErrorKind::Tls, _) => false,
+        // A restored store has another id, and does not know the tokens that are younger than its backup.
         (ErrorKind::Denied, Ok(Some(token))) if error.message.contains(enroll::UNKNOWN_TOKEN) => {
-            enroll::discover(&token)
-                .await
-                .is_ok_and(|it| it.id == 0 || stores.contains(&it.id))
+            let answering = enroll::discover(&token).await;
+            answering.is_ok_and(|cluster| cluster.id == 0 || stores.contains(&cluster.id))
         }
         _ => true,
     }
 }
 
-/// A canceled attempt can be repeated.
-pub(super) async fn keep_joining(host: &Host, may_retry: bool) -> Outcome<()> {
+/// Tries to join until that succeeds or is refused. It is safe to cancel this, and to call it again.
+pub(super) async fn keep_joining(host: &Host, may_retry: bool) -> ServeResult<()> {
     let mut delay = TICK;
     while let Some(token) = token_of_environment()?
-        && let Err(error) = host
-            .turn
-            .lock()
-            .then(async |_turn| join_by_itself(host, &token).await)
-            .await
+        && let Err(error) = join_in_turn(host, &token).await
     {
         if !may_retry || is_refusal(host, &error).await {
-            return Err(Rejected(format!("cannot join with {TOKEN_VARIABLE}: {}", error.message)).into());
+            return Err(token_rejected(&error).into());
         }
         tracing::warn!(target: LOG, reason = error.message, "cannot join the cluster yet; retrying");
         readiness::report();
@@ -238,80 +284,118 @@ pub(super) async fn keep_joining(host: &Host, may_retry: bool) -> Outcome<()> {
 }
 
 pub(super) fn is_denied<T>(result: &Result<T>) -> bool {
-    result.as_ref().is_err_and(|it| it.kind == ErrorKind::Denied)
+    result
+        .as_ref()
+        .is_err_and(|error| error.kind == ErrorKind::Denied)
 }
 
 /// Keeps an agent's certificate current. Returns when the agent must restart with other members or another identity.
-pub(super) async fn renew(host: &Host, agent: &Agent) -> Outcome<()> {
-    let (folder, mut logged, mut delay) = (host.folder(), String::new(), TICK);
+pub(super) async fn renew(host: &Host, agent: &Agent) -> ServeResult<()> {
+    let folder = host.folder();
+    let mut logged_reason = String::new();
     let mut refused_token = String::new();
+    let mut delay = TICK;
     loop {
-        if let Ok(node) = folder.node()
-            && let Some(token) = new_token(&node).filter(|it| it.id() != refused_token)
-        {
-            let _turn = host.turn.lock().await;
-            match join_by_itself(host, &token).await {
-                Ok(()) => return Ok(()),
-                Err(error) if enroll::is_transient(&error) => {}
-                Err(_) if is_foreign(host, &node, &token).await => return Ok(()),
-                Err(error) => {
-                    tracing::warn!(target: LOG, reason = error.message, "cannot use {TOKEN_VARIABLE}, so this host stays as it is");
-                    refused_token = token.id();
-                }
-            }
+        let must_restart = follow_new_token(host, &mut refused_token).await;
+        if must_restart {
+            return Ok(());
         }
-        let is_known = |url: &str| agent.endpoints().iter().any(|known| known == url);
+
         let renewed = enroll::renew(&folder).await;
         if let Ok(node) = &renewed {
             host.is_new_container.set(false);
             agent.follow_restore(node.cluster_id);
         }
         let is_unregistered = renewed.as_ref().is_err_and(enroll::is_unregistered);
+        let may_return = |error: &Error| folder.node().is_ok_and(|node| host.may_return(&node, error.kind));
         let result = match (renewed, token_of_environment()) {
-            // After a restore, the cluster may be at an address that the agent never used.
-            (Ok(node), _) if !agent.is_following() && !node.urls().split(',').any(is_known) => return Ok(()),
-            (Err(error), Ok(Some(token @ Token { kind: Kind::Host, .. })))
-                if folder.node().is_ok_and(|it| host.may_return(&it, error.kind)) =>
-            {
-                let _turn = host.turn.lock().await;
-                join_by_itself(host, &token).await
+            (Ok(node), _) if has_lost_members(agent, &node) => return Ok(()),
+            // A host that the cluster has forgotten joins again with its token.
+            (Err(error), Ok(Some(token))) if token.kind == Kind::Host && may_return(&error) => {
+                join_in_turn(host, &token).await
             }
-            (result, _) => result.map(drop),
+            (renewed, _) => renewed.map(drop),
         };
-        // A restored cluster has not removed a host that it never knew, so that one keeps its values.
-        if is_unregistered
-            && let (Err(error), Ok(node)) = (&result, folder.node())
-            && is_denied(&enroll::check_as_of(&folder, &node.endpoints(), node.cluster_id, 0).await)
-        {
-            agent.withdraw(error.message.clone());
+
+        if is_unregistered && let Err(error) = &result {
+            withdraw_if_removed(&folder, agent, error).await;
         }
         if data_dir::is_pending(&host.data_dir) {
             return Ok(());
         }
         // A copy in a volume is for an outage, and must not start a container that the cluster refuses.
         if is_unregistered
-            && logged.is_empty()
+            && logged_reason.is_empty()
             && host.is_new_container.get()
             && let Err(error) = &result
             && is_refusal(host, error).await
         {
-            return Err(Rejected(format!("cannot join with {TOKEN_VARIABLE}: {}", error.message)).into());
+            return Err(token_rejected(error).into());
         }
+
         delay = if result.is_ok() && agent.is_following() {
             TICK
         } else {
             MAX_RETRY_DELAY.min(2 * delay)
         };
         let reason = result.err().map(|error| error.message).unwrap_or_default();
-        if !reason.is_empty() && reason != logged {
+        if !reason.is_empty() && reason != logged_reason {
             tracing::warn!(target: LOG, reason, "cannot renew this host's registration; retrying");
         }
-        logged = reason;
-        let next = Instant::now() + REPORT_PERIOD;
-        sleep(delay).await;
-        // The timer stands still while a machine is suspended, so the certificate is compared with the clock.
-        while Instant::now() < next && agent.is_following() && !is_half_over(&folder.certificate()) {
-            sleep(TICK).await;
+        logged_reason = reason;
+        until_next_renewal(&folder, agent, delay).await;
+    }
+}
+
+/// Acts on a token that has appeared in the environment, and returns whether the agent must restart. `refused_token`
+/// keeps the id of one that has failed for good, so that it is not tried again.
+async fn follow_new_token(host: &Host, refused_token: &mut String) -> bool {
+    let Ok(node) = host.folder().node() else {
+        return false;
+    };
+    let Some(token) = new_token(&node) else {
+        return false;
+    };
+    if token.id() == *refused_token {
+        return false;
+    }
+
+    let _turn = host.turn.lock().await;
+    match join_by_itself(host, &token).await {
+        Ok(()) => true,
+        Err(error) if enroll::is_transient(&error) => false,
+        // The next start refuses the token of another cluster.
+        Err(_) if is_foreign(host, &node, &token).await => true,
+        Err(error) => {
+            tracing::warn!(target: LOG, reason = error.message, "cannot use {TOKEN_VARIABLE}, so this host stays as it is");
+            *refused_token = token.id();
+            false
         }
+    }
+}
+
+/// Returns whether the cluster is only at addresses that the agent never used, as it may be after a restore.
+fn has_lost_members(agent: &Agent, renewed: &Node) -> bool {
+    let is_known = |url: &str| agent.endpoints().iter().any(|known| known == url);
+    !agent.is_following() && !renewed.urls().split(',').any(is_known)
+}
+
+/// Takes the cluster's data from a host that the cluster has removed. A restored cluster has not removed a host that it
+/// never knew, so that host keeps its values.
+async fn withdraw_if_removed(folder: &Folder, agent: &Agent, error: &Error) {
+    if let Ok(node) = folder.node()
+        && is_denied(&enroll::check_as_of(folder, &node.endpoints(), node.cluster_id, 0).await)
+    {
+        agent.withdraw(error.message.clone());
+    }
+}
+
+/// Waits for `delay`, and then for the rest of [`REPORT_PERIOD`] as long as all is well.
+async fn until_next_renewal(folder: &Folder, agent: &Agent, delay: Duration) {
+    let due = Instant::now() + REPORT_PERIOD;
+    sleep(delay).await;
+    // The timer stands still while a machine is suspended, so the certificate is compared with the clock.
+    while Instant::now() < due && agent.is_following() && !is_half_over(&folder.certificate()) {
+        sleep(TICK).await;
     }
 }

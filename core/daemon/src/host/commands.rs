@@ -1,17 +1,21 @@
-//! Serves the calls of [`cfgstore_join::local`], one at a time. A call goes on if `cfgctl` is interrupted.
+//! Serves the commands with which `cfgctl` manages this host itself, such as `join`, `leave` and `backup create`.
+//!
+//! They are the calls of [`cfgstore_join::local`], and run one at a time. A call goes on if `cfgctl` is interrupted.
+//! One that changes the host's role only prepares the *switch*, which is committed once the running server has stopped.
 
 use std::time::Duration;
 
-use cfgstore_client::{Error, ErrorKind, Message, Result};
+use cfgstore_client::Result;
 use cfgstore_join::{Folder, Keychain, enroll, local};
 use cfgstore_os::data_dir::{self, Replace, Stage};
-use cfgstore_server::{LocalCall, host_name, status_of};
+use cfgstore_server::{Context, LocalCall, host_name, status_of};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::settings::is_autostarted;
-use super::{End, Host, Running, join, leave};
+use super::wording::refused;
+use super::{Host, Running, StopReason, join, leave};
 use crate::backups::{Backups, overview};
 
 const CERTIFICATE_SECS: std::ops::RangeInclusive<u64> = 10..=3_650 * 24 * 3_600;
@@ -20,27 +24,19 @@ const READY_WAIT: Duration = Duration::from_millis(500);
 /// Checks the store once more and commits a switch. It runs when the server has stopped, so no write comes between.
 pub(super) type Commit = Box<dyn FnOnce() -> Result<()>>;
 
-pub(super) fn refused(message: impl ToString) -> Error {
-    Error::new(ErrorKind::InvalidArgument, message.to_string())
-}
-
-pub(super) fn invalid(message: Message) -> Error {
-    Error::new(ErrorKind::InvalidArgument, message)
-}
-
 fn parse<T: DeserializeOwned>(call: &LocalCall) -> Result<T> {
     // The parser's message could quote a token.
     serde_json::from_slice(&call.body)
         .map_err(|_| refused("the request is malformed; use a cfgctl of the server's version"))
 }
 
-/// Returns once a call has prepared a switch.
+/// Answers calls, and returns once one has prepared a switch.
 pub(super) async fn serve(
     host: &Host,
     running: &Running,
     backups: Option<&Backups>,
     calls: &mut mpsc::Receiver<LocalCall>,
-) -> End {
+) -> StopReason {
     let mut commit = None;
     while let Some(call) = calls.recv().await {
         let _turn = match call.name.as_str() {
@@ -48,15 +44,16 @@ pub(super) async fn serve(
             _ => None,
         };
         let answer = answer(host, running, backups, &call, &mut commit).await;
-        // The caller may have left.
+        // The caller may have been interrupted, so nobody may get this reply.
         let _ = call.reply.send(answer.map_err(status_of));
         if commit.is_some() || data_dir::is_pending(running.data_dir()) {
             break;
         }
     }
-    commit.map_or(End::Restart, End::Switch)
+    commit.map_or(StopReason::Restart, StopReason::Switch)
 }
 
+/// Carries out one call. If that prepares a switch, `commit` gets its last step.
 async fn answer(
     host: &Host,
     running: &Running,
@@ -88,10 +85,13 @@ async fn answer(
             ));
         }
     }
+
+    // The failure of an earlier switch no longer matters.
     host.refusal.take();
     Ok(json!(changed))
 }
 
+/// Describes what this host is at present.
 async fn role(host: &Host, running: &Running) -> Result<local::Role> {
     let is_ready = match running {
         Running::Member(server) => tokio::time::timeout(READY_WAIT, server.ready()).await.is_ok(),
@@ -108,35 +108,43 @@ async fn role(host: &Host, running: &Running) -> Result<local::Role> {
     })
 }
 
+/// Prepares turning a single host into the first member of a new cluster, with the store that it has.
 async fn create(host: &Host, running: &Running, request: local::Create) -> Result<Option<Commit>> {
     if let Some(node) = host.node()? {
-        return match node.address == Some(request.address) {
-            true => Ok(None),
-            false => Err(refused(
-                "this host already belongs to a cluster; add others to it with `cfgctl token create`. To change the \
-                 address of its only member, run `cfgctl backup create` and `cfgctl backup restore --address ADDRESS --name NAME`",
-            )),
-        };
+        // The command may be repeated.
+        if node.address == Some(request.address) {
+            return Ok(None);
+        }
+        return Err(refused(
+            "this host already belongs to a cluster; add others to it with `cfgctl token create`. To change the \
+             address of its only member, run `cfgctl backup create` and `cfgctl backup restore --address ADDRESS --name NAME`",
+        ));
     }
     if !CERTIFICATE_SECS.contains(&request.certificate_secs) {
         return Err(refused("--certificate-ttl must be between 10s and 3650d"));
     }
     host.flags.check_for_joining().map_err(refused)?;
     check_single_host(running)?;
-    let unconfirmed = running.context().filter(|_| !request.keep_users).cloned();
+
+    // The store's users would gain access to the cluster, which the administrator must confirm. They are checked now,
+    // and again when the server has stopped.
+    let unconfirmed = if request.keep_users {
+        None
+    } else {
+        running.context().cloned()
+    };
     let check_users = move || {
         let Some(ctx) = &unconfirmed else { return Ok(()) };
         let state = ctx.member.state();
-        local::check_users(
-            state
-                .auth()
-                .users()
-                .map(|(name, it)| (name, it.password_hash.is_some())),
-        )
+        let users = state.auth().users();
+        local::check_users(users.map(|(name, user)| (name, user.password_hash.is_some())))
     };
     check_users()?;
+
+    // Create the new identity beside the present files, and make sure that the server could start with it.
     let staged = data_dir::stage(&host.data_dir, Stage::New)?;
-    let (folder, name) = (Folder::of_host(&staged), request.name.unwrap_or_else(host_name));
+    let folder = Folder::of_host(&staged);
+    let name = request.name.unwrap_or_else(host_name);
     folder.found(
         &name,
         request.address.clone(),
@@ -144,38 +152,48 @@ async fn create(host: &Host, running: &Running, request: local::Create) -> Resul
     )?;
     host.settings(Some(&folder.node()?)).map_err(refused)?;
     enroll::bind(&request.address).await?;
+
     Ok(Some(Box::new(move || {
-        check_users().and_then(|()| Ok(data_dir::commit(&staged, Replace::Staged)?))
+        check_users()?;
+        Ok(data_dir::commit(&staged, Replace::Staged)?)
     })))
 }
 
-/// Commits the switch to the store that `cfgctl` has prepared, if the server could start with it.
+/// Commits the switch to the store that `cfgctl` has restored from a backup, if the server could start with it.
 async fn restore(host: &Host, running: &Running) -> Result<()> {
-    let (staged, present) = (Stage::Restore.path(&host.data_dir), host.node()?);
-    let is_single = running.context().is_some_and(|it| it.config.peer_urls.is_empty());
-    if present.is_none() && !is_single {
+    let staged = Stage::Restore.path(&host.data_dir);
+    let present = host.node()?;
+    if present.is_none() && !running.has_no_peers() {
         return Err(refused(
             "flags choose this host's cluster; use `cfgctl snapshot restore`",
         ));
     }
-    let node = Folder::of_host(&staged).node().ok();
-    host.settings(node.as_ref()).map_err(refused)?;
-    let [held, wanted] = [present, node].map(|node| node?.address);
-    if let Some(address) = wanted.filter(|it| held.is_none_or(|held| held.ports() != it.ports())) {
-        enroll::bind(&address).await?;
+    let restored = Folder::of_host(&staged).node().ok();
+    host.settings(restored.as_ref()).map_err(refused)?;
+
+    // The wanted ports can be tried only if the running member does not hold them itself.
+    let held = present.and_then(|node| node.address);
+    if let Some(wanted) = restored.and_then(|node| node.address)
+        && held.is_none_or(|held| held.ports() != wanted.ports())
+    {
+        enroll::bind(&wanted).await?;
     }
     Ok(data_dir::commit(&staged, Replace::Store)?)
 }
 
 /// Fails if the store could not become a cluster.
 fn check_single_host(running: &Running) -> Result<()> {
-    let ctx = running.context().filter(|ctx| {
+    let is_alone = |ctx: &Context| {
         ctx.member
             .members()
             .iter()
             .all(|member| member.peer_urls.is_empty())
-    });
-    let ctx = ctx.ok_or_else(|| refused("this store belongs to a cluster that was set up with flags"))?;
+    };
+    let Some(ctx) = running.context().filter(|ctx| is_alone(ctx)) else {
+        return Err(refused(
+            "this store belongs to a cluster that was set up with flags",
+        ));
+    };
     let state = ctx.member.state();
     if !state.alarms().is_empty() {
         return Err(refused("the store accepts no writes; see `cfgctl alarm list`"));
@@ -183,21 +201,25 @@ fn check_single_host(running: &Running) -> Result<()> {
     check_clients(running)
 }
 
-/// Fails if authentication would lock out the clients of other protocols.
+/// A cluster enables authentication. This fails if that would lock out the present clients of other protocols.
 pub(super) fn check_clients(running: &Running) -> Result<()> {
-    let Some(ctx) = running
-        .context()
-        .filter(|ctx| !ctx.member.state().auth().is_enabled())
-    else {
+    let Some(ctx) = running.context() else {
         return Ok(());
     };
-    let (role, user) = (&ctx.config.services.role, &ctx.config.zookeeper.user);
-    for (protocol, flag, value) in [
-        ("consul", "--service-role", role),
-        ("dns", "--service-role", role),
-        ("zookeeper", "--zookeeper-user", user),
+    if ctx.member.state().auth().is_enabled() {
+        return Ok(());
+    }
+
+    let service_role = &ctx.config.services.role;
+    let zookeeper_user = &ctx.config.zookeeper.user;
+    for (protocol, flag, identity) in [
+        ("consul", "--service-role", service_role),
+        ("dns", "--service-role", service_role),
+        ("zookeeper", "--zookeeper-user", zookeeper_user),
     ] {
-        if let (Some(url), None) = (running.listening(protocol).first(), value) {
+        if let Some(url) = running.listening(protocol).first()
+            && identity.is_none()
+        {
             return Err(refused(format!(
                 "a cluster requires authentication, which would lock out the clients of {url}; start cfgstored with {flag} first"
             )));

@@ -1,6 +1,9 @@
-//! The console of `cfgctl console enable`. It runs beside the member, which neither restarts for it nor depends on it.
+//! Serves the web console that `cfgctl console enable` has turned on.
 //!
-//! Its folder in the data directory has `settings.json`, and copies of the certificate and the key.
+//! It runs beside the member, which neither restarts for it nor depends on it. Its folder in the data directory has
+//! `settings.json`, and copies of the certificate and the key. Those are read again every few seconds, and a problem
+//! with them becomes a finding of the status. A console at `--listen-console-urls` is another listener, which this file
+//! does not manage.
 
 use std::convert::Infallible;
 use std::fs;
@@ -10,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cfgstore_client::{Error, ErrorKind, Message, cause};
+use cfgstore_client::{Message, cause};
 use cfgstore_console::team::{Enable, Enabled, Settings};
 use cfgstore_console::{Page, Transport};
 use cfgstore_join::Address;
@@ -22,10 +25,13 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::{JoinSet, spawn_blocking};
 
+use super::wording::invalid;
 use super::{Host, LOG, Running};
 use crate::listeners::console::serve;
+use crate::listeners::sign_on::SingleSignOn;
 
 const SETTINGS: &str = "settings.json";
+/// The default port on loopback, if a proxy in front of the console provides its TLS.
 const PORT_FOR_PROXY: u16 = 2390;
 const CHECK_PERIOD: Duration = Duration::from_secs(3);
 
@@ -35,13 +41,20 @@ pub(super) type Console = tokio::sync::Mutex<Serving>;
 #[derive(Default)]
 pub(super) struct Serving {
     task: JoinSet<()>,
-    /// What the task serves, and whether that includes single sign-on.
-    open: Option<(Site, bool)>,
+    /// What the task serves, if it runs.
+    open: Option<OpenConsole>,
 }
 
-/// Settings that have been checked.
 #[derive(PartialEq)]
-struct Site {
+struct OpenConsole {
+    site: Website,
+    has_sso: bool,
+}
+
+/// Where the console is served, according to settings that have been checked.
+#[derive(PartialEq)]
+struct Website {
+    /// The host name in the console's URL.
     name: String,
     origin: String,
     listen: SocketAddr,
@@ -52,20 +65,30 @@ fn failed(error: impl ToString) -> Message {
     Message::new(error.to_string())
 }
 
-fn site(settings: &Settings, folder: &Path) -> Result<Site> {
+/// Checks the settings, and chooses the address to listen on if they name none.
+fn website_of(settings: &Settings, folder: &Path) -> Result<Website> {
     let url = cfgstore_oidc::protected_url(&settings.url).map_err(failed)?;
-    let (origin, has_tls) = (url.origin().ascii_serialization(), settings.files.is_some());
+    let origin = url.origin().ascii_serialization();
     let name = url.host_str().unwrap_or_default().to_owned();
+    let has_tls = settings.files.is_some();
+
     let address = Address {
         host: name.trim_matches(['[', ']']).to_owned(),
         client_port: url.port_or_known_default().unwrap_or_default(),
         ..Address::default()
     };
-    let listen = settings.listen.unwrap_or_else(|| match url.scheme() {
-        "https" if !has_tls => (Ipv4Addr::LOCALHOST, PORT_FOR_PROXY).into(),
-        _ if name == "localhost" => (Ipv4Addr::LOCALHOST, address.client_port).into(),
-        _ => address.to_bind_again(folder)[0],
-    });
+    let is_behind_proxy = url.scheme() == "https" && !has_tls;
+    let listen: SocketAddr = if let Some(chosen) = settings.listen {
+        chosen
+    } else if is_behind_proxy {
+        (Ipv4Addr::LOCALHOST, PORT_FOR_PROXY).into()
+    } else if name == "localhost" {
+        (Ipv4Addr::LOCALHOST, address.client_port).into()
+    } else {
+        let [for_clients, _for_peers] = address.to_bind_again(folder);
+        for_clients
+    };
+
     if url.as_str() != format!("{origin}/") || listen.port() == 0 {
         return Err(cause!("the console needs a fixed port, and a URL without a path")
             .hint("give it a host name or a port of its own"));
@@ -74,7 +97,7 @@ fn site(settings: &Settings, folder: &Path) -> Result<Site> {
         let hint = "use 127.0.0.1, or add --allow-plain-text if that network is private";
         return Err(cause!("{listen} would receive passwords in plain text").hint(hint));
     }
-    Ok(Site {
+    Ok(Website {
         name,
         origin,
         listen,
@@ -92,8 +115,8 @@ async fn bind(address: SocketAddr) -> Result<TcpListener> {
     })
 }
 
-/// Fails unless people can log in at this host.
-fn member(running: &Running) -> Result<(&cfgstore_server::Host, &Context)> {
+/// Returns the running member, or fails unless people can log in there.
+fn member_with_logins(running: &Running) -> Result<(&cfgstore_server::Host, &Context)> {
     let Running::Member(server) = running else {
         return Err(cause!("an application host cannot serve the console").hint("enable it on a member"));
     };
@@ -101,27 +124,42 @@ fn member(running: &Running) -> Result<(&cfgstore_server::Host, &Context)> {
         .host()
         .zip(server.context())
         .ok_or("the server has stopped")?;
-    let hint = match ctx.config.peer_urls.is_empty() {
-        _ if matches!(ctx.config.auth.tokens, TokenKind::Disabled) => "remove the empty --auth-token",
-        _ if member.is_auth_enabled() => return Ok((member, ctx)),
-        // Unlike `auth enable`, this does not lock out the host's programs.
-        true => ctx.unless_data_is_lost(
+
+    let has_tokens = !matches!(ctx.config.auth.tokens, TokenKind::Disabled);
+    if has_tokens && member.is_auth_enabled() {
+        return Ok((member, ctx));
+    }
+    let hint = if !has_tokens {
+        "remove the empty --auth-token"
+    } else if ctx.config.peer_urls.is_empty() {
+        // Unlike `auth enable`, this command does not lock out a single host's programs.
+        ctx.unless_data_is_lost(
             "run `sudo cfgctl cluster create --address 127.0.0.1`, with this host's own address if others will join",
-        ),
-        false => "run `sudo cfgctl auth init`",
+        )
+    } else {
+        "run `sudo cfgctl auth init`"
     };
     Err(cause!("nobody can log in, because authentication is off").hint(hint))
 }
 
-/// Returns the settings, and what is wrong with the certificate.
-fn load(folder: &Path) -> Result<Option<(Settings, Option<String>)>> {
+struct SavedConsole {
+    settings: Settings,
+    /// What is wrong with the certificate. The console is served nevertheless.
+    certificate_flaw: Option<String>,
+}
+
+/// Reads the console's folder, or returns `None` if the console is not enabled. This blocks.
+fn load(folder: &Path) -> Result<Option<SavedConsole>> {
     let settings: Settings = match fs::read(folder.join(SETTINGS)) {
         Err(error) if error.kind() == NotFound => return Ok(None),
         read => read
             .and_then(|json| Ok(serde_json::from_slice(&json)?))
             .map_err(|error| cause!("cannot read {}/{SETTINGS}: {error}", folder.display()))?,
     };
-    let (files, site) = (KeyFiles::named(folder, "tls"), site(&settings, folder)?);
+    let site = website_of(&settings, folder)?;
+
+    // Record that this machine has the address, so that the console never moves to all interfaces if it is late at a
+    // boot.
     if !site.listen.ip().is_unspecified() {
         let address = Address {
             host: site.listen.ip().to_string(),
@@ -129,25 +167,34 @@ fn load(folder: &Path) -> Result<Option<(Settings, Option<String>)>> {
         };
         address.track_absence(folder);
     }
-    let pem = [&files.cert_file, &files.key_file].map(|it| fs::read_to_string(it).unwrap_or_default());
+
+    let files = KeyFiles::named(folder, "tls");
+    let pem = [&files.cert_file, &files.key_file].map(|file| fs::read_to_string(file).unwrap_or_default());
     let checked = files.check_for_browsers(&pem, &site.name);
     let flaw = checked.unwrap_or_else(|error| Some(error.to_string()));
-    Ok(Some((settings, flaw.filter(|_| site.has_tls))))
+    let certificate_flaw = if site.has_tls { flaw } else { None };
+    Ok(Some(SavedConsole {
+        settings,
+        certificate_flaw,
+    }))
 }
 
+/// Writes the console's folder, or removes it if there is no request to enable the console. This blocks.
 fn save(folder: &Path, request: Option<Enable>) -> std::io::Result<()> {
     let Some(Enable { settings, pem, .. }) = request else {
-        return if folder.exists() {
-            fs::remove_dir_all(folder)
-        } else {
-            Ok(())
-        };
+        if folder.exists() {
+            fs::remove_dir_all(folder)?;
+        }
+        return Ok(());
     };
-    let (files, json) = (KeyFiles::named(folder, "tls"), json!(settings).to_string());
+
+    let files = KeyFiles::named(folder, "tls");
+    let json = json!(settings).to_string();
     let paths = [files.cert_file, files.key_file, folder.join(SETTINGS)];
-    let all = paths.iter().zip(pem.iter().chain([&json]));
+    let contents = paths.iter().zip(pem.iter().chain([&json]));
     cfgstore_os::create_dirs(folder, 0o700)?;
-    cfgstore_os::write_files(all.map(|(path, text)| (&**path, text.as_bytes(), 0o600))).map_err(|it| it.1)
+    cfgstore_os::write_files(contents.map(|(path, text)| (&**path, text.as_bytes(), 0o600)))
+        .map_err(|(_path, error)| error)
 }
 
 impl Serving {
@@ -159,14 +206,21 @@ impl Serving {
     /// Serves as much as the saved settings allow, and reports the rest in the log and the status.
     async fn refresh(&mut self, host: &Host, running: &Running) -> Result<()> {
         let mut command = "sudo cfgctl console enable URL …".to_owned();
-        let result = self.follow(host, running, &mut command).await;
-        let url = self.open.as_ref().map(|it| it.0.origin.clone());
+        let result = self.follow_settings(host, running, &mut command).await;
+        let url = self.open.as_ref().map(|open| open.site.origin.clone());
         host.supervisor.console_url.send_replace(url);
-        let problem = result.clone().err().map(|it| match it.hint.is_empty() {
-            true => (it.cause, format!("run `{command}`")),
-            false => (it.cause, it.hint),
+
+        // A problem without a remedy of its own is solved by enabling the console again.
+        let problem = result.clone().err().map(|message| {
+            let remedy = if message.hint.is_empty() {
+                format!("run `{command}`")
+            } else {
+                message.hint
+            };
+            (message.cause, remedy)
         });
-        if host.supervisor.console.send_replace(problem.clone()) != problem
+        let former_problem = host.supervisor.console.send_replace(problem.clone());
+        if problem != former_problem
             && let Some((reason, remedy)) = problem
         {
             tracing::warn!(target: LOG, reason, remedy, "the console needs attention");
@@ -174,75 +228,111 @@ impl Serving {
         result
     }
 
-    async fn follow(&mut self, host: &Host, running: &Running, command: &mut String) -> Result<()> {
+    /// Opens, reopens or closes the console as its folder says. `command` gets the command line that enabled it.
+    async fn follow_settings(&mut self, host: &Host, running: &Running, command: &mut String) -> Result<()> {
         let folder = host.data_dir.join(CONSOLE);
-        let files = KeyFiles::named(&folder, "tls");
-        let Some((settings, flaw)) = spawn_blocking(move || load(&folder)).await.map_err(failed)?? else {
+        let loaded_folder = folder.clone();
+        let Some(saved) = spawn_blocking(move || load(&loaded_folder))
+            .await
+            .map_err(failed)??
+        else {
             self.close().await;
-            let is_unused = host.flags.oidc.is_set() && running.listening("console").is_empty();
-            return if is_unused {
-                Err(cause!("single sign-on is set up, but the console is off"))
-            } else {
-                Ok(())
-            };
+            if host.flags.oidc.is_set() && running.listening("console").is_empty() {
+                return Err(cause!("single sign-on is set up, but the console is off"));
+            }
+            return Ok(());
         };
-        command.clone_from(&settings.command);
-        let (member, site) = (member(running)?.0, site(&settings, &host.data_dir.join(CONSOLE))?);
-        let mut wanted = (site, host.flags.oidc.is_set());
+        command.clone_from(&saved.settings.command);
+        let (member, _) = member_with_logins(running)?;
+        let mut wanted = OpenConsole {
+            site: website_of(&saved.settings, &folder)?,
+            has_sso: host.flags.oidc.is_set(),
+        };
+
+        // Passwords work even if single sign-on does not, so the console then opens without it.
         let is_open = self.open.as_ref() == Some(&wanted);
-        // Passwords work even if single sign-on does not.
         let mut sso = if is_open { Ok(None) } else { host.flags.oidc.read() };
-        wanted.1 &= sso.is_ok();
+        wanted.has_sso &= sso.is_ok();
         if self.open.as_ref() != Some(&wanted) {
-            self.close().await;
-            let (site, page) = (&wanted.0, Arc::new(Page::load().map_err(failed)?));
-            let tls = ServerSettings {
-                identity: Some(files),
-                protocol: member.config().client_tls.settings.protocol.clone(),
-                ..ServerSettings::default()
-            };
-            let tls = site.has_tls.then(|| ServerTls::start("console", tls));
-            let socket = member.adopt(bind(site.listen).await?, tls.transpose().map_err(failed)?);
-            let transport = match site.has_tls {
-                true => Transport::Tls,
-                false => Transport::Loopback {
-                    other_hosts: vec![site.name.clone(), site.listen.ip().to_string()],
-                    public_origin: Some(site.origin.clone()),
-                },
-            };
-            let sso = sso.as_mut().ok().and_then(Option::take).map(Arc::new);
-            self.task
-                .spawn(serve(socket, member.clone(), page, transport, sso));
-            self.open = Some(wanted);
+            let usable_sso = sso.as_mut().ok().and_then(Option::take);
+            self.reopen(member, &folder, wanted, usable_sso).await?;
         }
+
         sso.map_err(|error| failed(error).hint("correct that flag of cfgstored, or its file"))?;
-        flaw.map_or(Ok(()), |flaw| Err(failed(flaw)))
+        saved.certificate_flaw.map_or(Ok(()), |flaw| Err(failed(flaw)))
     }
 
+    async fn reopen(
+        &mut self,
+        member: &cfgstore_server::Host,
+        folder: &Path,
+        wanted: OpenConsole,
+        sso: Option<SingleSignOn>,
+    ) -> Result<()> {
+        self.close().await;
+        let site = &wanted.site;
+        let page = Arc::new(Page::load().map_err(failed)?);
+
+        // If both the port and the certificate fail, the port's error is reported.
+        let tls_settings = ServerSettings {
+            identity: Some(KeyFiles::named(folder, "tls")),
+            protocol: member.config().client_tls.settings.protocol.clone(),
+            ..ServerSettings::default()
+        };
+        let tls = site.has_tls.then(|| ServerTls::start("console", tls_settings));
+        let listener = bind(site.listen).await?;
+        let socket = member.adopt(listener, tls.transpose().map_err(failed)?);
+
+        let transport = if site.has_tls {
+            Transport::Tls
+        } else {
+            Transport::Loopback {
+                other_hosts: vec![site.name.clone(), site.listen.ip().to_string()],
+                public_origin: Some(site.origin.clone()),
+            }
+        };
+        self.task
+            .spawn(serve(socket, member.clone(), page, transport, sso.map(Arc::new)));
+        self.open = Some(wanted);
+        Ok(())
+    }
+
+    /// Fails unless the console could open as requested, and says who could log in to it. It changes nothing.
     async fn check(&self, host: &Host, running: &Running, request: &Enable) -> Result<Enabled> {
-        let site = site(&request.settings, &host.data_dir.join(CONSOLE))?;
+        let folder = host.data_dir.join(CONSOLE);
+        let site = website_of(&request.settings, &folder)?;
         if let Some(files) = &request.settings.files {
             let [cert_file, key_file] = files.clone().map(Into::into);
             let checked = KeyFiles { cert_file, key_file }.check_for_browsers(&request.pem, &site.name);
             checked.map_err(failed)?;
         }
         Page::load().map_err(failed)?;
-        let state = member(running)?.1.member.state();
+        let (_, ctx) = member_with_logins(running)?;
+        let state = ctx.member.state();
+
         // If the console has this port itself, only the IP address can be tried.
-        let is_held = self
-            .open
-            .iter()
-            .any(|it| it.0.listen.port() == site.listen.port());
-        bind(if is_held {
+        let holds_port =
+            (self.open.as_ref()).is_some_and(|open| open.site.listen.port() == site.listen.port());
+        let trial_address = if holds_port {
             (site.listen.ip(), 0).into()
         } else {
             site.listen
-        })
-        .await?;
-        let people = || state.auth().users().filter(|it| it.1.password_hash.is_some());
-        let administrators = Vec::from_iter(people().filter(|it| it.1.has_role(ROOT)).map(|it| it.0.into()));
-        // The renewal of a certificate must not bring back an administrator whom the team has deleted.
-        let is_in_use = host.data_dir.join(CONSOLE).exists() && people().count() > 0;
+        };
+        bind(trial_address).await?;
+
+        let people = || {
+            state
+                .auth()
+                .users()
+                .filter(|(_, user)| user.password_hash.is_some())
+        };
+        let administrators: Vec<String> = people()
+            .filter(|(_, user)| user.has_role(ROOT))
+            .map(|(name, _)| name.into())
+            .collect();
+        // The command is repeated to renew a certificate, which must not bring back an administrator whom the team has
+        // deleted.
+        let is_in_use = folder.exists() && people().count() > 0;
         Ok(Enabled {
             listen: site.listen,
             needs_administrator: administrators.is_empty() && !host.flags.oidc.is_set() && !is_in_use,
@@ -263,6 +353,7 @@ pub(super) async fn maintain(host: &Host, running: &Running) -> Infallible {
     loop {
         let is_well = host.console.lock().await.refresh(host, running).await.is_ok();
         refreshes.mark_unchanged();
+        // A console that is off needs no checks until a command has refreshed it.
         if is_well && host.console.lock().await.open.is_none() {
             let _ = refreshes.changed().await;
         }
@@ -275,26 +366,30 @@ pub(super) async fn close(host: &Host) {
     host.console.lock().await.close().await;
 }
 
-/// Enables the console, or disables it and names a console that flags keep open.
+/// Enables the console as requested, or disables it if there is no request. The answer then names any console that
+/// flags keep open.
 pub(super) async fn change(
     host: &Host,
     running: &Running,
     request: Option<Enable>,
 ) -> cfgstore_client::Result<Value> {
-    let refused = |message| Error::new(ErrorKind::InvalidArgument, message);
-    let (mut serving, of_flags) = (host.console.lock().await, running.listening("console").first());
-    let mut answer = json!({ "enabled": of_flags.is_some(), "url": of_flags });
+    let mut serving = host.console.lock().await;
+    let url_of_flags = running.listening("console").first();
+    let mut answer = json!({ "enabled": url_of_flags.is_some(), "url": url_of_flags });
     if let Some(request) = &request {
-        answer = json!(serving.check(host, running, request).await.map_err(refused)?);
+        answer = json!(serving.check(host, running, request).await.map_err(invalid)?);
         if request.dry_run {
             return Ok(answer);
         }
     }
-    let (folder, enables) = (host.data_dir.join(CONSOLE), request.is_some());
+
+    let folder = host.data_dir.join(CONSOLE);
+    let enables = request.is_some();
     let saved = async { spawn_blocking(move || save(&folder, request)).await? }.await;
-    saved.map_err(|error| refused(cause!("cannot save the console's settings: {error}")))?;
+    saved.map_err(|error| invalid(cause!("cannot save the console's settings: {error}")))?;
+
     match serving.refresh(host, running).await {
-        Err(problem) if enables && serving.open.is_none() => return Err(refused(problem)),
+        Err(problem) if enables && serving.open.is_none() => return Err(invalid(problem)),
         Err(problem) if enables => answer["warning"] = problem.to_string().into(),
         _ => {}
     }

@@ -1,35 +1,54 @@
-//! Makes this machine match a token: its cluster, the members' addresses, its role and its rights.
+//! Makes this machine match a join token: its cluster, the members' addresses, its role and its rights.
+//!
+//! The token comes from `cfgctl join`, or from the server's environment, in which case the machine *joins by itself*.
+//! The role is that of a member, which replicates the store, or of an application host, which only runs an agent. A
+//! [`Node`] is the machine's own record of its identity in a cluster.
+//!
+//! A machine that the token's cluster does not know *enrolls* with a new identity, and one that it knows *updates* its
+//! identity. Both are prepared while the old server still runs, and return the [`Commit`] that switches to the new
+//! files.
 
-use cfgstore_client::{Error, ErrorKind, Result, cause};
+use std::path::Path;
+use std::sync::Arc;
+
+use cfgstore_client::{ErrorKind, Result};
 use cfgstore_common::listed;
 use cfgstore_common::namespace::{CHANGE_PREFIX, JOBS, is_reserved};
 use cfgstore_join::enroll::{self, Cluster};
 use cfgstore_join::local::{Changed, Join, close_console};
 use cfgstore_join::{Address, Folder, Kind, Node, Token, check_name, dial, pb};
 use cfgstore_os::data_dir::{self, Replace, Stage};
-use cfgstore_server::{host_name, needs_of_programs};
+use cfgstore_server::{Context, host_name, needs_of_programs};
 use cfgstore_store::{Range, Record, State};
 
-use super::automatic::token_of_environment;
-use super::commands::{Commit, check_clients, invalid, refused};
+use super::automatic::id_of_environment_token;
+use super::commands::{Commit, check_clients};
 use super::settings::Settings;
+use super::wording::{JoinRefusal, JoinWarning, invalid, refused};
 use super::{Host, Running};
 
-/// Names what joining would set aside. The host registers its services again, and its local access rules keep their roles
-/// through the token.
+/// Names the kinds of data in a host's own store that joining would set aside, or returns `None` if it has none.
+///
+/// Its services do not count, because the host registers them again. Nor do roles, because its local access rules get
+/// theirs through the token.
 pub(super) fn own_content(state: &State) -> Option<String> {
-    let all = Range {
+    let all_keys = Range {
         key: "\0".into(),
         range_end: "\0".into(),
         ..Range::default()
     };
+    let records = state
+        .range(&all_keys)
+        .map(|found| found.records)
+        .unwrap_or_default();
+
     let services = cfgstore_client::services::PREFIX.as_bytes();
-    let is_own = |it: &Record| !(is_reserved(it.key()) || it.lease() != 0 && it.key().starts_with(services));
-    let records = state.range(&all).map(|it| it.records).unwrap_or_default();
-    let has_prefix = |prefix: &[u8]| records.iter().any(|it| it.key().starts_with(prefix));
-    let is_job = |it: &Record| it.key().windows(JOBS.len()).any(|part| part == JOBS);
+    let is_service = |record: &Record| record.lease() != 0 && record.key().starts_with(services);
+    let is_ordinary = |record: &Record| !is_reserved(record.key()) && !is_service(record);
+    let is_job = |record: &Record| record.key().windows(JOBS.len()).any(|part| part == JOBS);
+    let has_prefix = |prefix: &[u8]| records.iter().any(|record| record.key().starts_with(prefix));
     let kinds = [
-        ("keys", records.iter().any(is_own)),
+        ("keys", records.iter().any(is_ordinary)),
         ("schemas", state.schemas().next().is_some()),
         ("protection", has_prefix(b"/_cfgstore/protect/")),
         ("change sets", has_prefix(CHANGE_PREFIX)),
@@ -37,21 +56,33 @@ pub(super) fn own_content(state: &State) -> Option<String> {
         ("notification rules", state.notifications().next().is_some()),
         ("users", state.auth().users().next().is_some()),
     ];
-    let found = Vec::from_iter(kinds.iter().filter(|it| it.1).map(|it| it.0));
-    (!found.is_empty()).then(|| found.join(", "))
+
+    let present = kinds.into_iter().filter(|(_, is_present)| *is_present);
+    let names = Vec::from_iter(present.map(|(name, _)| name));
+    if names.is_empty() {
+        return None;
+    }
+    Some(names.join(", "))
 }
 
-/// How the cluster of a token relates to a machine that has joined.
-pub(super) struct Relation {
-    /// A restored copy is another cluster too, as long as the machine's own one still works.
+/// How the cluster of a token relates to a machine that has joined some cluster before.
+pub(super) struct ClusterRelation {
+    /// Whether it is another cluster than the machine's own. A restored copy is, as long as the original still works.
     pub is_foreign: bool,
     /// The cluster's record of the machine, or why it has none.
     record: Result<pb::Enrolled>,
 }
 
-pub(super) async fn relation(folder: &Folder, node: &Node, cluster: &Cluster) -> Result<Relation> {
+impl ClusterRelation {
+    /// Returns whether the cluster has the machine's CA, and so is its own cluster or a restored copy of that.
+    fn is_related(&self) -> bool {
+        self.record.as_ref().err().is_none_or(enroll::is_unregistered)
+    }
+}
+
+pub(super) async fn relation(folder: &Folder, node: &Node, cluster: &Cluster) -> Result<ClusterRelation> {
     if !cluster.has_issued(folder).await? {
-        return Ok(Relation {
+        return Ok(ClusterRelation {
             is_foreign: true,
             record: Err(refused("it has another CA")),
         });
@@ -60,21 +91,25 @@ pub(super) async fn relation(folder: &Folder, node: &Node, cluster: &Cluster) ->
         Err(error) if !enroll::is_unregistered(&error) => return Err(error),
         record => record,
     };
-    let id = record.as_ref().map_or(0, |it| it.cluster_id);
-    let is_foreign = id != node.cluster_id
+
+    let cluster_id = record.as_ref().map_or(0, |record| record.cluster_id);
+    let is_foreign = cluster_id != node.cluster_id
         && enroll::working_cluster(folder, &node.endpoints())
             .await
-            .is_some_and(|own| own != id);
-    Ok(Relation { is_foreign, record })
+            .is_some_and(|own_id| own_id != cluster_id);
+    Ok(ClusterRelation { is_foreign, record })
 }
 
+/// One attempt to follow a token.
 struct Joining<'a> {
     host: &'a Host,
+    /// The server that got the command, or `None` if the host joins by itself.
     running: Option<&'a Running>,
     request: Join,
     token: Token,
+    /// The token's cluster.
     cluster: Cluster,
-    /// A command overrules the token that the server was started with.
+    /// The id of the token that the server was started with. It is recorded as handled, so that a command overrules it.
     environment_token: String,
 }
 
@@ -90,138 +125,145 @@ pub(super) async fn prepare(
     host.flags.check_for_joining().map_err(refused)?;
     let joining = Joining {
         cluster: enroll::discover(&token).await?,
-        environment_token: token_of_environment()
-            .ok()
-            .flatten()
-            .map(|it| it.id())
-            .unwrap_or_default(),
+        environment_token: id_of_environment_token().unwrap_or_default(),
         host,
         running,
         request,
         token,
     };
-    let Some(node) = host.node()? else {
-        return joining.enroll_with_keys(None).await.map(Some);
-    };
-    let Relation { is_foreign, record } = joining.relation(&node).await?;
-    let working = running
-        .and_then(Running::context)
-        .filter(|it| it.member.is_current());
-    // The members of a cluster that a restore has replaced may all leave it.
-    let is_related = record.as_ref().err().is_none_or(enroll::is_unregistered);
-    let is_needed = !is_related && working.is_some_and(|it| it.member.members().len() > 1);
-    if is_foreign && (is_needed || !joining.request.set_aside) {
-        let message = cause!(
-            "the token is for another cluster ({}) than this host's ({})",
-            joining.cluster.endpoints().join(", "),
-            node.endpoints().join(", ")
-        );
-        let step = if is_needed {
-            "first run `cfgctl leave`"
-        } else {
-            "add --set-aside"
-        };
-        return Err(invalid(message.hint(format!("to move this host there, {step}"))));
-    }
-    let mut is_renamed = joining
-        .request
-        .name
-        .as_ref()
-        .is_some_and(|it| !it.eq_ignore_ascii_case(&node.name));
-    if is_renamed && record.is_ok() && working.is_some() {
-        changed
-            .warnings
-            .push("a member keeps its name; to change that, first run `cfgctl leave`".to_owned());
-        is_renamed = false;
-    }
-    if is_foreign && !node.is_superseded || is_renamed && record.is_ok() {
-        changed.warnings.push(format!(
-            "the cluster at {} still lists {1}; unless this machine is a copy of that one, run `cfgctl cluster remove {1}` there",
-            node.endpoints().join(", "),
-            node.name
-        ));
-    }
-    match record {
-        Ok(record) if !is_renamed => match joining.update(node.clone(), record, changed).await {
-            // This disk may be a copy, whose new token must not change the original. An unused identity is forgotten.
-            Err(error) if running.is_none() && error.kind == ErrorKind::Conflict => {
-                joining.enroll(None).await.map(Some)
-            }
-            // The leader deletes the record of a removed member a little later, which may be just now.
-            Err(error)
-                if running.is_some()
-                    && enroll::is_unregistered(&error)
-                    && enroll::check(&host.folder(), joining.cluster.endpoints())
-                        .await
-                        .is_err_and(|it| enroll::is_unregistered(&it)) =>
-            {
-                joining
-                    .enroll(Some(&node).filter(|it| !it.is_ephemeral))
-                    .await
-                    .map(Some)
-            }
-            result => result,
-        },
-        Err(error) if running.is_none() && !host.may_return(&node, error.kind) => Err(error),
-        _ if joining.request.keep_rights => Err(invalid(
-            cause!("the cluster does not know this host, so it has no rights to keep")
-                .hint("omit --keep-rights, and use a token with the --prefix and --env that it needs"),
-        )),
-        _ if is_related => joining
-            .enroll_with_keys(Some(&node).filter(|it| !it.is_ephemeral))
-            .await
-            .map(Some),
-        _ => {
-            let (commit, dir) = (joining.enroll(None).await?, host.data_dir.clone());
-            Ok(Some(Box::new(move || commit().map(|()| close_console(&dir)))))
-        }
+    match host.node()? {
+        None => joining.enroll_with_keys(None).await.map(Some),
+        Some(node) => joining.join_again(node, changed).await,
     }
 }
 
 impl Joining<'_> {
-    /// Members that have swapped their addresses fail each other's checks, as those of another cluster would.
-    async fn relation(&self, node: &Node) -> Result<Relation> {
-        let folder = self.host.folder();
-        let found = relation(&folder, node, &self.cluster).await;
-        let is_cut_off = self
-            .running
-            .and_then(Running::context)
-            .is_some_and(|it| !it.member.is_current());
-        // A member that has moved can still win an election, although the others cannot pass a call on to it.
-        let has_moved = || node.address.as_ref().is_some_and(|it| !it.is_local());
-        match found {
-            found if node.kind != Kind::Member || self.request.set_aside || !folder.trusts(&self.token) => {
-                return found;
-            }
-            Err(error) if error.kind == ErrorKind::Tls => {}
-            found if !is_cut_off && !has_moved() => return found,
-            Ok(Relation {
-                is_foreign: true,
-                record: Err(error),
-            }) if !enroll::is_unregistered(&error) => {}
-            found => return found.map_err(|it| it.with_hint(enroll::MAJORITY_HAS_MOVED)),
-        }
-        let message = cause!(
-            "the token is for this cluster, but no majority answers at {}",
-            self.cluster.endpoints().join(", ")
-        );
-        Err(Error::new(
-            ErrorKind::Unavailable,
-            message.hint(enroll::MAJORITY_HAS_MOVED),
-        ))
+    fn joins_by_itself(&self) -> bool {
+        self.running.is_none()
     }
 
-    /// Returns where a member is to listen.
+    /// Returns the member that runs on this machine, if there is one.
+    fn running_member(&self) -> Option<&Arc<Context>> {
+        self.running.and_then(Running::context)
+    }
+
+    /// Follows the token on a machine that has an identity already.
+    async fn join_again(&self, node: Node, changed: &mut Changed) -> Result<Option<Commit>> {
+        let relation = self.relation(&node).await?;
+        let is_related = relation.is_related();
+        let ClusterRelation { is_foreign, record } = relation;
+        let working_member = self.running_member().filter(|ctx| ctx.member.is_current());
+
+        // A working member must leave its cluster properly before it joins an unrelated one. The members of a cluster
+        // that a restore has replaced may all just move to the restored one.
+        let must_leave = !is_related && working_member.is_some_and(|ctx| ctx.member.members().len() > 1);
+        if is_foreign && (must_leave || !self.request.set_aside) {
+            let endpoints = self.cluster.endpoints();
+            return Err(JoinRefusal::OtherCluster {
+                endpoints,
+                node: &node,
+                must_leave,
+            }
+            .into());
+        }
+
+        // Another name needs a new identity, which a working member cannot get.
+        let mut is_renamed =
+            (self.request.name.as_ref()).is_some_and(|name| !name.eq_ignore_ascii_case(&node.name));
+        if is_renamed && record.is_ok() && working_member.is_some() {
+            changed.warnings.push(JoinWarning::MemberKeepsName.to_string());
+            is_renamed = false;
+        }
+        if (is_foreign && !node.is_superseded) || (is_renamed && record.is_ok()) {
+            changed
+                .warnings
+                .push(JoinWarning::StillListed { node: &node }.to_string());
+        }
+
+        match record {
+            Ok(record) if !is_renamed => return self.update_or_enroll(&node, record, changed).await,
+            Err(error) if self.joins_by_itself() && !self.host.may_return(&node, error.kind) => {
+                return Err(error);
+            }
+            _ => {}
+        }
+
+        // The machine needs a new identity.
+        if self.request.keep_rights {
+            return Err(JoinRefusal::NoRightsToKeep.into());
+        }
+        if is_related {
+            return self.enroll_with_keys(if_permanent(&node)).await.map(Some);
+        }
+        let commit = self.enroll(None).await?;
+        let dir = self.host.data_dir.clone();
+        Ok(Some(Box::new(move || commit().map(|()| close_console(&dir)))))
+    }
+
+    /// Updates the identity that the cluster knows, or enrolls if that identity turns out to be unusable.
+    async fn update_or_enroll(
+        &self,
+        node: &Node,
+        record: pb::Enrolled,
+        changed: &mut Changed,
+    ) -> Result<Option<Commit>> {
+        let error = match self.update(node.clone(), record, changed).await {
+            Ok(commit) => return Ok(commit),
+            Err(error) => error,
+        };
+
+        // This disk may be a copy, whose new token must not change the original. An unused identity is forgotten.
+        if self.joins_by_itself() && error.kind == ErrorKind::Conflict {
+            return self.enroll(None).await.map(Some);
+        }
+        // The leader deletes the record of a removed member a little later, which may be just now.
+        if !self.joins_by_itself() && enroll::is_unregistered(&error) {
+            let record = enroll::check(&self.host.folder(), self.cluster.endpoints()).await;
+            if record.as_ref().is_err_and(enroll::is_unregistered) {
+                return self.enroll(if_permanent(node)).await.map(Some);
+            }
+        }
+        Err(error)
+    }
+
+    /// Like [`relation`], but recognises a member's own cluster even if that has lost its majority through new
+    /// addresses. Members that have swapped their addresses fail each other's checks, as those of another cluster
+    /// would.
+    async fn relation(&self, node: &Node) -> Result<ClusterRelation> {
+        let folder = self.host.folder();
+        let found = relation(&folder, node, &self.cluster).await;
+        let is_cut_off = self.running_member().is_some_and(|ctx| !ctx.member.is_current());
+        if node.kind != Kind::Member || self.request.set_aside || !folder.trusts(&self.token) {
+            return found;
+        }
+
+        // From here on, this is a member with a token from its own CA.
+        let endpoints = self.cluster.endpoints();
+        if found.as_ref().is_err_and(|error| error.kind == ErrorKind::Tls) {
+            return Err(JoinRefusal::NoMajority { endpoints }.into());
+        }
+        // A member that has moved can still win an election, although the others cannot pass a call on to it.
+        let has_moved = || node.address.as_ref().is_some_and(|address| !address.is_local());
+        if !is_cut_off && !has_moved() {
+            return found;
+        }
+        let relation = found.map_err(|error| error.with_hint(enroll::MAJORITY_HAS_MOVED))?;
+        if relation.is_foreign && !relation.is_related() {
+            return Err(JoinRefusal::NoMajority { endpoints }.into());
+        }
+        Ok(relation)
+    }
+
+    /// Returns where a member is to listen, or `None` if the token is not for a member. What the request leaves open
+    /// comes from the `present` address, or else from this machine's connection to the cluster.
     fn address(&self, present: Option<&Address>) -> Result<Option<Address>> {
-        let mut address = self
-            .request
-            .address
-            .as_ref()
-            .or(present)
-            .cloned()
-            .unwrap_or_default();
+        let chosen = self.request.address.as_ref().or(present);
+        let mut address = chosen.cloned().unwrap_or_default();
         if address.host.is_empty() {
-            address.host = present.map_or_else(|| self.cluster.own_ip.to_string(), |it| it.host.clone());
+            address.host = match present {
+                Some(present) => present.host.clone(),
+                None => self.cluster.own_ip.to_string(),
+            };
         }
         address.check()?;
         Ok((self.token.kind == Kind::Member).then_some(address))
@@ -230,124 +272,114 @@ impl Joining<'_> {
     /// Fails unless the server could start as `wish`. Returns whether its ports are free, so that members can check them.
     async fn check(&self, wish: &Node) -> Result<bool> {
         if let (Kind::Host, Some(flag)) = (wish.kind, self.host.flags.listener_of_members()) {
-            return Err(refused(format!(
-                "an application host cannot serve {flag}; start cfgstored without it, or use a token from `cfgctl token create member`"
-            )));
+            return Err(JoinRefusal::FlagOfMembers { flag }.into());
         }
-        self.running.map(check_clients).transpose()?;
+        if let Some(running) = self.running {
+            check_clients(running)?;
+        }
         check_name(&wish.name)?;
         // The cluster changes first, and would keep a role or rights that this machine cannot record.
         data_dir::check_room(&self.host.data_dir)?;
         self.host.settings(Some(wish)).map_err(refused)?;
-        let Some((held, wanted)) = self
-            .host
-            .node()?
-            .and_then(|it| it.address)
-            .zip(wish.address.as_ref())
-        else {
+
+        // The running member may itself hold the wanted ports.
+        let held = self.host.node()?.and_then(|node| node.address);
+        let (Some(held), Some(wanted)) = (held, &wish.address) else {
             return Ok(true);
         };
         if held.ports() != wanted.ports() || enroll::bind(wanted).await.is_ok() {
             return Ok(true);
         }
         if held != *wanted && !wanted.is_local() && !wanted.is_forwarded_here().await {
-            return Err(invalid(
-                cause!("{} does not lead to this host", wanted.host).hint("correct --address"),
-            ));
+            return Err(JoinRefusal::ForeignAddress { host: &wanted.host }.into());
         }
         Ok(false)
     }
 
     /// Registers a new identity, by default with the name and address of the `previous` one.
     async fn enroll(&self, previous: Option<&Node>) -> Result<Commit> {
-        let ctx = self.running.and_then(Running::context);
-        let own_store = ctx
-            .filter(|it| !self.request.set_aside && it.config.node.is_none())
-            .cloned();
-        let unused = own_store.clone();
-        let environments = own_store
-            .iter()
-            .map(|it| listed(it.member.state().environments().map(ToString::to_string)));
-        let moving = String::from_iter(environments.filter(|it| !it.is_empty()).map(|names| format!(
-            ", with --skip-variables. Linked sites keep their values. To move {names}, run `cfgctl env export ENV -o FILE` before, \
-             and `cfgctl env import ENV FILE` on a member"
-        )));
-        let check_store = move || match own_store.as_ref().and_then(|it| own_content(&it.member.state())) {
-            None => Ok(()),
-            Some(content) => Err(refused(format!(
-                "this host's store has {content} of its own. To join without them, run `cfgctl join` with --set-aside. To copy \
-                 keys into the cluster, also run `cfgctl snapshot save own.db` before and `cfgctl migrate --from own.db --force` after{moving}"
-            ))),
+        let single_host = self.running_member().filter(|ctx| ctx.config.node.is_none());
+        let guarded_store = match single_host {
+            Some(ctx) if !self.request.set_aside => Some(GuardedStore::of(ctx)),
+            _ => None,
         };
-        check_store()?;
-        let wish = Node {
-            kind: self.token.kind,
-            name: self
-                .request
-                .name
-                .clone()
-                .or(previous.map(|it| it.name.clone()))
-                .unwrap_or_else(host_name),
-            address: self.address(
-                previous
-                    .and_then(|it| it.address.as_ref())
-                    .filter(|it| it.is_local()),
-            )?,
-            // An agent's settings need some member, and the response has the real ones.
-            members: vec![Address {
-                host: self.cluster.own_ip.to_string(),
-                ..Address::default()
-            }],
-            is_ephemeral: self.running.is_none() && self.token.kind == Kind::Host,
-            environment_token: self.environment_token.clone(),
-            ..Node::default()
-        };
+        if let Some(store) = &guarded_store {
+            store.check_empty()?;
+        }
+
+        let wish = self.new_identity(previous)?;
         let checks_ports = self.check(&wish).await?;
-        // A new machine has no working site to lose, and one that joins by itself must not stay as it is.
-        let node = self.host.node()?.filter(|_| self.running.is_some());
-        let present = node.map(|it| self.present(&it)).transpose()?.unwrap_or_default();
+        // The cluster is told what runs here, so that working sites keep their rights. But a new machine has no such
+        // site to lose, and one that joins by itself must not stay as it is.
+        let present = match self.host.node()? {
+            Some(node) if !self.joins_by_itself() => self.describe_programs(&node)?,
+            _ => pb::JoinRequest::default(),
+        };
         let staged = data_dir::stage(&self.host.data_dir, Stage::Join)?;
         self.cluster
             .join(&Folder::of_host(&staged), wish, checks_ports, &present)
             .await?;
-        let own_copies = ctx
-            .filter(|it| it.config.node.is_none())
-            .map(|it| it.config.paths());
+
+        let paths_of_single_host = single_host.map(|ctx| ctx.config.paths());
         Ok(Box::new(move || {
-            check_store()?;
-            for folder in own_copies.iter().flat_map(cfgstore_link_fallback::Folder::all) {
+            if let Some(store) = &guarded_store {
+                store.check_empty()?;
+            }
+            // The sites of a single host keep their saved values until the cluster has their environments.
+            for folder in paths_of_single_host
+                .iter()
+                .flat_map(cfgstore_link_fallback::Folder::all)
+            {
                 folder.bring_along().map_err(|error| {
                     refused(format!("cannot keep the values of the linked sites: {error}"))
                 })?;
             }
             data_dir::commit(&staged, Replace::Store)?;
-            // The log of a store that nobody has used has still reserved tens of megabytes.
-            if let Some(ctx) = unused
-                && ctx.member.state().revision() <= 1
-                && ctx.member.state().auth().roles().next().is_none()
-            {
-                data_dir::discard_store(&ctx.config.data_dir);
+            if let Some(store) = &guarded_store {
+                store.discard_if_unused();
             }
             Ok(())
         }))
     }
 
-    /// A restored cluster may lack the keys of its secrets, so a host that joins by itself brings its own. They end with
-    /// the first report that lacks their grant.
+    /// Returns the identity for which this machine asks the cluster.
+    fn new_identity(&self, previous: Option<&Node>) -> Result<Node> {
+        let chosen_name = self.request.name.as_ref().or(previous.map(|node| &node.name));
+        let name = chosen_name.cloned().unwrap_or_else(host_name);
+        let previous_address = previous.and_then(|node| node.address.as_ref());
+        Ok(Node {
+            kind: self.token.kind,
+            name,
+            address: self.address(previous_address.filter(|address| address.is_local()))?,
+            // This is a placeholder, because an agent's settings need some member. The response has the real ones.
+            members: vec![Address {
+                host: self.cluster.own_ip.to_string(),
+                ..Address::default()
+            }],
+            is_ephemeral: self.joins_by_itself() && self.token.kind == Kind::Host,
+            environment_token: self.environment_token.clone(),
+            ..Node::default()
+        })
+    }
+
+    /// Like [`Joining::enroll`], but a host that joins by itself brings along the keys of its secrets, which a restored
+    /// cluster may lack. It drops them with the first report from a member that lacks their grant.
     async fn enroll_with_keys(&self, previous: Option<&Node>) -> Result<Commit> {
-        let (commit, dir) = (self.enroll(previous).await?, &self.host.data_dir);
-        if self.running.is_none()
+        let commit = self.enroll(previous).await?;
+        let dir = &self.host.data_dir;
+        if self.joins_by_itself()
             && self.token.kind == Kind::Host
             && let Ok(keys) = std::fs::read(dir.join(data_dir::LAST_KEYS))
         {
             let staged = Stage::Join.path(dir).join(data_dir::LAST_KEYS);
-            cfgstore_os::replace_file(&staged, &keys, 0o600).map_err(|it| data_dir::Error(staged, it))?;
+            cfgstore_os::replace_file(&staged, &keys, 0o600)
+                .map_err(|error| data_dir::Error(staged, error))?;
         }
         Ok(commit)
     }
 
-    /// Describes what runs on this machine.
-    fn present(&self, node: &Node) -> Result<pb::JoinRequest> {
+    /// Returns the part of a request that describes what runs on this machine, and so which rights it needs.
+    fn describe_programs(&self, node: &Node) -> Result<pb::JoinRequest> {
         let needs = match self.host.settings(Some(node)).map_err(refused)? {
             Settings::Member(config, _) => needs_of_programs(&config.host),
             Settings::Agent(config, _) => needs_of_programs(&config.host),
@@ -361,80 +393,42 @@ impl Joining<'_> {
         })
     }
 
-    /// Changes the identity that the cluster knows.
+    /// Changes the identity that the cluster knows. `record` is what the cluster has of it.
     async fn update(
         &self,
         node: Node,
         record: pb::Enrolled,
         changed: &mut Changed,
     ) -> Result<Option<Commit>> {
-        let (folder, is_following) = (
-            self.host.folder(),
-            self.running.is_some_and(Running::is_following),
-        );
-        let mut wish = Node {
-            members: record.members.iter().cloned().map(Address::from).collect(),
-            environment_token: self.environment_token.clone(),
-            ..node.clone()
-        };
-        if !self.request.keep_rights {
-            (wish.kind, wish.address) = (self.token.kind, self.address(node.address.as_ref())?);
-            wish.is_ephemeral &= wish.kind == Kind::Host;
-        }
+        let folder = self.host.folder();
+        let is_following = self.running.is_some_and(Running::is_following);
+        let wish = self.updated_identity(&node, &record)?;
         self.check_lost_address(&node, &wish).await?;
         // It is easy to paste the wrong token, or to run one command on every machine.
-        if (node.kind, wish.kind) == (Kind::Member, Kind::Host)
-            && record.members.len() == 3
-            && !self.request.set_aside
-        {
-            return Err(invalid(
-                cause!("this token is for an application host, and without the member {} the cluster tolerates no failure", node.name)
-                    .hint("let another member join first, or add --set-aside"),
-            ));
+        let is_demoted = node.kind == Kind::Member && wish.kind == Kind::Host;
+        if is_demoted && record.members.len() == 3 && !self.request.set_aside {
+            return Err(JoinRefusal::MemberStillNeeded { name: &node.name }.into());
         }
+
         let keeps_role = wish.address == node.address;
+        let has_used_token = keeps_role && record.token_id == self.token.id();
         let mut enrolled = record.clone();
-        if !(self.request.keep_rights || keeps_role && record.token_id == self.token.id()) {
-            let (checks_ports, present) = (self.check(&wish).await?, self.present(&node)?);
-            let members = Node {
-                address: node.address.clone(),
-                ..wish.clone()
-            }
-            .others_first();
-            let asked = Node {
-                is_ephemeral: self.running.is_none(),
-                ..wish.clone()
-            };
-            match self
-                .cluster
-                .use_token(&folder, &asked, members, checks_ports, (&present, true))
-                .await
-            {
-                Err(error) if error.kind == ErrorKind::Unsupported => {
-                    let message = "the members are too old to change a host's role or rights; upgrade them, and repeat the command";
-                    if !keeps_role || self.running.is_none() {
-                        return Err(refused(message));
-                    }
-                    changed.warnings.push(message.to_owned());
-                }
-                Err(error) if error.kind == ErrorKind::NotFound && keeps_role => {
-                    changed.warnings.push(
-                        "the token was revoked or has expired, so this host keeps its rights".to_owned(),
-                    );
-                }
-                result => enrolled = result?,
-            }
+        if !self.request.keep_rights
+            && !has_used_token
+            && let Some(new_record) = self.use_token(&node, &wish, changed).await?
+        {
+            enrolled = new_record;
         }
-        let only_in = |a: &pb::Enrolled, b: &pb::Enrolled| {
-            Vec::from_iter(a.roles.iter().filter(|it| !b.roles.contains(it)).cloned())
-        };
-        (changed.granted, changed.revoked) = (only_in(&enrolled, &record), only_in(&record, &enrolled));
-        // Only a member that must start without its store gets the keychain.
+        changed.granted = roles_only_in(&enrolled, &record);
+        changed.revoked = roles_only_in(&record, &enrolled);
+
+        // A new role needs a new store. So does a member that must start without its own, and only that gets the
+        // keychain.
         if !keeps_role || !enrolled.keychain.is_empty() {
             let staged = data_dir::stage(&self.host.data_dir, Stage::New)?;
-            let next = Folder::of_host(&staged);
-            folder.copy_as_agent(node, &next)?;
-            next.save_enrolled(enrolled, wish)?;
+            let staged_folder = Folder::of_host(&staged);
+            folder.copy_as_agent(node, &staged_folder)?;
+            staged_folder.save_enrolled(enrolled, wish)?;
             let dir = self.host.data_dir.clone();
             return Ok(Some(Box::new(move || {
                 data_dir::commit(&staged, Replace::Store)?;
@@ -442,10 +436,14 @@ impl Joining<'_> {
                 Ok(())
             })));
         }
-        // A member keeps its own files current. An agent restarts, so that its mirror has the new rights on return.
-        let is_current =
-            is_following && enrolled.roles == record.roles && enrolled.cluster_id == node.cluster_id;
-        if node.kind == Kind::Member || is_current && wish.environment_token == node.environment_token {
+
+        // A member keeps its own files current. An agent restarts after any change, so that its mirror has the new
+        // rights when the command returns.
+        let is_unchanged = is_following
+            && enrolled.roles == record.roles
+            && enrolled.cluster_id == node.cluster_id
+            && wish.environment_token == node.environment_token;
+        if node.kind == Kind::Member || is_unchanged {
             return Ok(None);
         }
         Ok(Some(Box::new(move || {
@@ -453,39 +451,152 @@ impl Joining<'_> {
         })))
     }
 
-    /// A member that is cut off and lacks its address has either moved, or is the copy of one that still runs there.
+    /// Returns the machine's identity as the token and the request want it.
+    fn updated_identity(&self, node: &Node, record: &pb::Enrolled) -> Result<Node> {
+        let mut wish = Node {
+            members: record.members.iter().cloned().map(Address::from).collect(),
+            environment_token: self.environment_token.clone(),
+            ..node.clone()
+        };
+        if !self.request.keep_rights {
+            wish.kind = self.token.kind;
+            wish.address = self.address(node.address.as_ref())?;
+            wish.is_ephemeral &= wish.kind == Kind::Host;
+        }
+        Ok(wish)
+    }
+
+    /// Asks the cluster for the token's role and rights, and returns its new record of the machine. If the machine can
+    /// go on without them, a refusal becomes a warning, and the result is `None`.
+    async fn use_token(
+        &self,
+        node: &Node,
+        wish: &Node,
+        changed: &mut Changed,
+    ) -> Result<Option<pb::Enrolled>> {
+        let checks_ports = self.check(wish).await?;
+        let present = self.describe_programs(node)?;
+        let at_old_address = Node {
+            address: node.address.clone(),
+            ..wish.clone()
+        };
+        let members = at_old_address.others_first();
+        let asked = Node {
+            is_ephemeral: self.joins_by_itself(),
+            ..wish.clone()
+        };
+        let folder = self.host.folder();
+        let answer = (self.cluster)
+            .use_token(&folder, &asked, members, checks_ports, (&present, true))
+            .await;
+
+        let keeps_role = wish.address == node.address;
+        let warning = match answer {
+            Ok(enrolled) => return Ok(Some(enrolled)),
+            Err(error) if error.kind == ErrorKind::Unsupported => {
+                if !keeps_role || self.joins_by_itself() {
+                    return Err(JoinRefusal::MembersTooOld.into());
+                }
+                JoinWarning::MembersTooOld
+            }
+            Err(error) if error.kind == ErrorKind::NotFound && keeps_role => JoinWarning::TokenHasEnded,
+            Err(error) => return Err(error),
+        };
+        changed.warnings.push(warning.to_string());
+        Ok(None)
+    }
+
+    /// Fails if a member has lost its address, and the request gives it no other.
     async fn check_lost_address(&self, node: &Node, wish: &Node) -> Result<()> {
-        let lost = lost_address(node, self.running).await?;
-        match lost.filter(|_| self.request.address.is_none() && wish.address == node.address) {
-            None => Ok(()),
-            Some(lost) => Err(invalid(
-                cause!(
-                    "this member is cut off, and does not have its address {}",
-                    lost.host
-                )
-                .hint(format!("if it has moved, add --address {}", self.cluster.own_ip)),
-            )),
+        if let Some(lost) = lost_address(node, self.running).await?
+            && self.request.address.is_none()
+            && wish.address == node.address
+        {
+            let own_ip = self.cluster.own_ip;
+            return Err(JoinRefusal::LostAddress {
+                host: &lost.host,
+                own_ip,
+            }
+            .into());
+        }
+        Ok(())
+    }
+}
+
+/// The store of a single host that joins without `--set-aside`, and so must lose nothing.
+struct GuardedStore {
+    ctx: Arc<Context>,
+    /// The list of its environments, for the refusal.
+    environments: String,
+}
+
+impl GuardedStore {
+    fn of(ctx: &Arc<Context>) -> GuardedStore {
+        let environments = listed(ctx.member.state().environments().map(ToString::to_string));
+        GuardedStore {
+            ctx: ctx.clone(),
+            environments,
+        }
+    }
+
+    fn check_empty(&self) -> Result<()> {
+        let Some(content) = own_content(&self.ctx.member.state()) else {
+            return Ok(());
+        };
+        Err(JoinRefusal::OwnContent {
+            content: &content,
+            environments: &self.environments,
+        }
+        .into())
+    }
+
+    /// Deletes a store that nobody has used, because its log has still reserved tens of megabytes.
+    fn discard_if_unused(&self) {
+        let state = self.ctx.member.state();
+        if state.revision() <= 1 && state.auth().roles().next().is_none() {
+            data_dir::discard_store(&self.ctx.config.data_dir);
         }
     }
 }
 
-/// The cluster lets a member go only if another one has these keys. They cannot be rotated, so no copy should stay behind.
-pub(super) fn erase_master_keys(dir: &std::path::Path) {
+/// Returns an identity if a new one should inherit its name and address. An ephemeral one passes on nothing.
+fn if_permanent(node: &Node) -> Option<&Node> {
+    if node.is_ephemeral { None } else { Some(node) }
+}
+
+fn roles_only_in(record: &pb::Enrolled, other: &pb::Enrolled) -> Vec<String> {
+    record
+        .roles
+        .iter()
+        .filter(|role| !other.roles.contains(role))
+        .cloned()
+        .collect()
+}
+
+/// Deletes the master keys of a former member. They cannot be rotated, so no copy should stay behind. Nothing is lost,
+/// because the cluster lets a member go only if another one has these keys.
+pub(super) fn erase_master_keys(dir: &Path) {
     let _ = std::fs::remove_dir_all(dir.join(data_dir::MASTER_KEYS));
 }
 
-/// Returns the address of a member that is cut off and does not have it. Fails if the original runs there.
+/// Returns the address of a member that is cut off from its cluster, if its machine does not have that address.
+///
+/// The member has then either moved, or is the copy of one that still runs there. The latter is an error.
 pub(super) async fn lost_address<'a>(
     node: &'a Node,
     running: Option<&Running>,
 ) -> Result<Option<&'a Address>> {
     let is_cut_off = running
         .and_then(Running::context)
-        .is_some_and(|it| !it.member.has_leader());
-    match node.address.as_ref().filter(|it| is_cut_off && !it.is_local()) {
-        Some(lost) if dial(&lost.with_port(lost.peer_port)).await.is_ok() => {
-            Err(invalid(enroll::shared_identity(&node.name)))
-        }
-        lost => Ok(lost),
+        .is_some_and(|ctx| !ctx.member.has_leader());
+    let Some(address) = &node.address else {
+        return Ok(None);
+    };
+    if !is_cut_off || address.is_local() {
+        return Ok(None);
     }
+    if dial(&address.with_port(address.peer_port)).await.is_ok() {
+        return Err(invalid(enroll::shared_identity(&node.name)));
+    }
+    Ok(Some(address))
 }

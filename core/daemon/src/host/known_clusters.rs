@@ -1,7 +1,9 @@
-//! Lists what the tokens of this host's cluster contain, so that a program can recognise the token of another cluster
-//! without a call. The server cannot do that if it was started without the program's token.
+//! Keeps a file by which a program on this host can tell, without a call, whether its join token is for the host's
+//! cluster.
 //!
-//! Earlier lines stay, because `cfgctl join` overrules a token that programs still have.
+//! The server cannot check that token itself if it was started without it. So the file lists what the tokens of this
+//! cluster contain, one on each line: the fingerprints of its CAs, the addresses of its members, and the ids of
+//! accepted tokens. Earlier lines stay, because `cfgctl join` overrules a token that programs still have.
 
 use std::convert::Infallible;
 use std::fs;
@@ -11,64 +13,91 @@ use cfgstore_join::{Folder, Node, enroll};
 use cfgstore_os::data_dir::KNOWN_CLUSTERS;
 
 use super::Host;
-use super::automatic::{MAX_RETRY_DELAY, token_of_environment};
+use super::automatic::{MAX_RETRY_DELAY, id_of_environment_token};
 
 const MAX_LINES: usize = 100;
 
-/// Adds the token that the start has accepted. It creates no file, which would lack the CAs of older tokens.
+/// Adds the token that the start has accepted. It creates no file, because that would lack the CAs of older tokens.
 pub(super) fn update_at_start(host: &Host, node: &Node) {
     if host.data_dir.join(KNOWN_CLUSTERS).exists() {
-        let token = token_of_environment().ok().flatten();
-        add(host, node, &host.folder().trusted(), token.map(|it| it.id()));
+        let accepted_token = id_of_environment_token();
+        add(host, node, &host.folder().trusted(), accepted_token);
     }
 }
 
 /// Follows the changes of the members and the CA.
 pub(super) async fn maintain(host: &Host) -> Infallible {
-    let (folder, mut listed) = (host.folder(), None);
-    let accepted = token_of_environment().ok().flatten().map(|it| it.id());
+    let folder = host.folder();
+    let accepted_token = id_of_environment_token();
+    let mut listed = None;
     loop {
-        if let Ok(Some(node)) = host.node()
-            && let present = Some((node.endpoints(), folder.trusted()))
-            && present != listed
-            && let Ok(authorities) = match folder.keychain() {
-                Ok(own) => Ok(own.authorities.certificates().map(str::to_owned).collect()),
-                Err(_) => enroll::authorities(&folder, &node.endpoints()).await,
+        if let Ok(Some(node)) = host.node() {
+            let present = Some((node.endpoints(), folder.trusted()));
+            if present != listed
+                && let Some(authorities) = all_authorities(&folder, &node).await
+            {
+                let is_current = add(host, &node, &authorities, accepted_token.clone());
+                if is_current {
+                    listed = present;
+                }
             }
-            && add(host, &node, &authorities, accepted.clone())
-        {
-            listed = present;
         }
         tokio::time::sleep(MAX_RETRY_DELAY).await;
     }
 }
 
-/// Returns whether the file is current.
-fn add(host: &Host, node: &Node, authorities: &[String], token_id: Option<String>) -> bool {
+/// Returns the certificates of the cluster's CAs. A member has them in its keychain, and any other host asks the
+/// members.
+async fn all_authorities(folder: &Folder, node: &Node) -> Option<Vec<String>> {
+    match folder.keychain() {
+        Ok(keychain) => Some(keychain.authorities.certificates().map(str::to_owned).collect()),
+        Err(_) => enroll::authorities(folder, &node.endpoints()).await.ok(),
+    }
+}
+
+/// Adds the lines that the file lacks, and returns whether it is current afterwards.
+fn add(host: &Host, node: &Node, authorities: &[String], accepted_token: Option<String>) -> bool {
     let file = host.data_dir.join(KNOWN_CLUSTERS);
-    let before = fs::read_to_string(&file).unwrap_or_default();
-    // Release 0.3.0 changed clusters without this file.
-    let former = Folder::former(&host.data_dir).filter(Folder::lacks_environment_token);
-    let former = Vec::from_iter(former.flat_map(|it| it.trusted()));
-    let mut lines = Vec::from_iter(
-        authorities
-            .iter()
-            .chain(&former)
-            .map(|it| cfgstore_tls::fingerprint(it.as_bytes())),
-    );
-    lines.extend(node.endpoints());
-    lines.extend(token_id.filter(|it| *it != node.environment_token));
-    lines.extend(Some(node.environment_token.clone()).filter(|it| !it.is_empty()));
-    if lines.iter().all(|line| before.lines().any(|it| it == line)) {
+    let old_text = fs::read_to_string(&file).unwrap_or_default();
+    let mut lines = wanted_lines(host, node, authorities, accepted_token);
+    if lines.iter().all(|line| old_text.lines().any(|old| old == line)) {
         return true;
     }
-    let earlier = Vec::from_iter(before.lines().map(str::to_owned).filter(|it| !lines.contains(it)));
+
+    let earlier = Vec::from_iter(
+        old_text
+            .lines()
+            .map(str::to_owned)
+            .filter(|old| !lines.contains(old)),
+    );
     lines.extend(earlier);
     lines.truncate(MAX_LINES);
-    cfgstore_os::replace_file(&file, lines.join("\n").as_bytes(), 0o644)
-        // The umask must not hide it from the programs of other users.
-        .and_then(|()| fs::set_permissions(&file, fs::Permissions::from_mode(0o644)))
+    let written = cfgstore_os::replace_file(&file, lines.join("\n").as_bytes(), 0o644)
+        // The umask must not hide the file from the programs of other users.
+        .and_then(|()| fs::set_permissions(&file, fs::Permissions::from_mode(0o644)));
+    if written.is_err() {
         // An outdated list could refuse a valid token.
-        .inspect_err(|_| drop(fs::remove_file(&file)))
-        .is_ok()
+        let _ = fs::remove_file(&file);
+    }
+    written.is_ok()
+}
+
+fn wanted_lines(
+    host: &Host,
+    node: &Node,
+    authorities: &[String],
+    accepted_token: Option<String>,
+) -> Vec<String> {
+    // Release 0.3.0 changed clusters without this file, so the CAs of the identities that it has set aside count too.
+    let former_identities = Folder::former(&host.data_dir).filter(Folder::lacks_environment_token);
+    let former_authorities = Vec::from_iter(former_identities.flat_map(|former| former.trusted()));
+    let certificates = authorities.iter().chain(&former_authorities);
+
+    let mut lines = Vec::from_iter(certificates.map(|pem| cfgstore_tls::fingerprint(pem.as_bytes())));
+    lines.extend(node.endpoints());
+    lines.extend(accepted_token.filter(|id| *id != node.environment_token));
+    if !node.environment_token.is_empty() {
+        lines.push(node.environment_token.clone());
+    }
+    lines
 }

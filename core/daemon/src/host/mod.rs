@@ -1,4 +1,7 @@
-//! Runs the server in the role that its data directory records: a single host, a member or an agent.
+//! Runs the server in the role that its data directory records.
+//!
+//! A *single host* has a store of its own. A *member* replicates the store of a cluster. An *agent* has no store, and
+//! serves an application host from the members.
 //!
 //! The [`commands`] of `cfgctl` prepare another role beside the running server. The process then stops that server,
 //! makes the switch in the [`data_dir`], and starts the next one with the same socket and mirror.
@@ -12,6 +15,7 @@ mod leave;
 mod running;
 mod settings;
 mod superseded;
+mod wording;
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -31,12 +35,14 @@ use crate::hooks::temporary;
 use crate::rejection::{Rejected, is_unknown_member};
 use crate::{Flags, Hooks, readiness};
 use running::Running;
+use wording::StartRefusal;
 
 /// The target of these log lines.
 const LOG: &str = "cfgstored";
 const MAX_WAITING_CALLS: usize = 16;
 
-type Outcome<T> = Result<T, Box<dyn Error>>;
+/// An error ends the process.
+type ServeResult<T> = Result<T, Box<dyn Error>>;
 
 /// What stays the same through all roles.
 struct Host {
@@ -46,14 +52,14 @@ struct Host {
     console: console::Console,
     /// Held while the host joins or leaves, which may itself take this member out of the membership.
     turn: tokio::sync::Mutex<()>,
-    /// Set while a container's identity, which another may have left in its volume, is unconfirmed.
+    /// Set until the cluster has confirmed a container's identity, which another container may have left in its volume.
     is_new_container: std::cell::Cell<bool>,
-    /// Why the last [`End::Switch`] failed.
+    /// Why the last [`StopReason::Switch`] failed.
     refusal: std::cell::RefCell<Option<String>>,
 }
 
 /// Why a server stops.
-enum End {
+enum StopReason {
     Exit,
     Restart,
     /// It restarts after this step, which sees the last state of the store.
@@ -62,11 +68,11 @@ enum End {
 
 /// Serves until a signal arrives or the server must give up.
 // The box keeps the future's code in this library.
-pub fn serve(flags: Flags) -> futures_util::future::LocalBoxFuture<'static, Outcome<()>> {
+pub fn serve(flags: Flags) -> futures_util::future::LocalBoxFuture<'static, ServeResult<()>> {
     Box::pin(run(flags))
 }
 
-async fn run(flags: Flags) -> Outcome<()> {
+async fn run(flags: Flags) -> ServeResult<()> {
     let (sender, mut calls) = mpsc::channel(MAX_WAITING_CALLS);
     let (on_bound, mut bound) = mpsc::unbounded_channel();
     let mut supervisor = Supervisor::new(sender);
@@ -83,6 +89,8 @@ async fn run(flags: Flags) -> Outcome<()> {
     temporary::choose_directory(&host.data_dir);
     let mut signals = TerminationSignals::new()?;
     LazyLock::force(&automatic::PIPED_TOKEN);
+
+    // Each round runs one server, in the role that the data directory has by then.
     loop {
         let hooks = host.flags.hooks()?;
         let running = tokio::select! {
@@ -94,30 +102,34 @@ async fn run(flags: Flags) -> Outcome<()> {
         let _hooks = Hooks::start(hooks, running.socket(), running.data_dir(), running.registry())?;
         let backups = host.backups(&running);
         readiness::report();
-        let end = tokio::select! {
+
+        // Serve until one of these gives a reason to stop. The others only run alongside.
+        let stop_reason = tokio::select! {
             // An agent that has already been refused must not report that it is ready.
             biased;
-            end = host.supervise(&running) => end,
+            reason = host.supervise(&running) => reason,
             never = running.announce(host.folder().has_node()) => match never {},
             Termination { name, .. } = signals.next() => {
                 tracing::info!(target: LOG, signal = name, "shutting down");
-                Ok(End::Exit)
+                Ok(StopReason::Exit)
             }
             never = Backups::run(backups.as_deref()) => match never {},
             never = console::maintain(&host, &running) => match never {},
             never = known_clusters::maintain(&host) => match never {},
-            end = commands::serve(&host, &running, backups.as_deref(), &mut calls) => Ok(end),
+            reason = commands::serve(&host, &running, backups.as_deref(), &mut calls) => Ok(reason),
         };
+
         tokio::select! {
             () = running.shutdown() => {}
-            () = refuse(&mut calls) => {}
+            () = refuse_calls(&mut calls) => {}
             Termination { name, .. } = signals.next() => return Err(format!("shutdown aborted by a second signal, {name}").into()),
         }
         console::close(&host).await;
-        match end? {
-            End::Exit => return Ok(()),
-            End::Restart => {}
-            End::Switch(commit) => {
+
+        match stop_reason? {
+            StopReason::Exit => return Ok(()),
+            StopReason::Restart => {}
+            StopReason::Switch(commit) => {
                 if let Err(error) = commit() {
                     tracing::warn!(target: LOG, reason = error.message, "the host keeps its role");
                     host.refusal.replace(Some(error.message));
@@ -129,103 +141,120 @@ async fn run(flags: Flags) -> Outcome<()> {
     }
 }
 
-/// The shutdown would wait for a call that nobody answers.
-async fn refuse(calls: &mut mpsc::Receiver<LocalCall>) {
+/// Drops the calls that arrive during a shutdown, which would otherwise wait for their answers.
+async fn refuse_calls(calls: &mut mpsc::Receiver<LocalCall>) {
     while calls.recv().await.is_some() {}
 }
 
-/// Nothing but its key proves who a host is, so no member can replace that file.
-fn check_key(folder: &Folder, node: &Node) -> Outcome<()> {
+/// Fails if the host's private key is lost. Nothing else proves who a host is, so no member can replace that file.
+fn check_key(folder: &Folder, node: &Node) -> ServeResult<()> {
     let Err(error) = folder.key() else {
         return Ok(());
     };
     // A key that this process may not read, or that has another owner, can be intact.
-    let is_lost = std::fs::File::open(folder.identity().key_file).map_or_else(
-        |error| error.kind() == std::io::ErrorKind::NotFound,
-        |file| !std::io::read_to_string(file).is_ok_and(|it| PrivateKey::parse(&it).is_ok()),
-    );
+    let is_lost = match std::fs::File::open(folder.identity().key_file) {
+        Ok(file) => !std::io::read_to_string(file).is_ok_and(|pem| PrivateKey::parse(&pem).is_ok()),
+        Err(error) => error.kind() == std::io::ErrorKind::NotFound,
+    };
     if !is_lost {
         return Ok(());
     }
-    let otherwise = match node.kind == Kind::Member && node.members.len() == 1 {
-        true => "run `cfgctl backup restore`, which loses the writes since the backup".to_owned(),
-        false => format!(
-            "run `cfgctl cluster remove {}` on a member, and then `cfgctl leave --force` and `cfgctl join TOKEN` here. Linked sites fail in between, and the token needs their --env",
-            node.name
-        ),
-    };
-    Err(format!(
-        "{}; put the file back if you can. Otherwise {otherwise}",
-        error.message
-    )
+    let is_only_member = node.kind == Kind::Member && node.members.len() == 1;
+    Err(StartRefusal::LostKey {
+        error,
+        name: &node.name,
+        is_only_member,
+    }
     .into())
 }
 
 impl Host {
+    /// Returns the folder with the host's key, certificate and role.
     fn folder(&self) -> Folder {
         Folder::of_host(&self.data_dir)
     }
 
-    /// Returns `None` on a single host, and if flags choose the cluster.
+    /// Returns the host's identity in its cluster. It has none as a single host, and if flags choose the cluster.
     fn node(&self) -> cfgstore_client::Result<Option<Node>> {
         let folder = self.folder();
         // A damaged identity must not lead to a private store.
         let has_joined = folder.has_node() || folder.identity().key_file.exists();
-        (has_joined && !self.flags.has_endpoints())
-            .then(|| folder.node())
-            .transpose()
+        if !has_joined || self.flags.has_endpoints() {
+            return Ok(None);
+        }
+        folder.node().map(Some)
     }
 
-    /// A host that was forgotten returns by itself, and one that was removed does not.
+    /// Returns whether a host may join again by itself after this refusal. An ephemeral host that was forgotten may,
+    /// and one that was removed may not. But a new container is not bound by the removal of the identity that it found
+    /// in its volume.
     fn may_return(&self, node: &Node, refusal: ErrorKind) -> bool {
-        node.is_ephemeral
-            && (refusal == ErrorKind::NotFound || refusal == ErrorKind::Denied && self.is_new_container.get())
+        let was_forgotten = refusal == ErrorKind::NotFound;
+        let is_of_earlier_container = refusal == ErrorKind::Denied && self.is_new_container.get();
+        node.is_ephemeral && (was_forgotten || is_of_earlier_container)
     }
 
-    fn lock(&self) -> Outcome<()> {
+    /// Takes the lock of the data directory.
+    fn lock(&self) -> ServeResult<()> {
         Ok(self.supervisor.lock(&HostPaths::new(&self.data_dir))?)
     }
 
-    async fn start(&self) -> Outcome<Running> {
+    /// Completes any pending switch or automatic join, and starts the server of the resulting role.
+    async fn start(&self) -> ServeResult<Running> {
         if !self.flags.has_endpoints() {
             self.finish_switch()?;
             if self.node()?.is_none() {
                 data_dir::guard_against_older_versions(&self.data_dir, false);
-                if automatic::join_at_start(self).await? {
+                let serves_seed = automatic::join_at_start(self).await?;
+                if serves_seed {
                     return Ok(self.seed_settings()?.start().await?);
                 }
                 self.finish_switch()?;
             }
             automatic::check_at_start(self).await?;
         }
-        let (mut node, folder) = (self.node()?, self.folder());
-        if let Some(node) = node.as_mut().filter(|node| node.is_founding) {
-            node.founded = cfgstore_join::now();
+
+        match self.node()? {
+            Some(node) => self.start_joined(node).await,
+            None => self.start_by_flags().await,
         }
-        if let Some(node) = &node {
-            check_key(&folder, node)?;
-        }
-        if node.as_ref().is_some_and(|node| node.kind == Kind::Host) {
-            self.lock()?;
-            cfgstore_join::enroll::repair_certificate(&folder).await.map_err(|error| {
-                format!("this host's certificate is damaged, and no member has replaced it: {}; if the members work, run `cfgctl join TOKEN`", error.message)
-            })?;
-        }
-        let settings = self.settings(node.as_ref())?;
-        if node.is_none() && matches!(settings, settings::Settings::Member(..)) {
+    }
+
+    /// Starts a single host, or a member or an agent of a cluster that is set up by hand.
+    async fn start_by_flags(&self) -> ServeResult<Running> {
+        let settings = self.settings(None)?;
+        if matches!(settings, settings::Settings::Member(..)) {
             self.refuse_to_replace_agent()?;
         }
-        if let Some(node) = &node {
-            self.lock()?;
-            known_clusters::update_at_start(self, node);
+        Ok(settings.start().await?)
+    }
+
+    /// Starts a member or an agent of a cluster with join tokens.
+    async fn start_joined(&self, mut node: Node) -> ServeResult<Running> {
+        let folder = self.folder();
+        if node.is_founding {
+            node.founded = cfgstore_join::now();
         }
-        if node.as_ref().is_some_and(|node| node.kind == Kind::Host) {
+        check_key(&folder, &node)?;
+        if node.kind == Kind::Host {
+            self.lock()?;
+            cfgstore_join::enroll::repair_certificate(&folder)
+                .await
+                .map_err(|error| StartRefusal::DamagedCertificate { error })?;
+        }
+
+        let settings = self.settings(Some(&node))?;
+        self.lock()?;
+        known_clusters::update_at_start(self, &node);
+        if node.kind == Kind::Host {
             data_dir::guard_against_older_versions(&self.data_dir, true);
         }
-        let Some(node) = node.filter(|node| node.kind == Kind::Member) else {
+        if node.kind != Kind::Member {
             return Ok(settings.start().await?);
-        };
-        // The certificate may have expired. If the disk is full, the member still starts, and tries again.
+        }
+
+        // A member signs its own certificate, which may have expired. If the disk is full, it still starts, and tries
+        // again.
         if let Err(error) = folder.save_keychain(&folder.keychain()?, &node) {
             tracing::warn!(target: LOG, %error, "cannot renew the certificate");
         }
@@ -235,18 +264,22 @@ impl Host {
                 started => return Ok(started?),
             }
         }
+
+        // The cluster no longer has this member.
         self.become_agent(node)?;
         Box::pin(self.start()).await
     }
 
-    /// As an agent, a former member starts no private store, and can take `cfgctl join`.
-    fn become_agent(&self, node: Node) -> Outcome<()> {
+    /// Commits the switch of a former member to an agent. In that role it starts no private store, and can take
+    /// `cfgctl join`.
+    fn become_agent(&self, node: Node) -> ServeResult<()> {
         tracing::warn!(target: LOG, "this member was removed, or has lost its data; `cfgctl join` adds it again");
         let staged = data_dir::stage(&self.data_dir, Stage::New)?;
         self.folder().copy_as_agent(node, &Folder::of_host(&staged))?;
         Ok(data_dir::commit(&staged, Replace::Store)?)
     }
 
+    /// Sets up the automatic backups of a member. An agent has none.
     fn backups(&self, running: &Running) -> Option<Arc<Backups>> {
         let state = self.supervisor.backups.clone();
         state.send_replace(Default::default());
@@ -255,7 +288,8 @@ impl Host {
         Some(backups)
     }
 
-    fn finish_switch(&self) -> Outcome<()> {
+    /// Moves the files of a committed switch into their places, if one is pending.
+    fn finish_switch(&self) -> ServeResult<()> {
         if data_dir::is_pending(&self.data_dir) {
             self.lock()?;
             if let Some(aside) = data_dir::finish(&self.data_dir)? {
@@ -266,23 +300,26 @@ impl Host {
     }
 
     /// Waits until the server cannot go on as it is.
-    async fn supervise(&self, running: &Running) -> Outcome<End> {
+    async fn supervise(&self, running: &Running) -> ServeResult<StopReason> {
         let node = self.node()?;
         let server = match running {
             Running::Member(server) => server,
             Running::Agent(agent) => tokio::select! {
                 reason = agent.gave_up() => return Err(Rejected(reason).into()),
-                renewed = automatic::renew(self, agent), if node.is_some() => return renewed.map(|()| End::Restart),
+                renewed = automatic::renew(self, agent), if node.is_some() => return renewed.map(|()| StopReason::Restart),
                 joined = automatic::keep_joining(self, true), if node.is_none() && !self.flags.has_endpoints() => {
-                    return joined.map(|()| End::Restart);
+                    return joined.map(|()| StopReason::Restart);
                 }
             },
         };
+
+        // A member goes on until its files are taken away, or its cluster has removed it.
         tokio::select! {
             reason = server.displaced() => return Err(reason.into()),
             () = server.removed() => {}
             () = superseded::replaced(self, server), if node.is_some() => {}
         }
+
         let _turn = self.turn.lock().await;
         let Some(node) = self.node()? else {
             // Exit with status 0, like etcd: the removal was intentional, and a supervisor should not restart the process.
@@ -291,9 +328,9 @@ impl Host {
                 "shutting down: this member was removed from its cluster. Its data directory can no longer be used: \
                  remove it before a new member is started there"
             );
-            return Ok(End::Exit);
+            return Ok(StopReason::Exit);
         };
         self.become_agent(node)?;
-        Ok(End::Restart)
+        Ok(StopReason::Restart)
     }
 }

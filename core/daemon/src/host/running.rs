@@ -1,4 +1,5 @@
-//! The server of either kind.
+//! The server that this process runs at present, which is either a member with a store or an agent that follows
+//! members.
 
 use std::convert::Infallible;
 use std::io::Write;
@@ -17,6 +18,7 @@ pub(super) enum Running {
     Agent(Box<Agent>),
 }
 
+/// Calls a method that both kinds of server have.
 macro_rules! either {
     ($running:expr, $($call:tt)+) => {
         match $running {
@@ -39,6 +41,7 @@ impl Running {
         either!(self, registry())
     }
 
+    /// Returns the URLs at which the server offers a further protocol, such as `dns`.
     pub fn listening(&self, protocol: &str) -> &[String] {
         either!(self, listening().of(protocol))
     }
@@ -50,22 +53,29 @@ impl Running {
     /// Returns whether it gets the changes of a cluster with a leader.
     pub fn is_following(&self) -> bool {
         match self {
-            Running::Member(_) => self.context().is_some_and(|it| it.member.is_current()),
+            Running::Member(_) => self.context().is_some_and(|ctx| ctx.member.is_current()),
             Running::Agent(agent) => agent.is_following(),
         }
     }
 
-    /// Lets clients tell a private store from a shared one without a call.
+    /// Returns whether this is a member without a peer port, and so a store that serves only as a single host.
+    pub fn has_no_peers(&self) -> bool {
+        self.context().is_some_and(|ctx| ctx.config.peer_urls.is_empty())
+    }
+    /// Writes the empty files by which clients tell, without a call, whether the store is private and whether it awaits
+    /// a cluster.
     pub fn set_marks(&self) {
         let is_private = matches!(self, Running::Member(server) if server.urls().is_empty());
         data_dir::set_mark(&self.data_dir().join(data_dir::NETWORKED), !is_private);
-        let awaits_cluster = self.context().is_some_and(|it| it.membership_finding().is_some());
+        let awaits_cluster = self
+            .context()
+            .is_some_and(|ctx| ctx.membership_finding().is_some());
         data_dir::set_mark(&self.data_dir().join(data_dir::AWAITS_CLUSTER), awaits_cluster);
     }
 
     /// Returns 0 for an agent.
     pub fn member_id(&self) -> u64 {
-        self.context().map_or(0, |it| it.member.status().member_id)
+        self.context().map_or(0, |ctx| ctx.member.status().member_id)
     }
 
     /// Returns `None` for an agent.
@@ -82,7 +92,8 @@ impl Running {
             Vec::from(["console", "consul", "dns", "zookeeper"].map(|name| (name, self.listening(name))));
         match self {
             Running::Member(server) => {
-                // A client that has started a member must be able to read before the others run.
+                // A member waits for its cluster, unless a client has started it. That must be able to read before the
+                // others run.
                 if !(has_joined && super::settings::is_autostarted()) {
                     server.ready().await;
                 }
@@ -93,10 +104,13 @@ impl Running {
             }
             Running::Agent(agent) => addresses.push(("endpoints", agent.endpoints())),
         }
-        let (data_dir, socket) = (self.data_dir().display(), self.socket().display());
+
+        let data_dir = self.data_dir().display();
+        let socket = self.socket().display();
         let urls = Vec::from_iter(addresses.iter().flat_map(|(_, urls)| urls.iter().cloned()));
         // Existing scripts wait for this etcd message.
         tracing::info!(target: LOG, %socket, addresses = urls.join(","), "ready to serve client requests");
+
         let mut line = format!(
             "cfgstored {} serving: data_dir={data_dir} socket={socket}",
             env!("CARGO_PKG_VERSION")

@@ -1,4 +1,7 @@
-//! Combines the flags with the host's role.
+//! Combines the flags with the host's role into the settings of a member or an agent.
+//!
+//! A host that has joined a cluster with a token has a [`Node`] in its data directory. That decides its role, its
+//! addresses and its certificates. Without one, the flags alone decide.
 
 use cfgstore_join::{Address, Folder, Kind, MEMBER_HOST, Node};
 use cfgstore_os::data_dir::{IDENTITY, LAST_COPY, LEFT, NETWORKED};
@@ -8,15 +11,18 @@ use cfgstore_tls::AllowedNames;
 
 use super::{Host, Running};
 
+/// The settings of a server, with the further protocols that it serves.
 pub(super) enum Settings {
     Member(Box<Config>, Vec<Box<dyn Listener>>),
     Agent(Box<AgentConfig>, Vec<Box<dyn Listener>>),
 }
 
+/// Returns whether a client has started this server, because it found none.
 pub(super) fn is_autostarted() -> bool {
     std::env::var_os(cfgstore_client::autostart::STARTED_BY_CLIENT).is_some()
 }
 
+/// Returns whether this server runs in a container, as a child of `cfgctl entrypoint`.
 pub(super) fn has_entrypoint() -> bool {
     std::env::var_os(cfgstore_client::container::STARTED_BY_ENTRYPOINT).is_some()
 }
@@ -24,15 +30,18 @@ pub(super) fn has_entrypoint() -> bool {
 impl Settings {
     pub async fn start(self) -> Result<Running, StartError> {
         Ok(match self {
-            Settings::Member(config, more) => {
-                Running::Member(Server::start_with(*config, more).await?.into())
+            Settings::Member(config, listeners) => {
+                Running::Member(Server::start_with(*config, listeners).await?.into())
             }
-            Settings::Agent(config, more) => Running::Agent(Agent::start_with(*config, more).await?.into()),
+            Settings::Agent(config, listeners) => {
+                Running::Agent(Agent::start_with(*config, listeners).await?.into())
+            }
         })
     }
 }
 
 impl Host {
+    /// Returns the settings of an agent that has not joined yet, and meanwhile serves a copy of the data from a file.
     pub(super) fn seed_settings(&self) -> Result<Settings, StartError> {
         let mut config = AgentConfig::new(&self.data_dir, Vec::new());
         config.upstream = cfgstore_client::Address::Unix(cfgstore_client::container::NOT_JOINED.into());
@@ -73,12 +82,15 @@ impl Host {
         }
     }
 
-    /// Fails if the flags do not allow the role. It changes nothing.
+    /// Returns the settings for a role, or fails if the flags do not allow it. It changes nothing.
     pub(super) fn settings(&self, node: Option<&Node>) -> Result<Settings, StartError> {
-        let (flags, supervisor) = (&self.flags, Some(self.supervisor.clone()));
+        let flags = &self.flags;
+        let supervisor = Some(self.supervisor.clone());
         if node.is_some() {
             flags.check_for_joining()?;
         }
+
+        // A host that has joined is an agent unless it has a member's address.
         let agent = match node {
             Some(node) if node.address.is_none() => {
                 let members = AgentConfig::parse_members(&node.urls())?;
@@ -93,18 +105,15 @@ impl Host {
         let mut listeners = flags.listeners()?;
         if let Some(mut config) = agent {
             config.supervisor = supervisor;
-            // A member that was removed still has its flags.
+            // An agent serves no console, but a member that was removed still has the flags for one.
             listeners.retain(|listener| listener.name() != "console");
             return Ok(Settings::Agent(config.into(), listeners));
         }
+
         let mut config = flags.member_config()?;
         config.supervisor = supervisor;
-        if let Some(
-            node @ Node {
-                address: Some(address),
-                ..
-            },
-        ) = node
+        if let Some(node) = node
+            && let Some(address) = &node.address
         {
             make_member(&mut config, node, address, &self.folder());
             config.require_tls(&flags.consul_addresses()?)?;
@@ -114,20 +123,30 @@ impl Host {
     }
 }
 
+/// Sets what the flags would have to say for a member of a cluster with tokens.
 fn make_member(config: &mut Config, node: &Node, address: &Address, folder: &Folder) {
-    let [clients, peers] = address.to_bind_again(&folder.0);
-    (config.name, config.node) = (node.name.clone(), Some(node.clone()));
-    (config.secure, config.refuse_cluster, config.max_learners) = (true, false, usize::MAX);
-    config.listen = vec![ListenAddress::TcpTls(clients)];
+    config.name = node.name.clone();
+    config.node = Some(node.clone());
+    config.secure = true;
+    config.refuse_cluster = false;
+    config.max_learners = usize::MAX;
+
+    let [client_port, peer_port] = address.to_bind_again(&folder.0);
+    config.listen = vec![ListenAddress::TcpTls(client_port)];
     config.advertise_client_urls = vec![format!("https://{}", address.endpoint())];
-    (config.listen_peers_tls, config.peer_urls) = (vec![peers], vec![address.peer_url()]);
-    let (for_clients, for_peers) = (&mut config.host.client_tls, &mut config.peer_tls.settings);
-    for_clients.cert_auth = true;
-    for_clients.settings.identity = Some(folder.identity());
-    for_clients.settings.ca_file = Some(folder.client_authorities());
-    (for_peers.identity, for_peers.ca_file) = (Some(folder.identity()), folder.tls().ca_file);
-    for_peers.allowed = AllowedNames::Hosts(vec![MEMBER_HOST.to_owned()]);
-    for_peers.verify_client_address = false;
+    config.listen_peers_tls = vec![peer_port];
+    config.peer_urls = vec![address.peer_url()];
+
+    let client_tls = &mut config.host.client_tls;
+    client_tls.cert_auth = true;
+    client_tls.settings.identity = Some(folder.identity());
+    client_tls.settings.ca_file = Some(folder.client_authorities());
+
+    let peer_tls = &mut config.peer_tls.settings;
+    peer_tls.identity = Some(folder.identity());
+    peer_tls.ca_file = folder.tls().ca_file;
+    peer_tls.allowed = AllowedNames::Hosts(vec![MEMBER_HOST.to_owned()]);
+    peer_tls.verify_client_address = false;
     // A member whose data is lost must not start an empty store with the cluster's certificates.
     if !node.is_founding {
         let member = |name: String, address: &Address| InitialMember {

@@ -1,4 +1,7 @@
 //! Finds out whether a member's cluster has gone on without it.
+//!
+//! A member that was down does not learn from Raft that it was removed, or that the others were restored from a backup.
+//! So it asks them at their client ports, at its start and while it has no leader.
 
 use std::os::unix::fs::MetadataExt;
 
@@ -14,8 +17,12 @@ use super::automatic::{MAX_RETRY_DELAY, TICK, is_denied};
 /// Returns when the log was last written, in Unix seconds, or 0 if there is none.
 fn last_write(host: &Host) -> u64 {
     let files = host.data_dir.join(WAL).read_dir().into_iter().flatten().flatten();
-    let segments = files.filter(|it| it.path().extension().is_some_and(|it| it == "wal"));
-    let times = segments.filter_map(|it| it.metadata().ok()?.mtime().try_into().ok());
+    let segments = files.filter(|file| {
+        file.path()
+            .extension()
+            .is_some_and(|extension| extension == "wal")
+    });
+    let times = segments.filter_map(|segment| segment.metadata().ok()?.mtime().try_into().ok());
     times.max().unwrap_or(0)
 }
 
@@ -23,20 +30,22 @@ fn last_write(host: &Host) -> u64 {
 /// member that has written since, or whose cluster still has a majority, because acknowledged writes would be lost.
 pub(super) async fn was_removed(host: &Host, node: &Node) -> bool {
     let folder = &host.folder();
-    let written = if node.is_superseded { 0 } else { last_write(host) };
+    let last_write = if node.is_superseded { 0 } else { last_write(host) };
     let others = node
         .members
         .iter()
-        .filter(|it| Some(*it) != node.address.as_ref());
-    let ask = |other| async move {
+        .filter(|member| Some(*member) != node.address.as_ref());
+    let ask = |endpoint| async move {
         timeout(
             TICK,
-            enroll::check_as_of(folder, &[other], node.cluster_id, written),
+            enroll::check_as_of(folder, &[endpoint], node.cluster_id, last_write),
         )
         .await
     };
-    let answers = join_all(others.map(|other| ask(other.endpoint()))).await;
-    let answers = || answers.iter().flatten();
+    let replies = join_all(others.map(|other| ask(other.endpoint()))).await;
+
+    // Of the members that answer in time, none may accept this one, and at least one must deny it.
+    let answers = || replies.iter().flatten();
     answers().all(Result::is_err) && answers().any(is_denied)
 }
 
