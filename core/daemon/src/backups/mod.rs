@@ -1,6 +1,11 @@
-//! Decides when a member takes a backup, runs the hook, and reports the state. The files are the only lasting record.
+//! Decides when a member takes a backup, runs the hook `--on-backup` that copies it elsewhere, and reports problems.
+//!
+//! A backup has a *kind*, which says why it was taken: by the schedule, after a change of the cluster's machines or
+//! tokens, after a change of variables, or by a command. The files are the only lasting record, so each decision starts
+//! from them.
 
 mod files;
+mod wording;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -13,7 +18,6 @@ use std::time::Duration;
 use cfgstore_backup::{Backup, Overview, VARIABLES, WARNING_PREFIX, default_dir, unpack};
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::{HOST_USER_PREFIX, now};
-use cfgstore_os::Machine;
 use cfgstore_os::data_dir::{LOST_BACKUP_HOOK, STARTED_EMPTY, set_mark};
 use cfgstore_server::{BackupState, Collector, Context, Samples, catalog};
 use tokio::sync::watch;
@@ -21,7 +25,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::flags::BackupFlags;
 use crate::hooks::run_for_error;
-use files::Files;
+use files::BackupFiles;
+use wording::BackupProblem;
 
 const LOG: &str = "cfgstore_server::backups";
 const TICK: Duration = Duration::from_secs(2);
@@ -32,89 +37,121 @@ const HOOK_TIMEOUT: Duration = Duration::from_secs(1_800);
 const VARIABLES_DELAY: Duration = Duration::from_secs(8);
 const MANUAL: &str = "manual";
 const SCHEDULED: &str = "scheduled";
-/// Taken without a majority, so its data may be of any age.
+const MEMBERSHIP: &str = "membership";
+/// A backup of this kind was taken without a majority, so its data may be of any age.
 const UNCONFIRMED: &str = "unconfirmed";
 
 pub(crate) struct Backups {
-    files: Files,
+    files: BackupFiles,
+    /// The time between scheduled backups. If it is zero, only commands take backups.
     interval: Duration,
     state: watch::Sender<BackupState>,
-    /// By their source.
+    /// The present problem of each task that has one.
     problems: Mutex<BTreeMap<&'static str, String>>,
 }
 
-/// The unit uses the variable, because older programs would refuse a flag, and --config-file would override it.
+/// Returns the directory for backups that a flag or a variable names. Our systemd unit uses the variable, because older
+/// programs would refuse a flag, and `--config-file` would override it.
 fn chosen_dir(flags: &BackupFlags) -> Option<PathBuf> {
     let of_unit = std::env::var_os("CFGSTORE_BACKUP_DIR").map(PathBuf::from);
     std::path::absolute(flags.backup_dir.clone().or(of_unit)?).ok()
 }
 
-/// A status carries only printable ASCII.
+/// Replaces what a status cannot carry, which is everything but printable ASCII.
 fn to_ascii(text: &str) -> String {
-    text.replace(|c| !matches!(c, ' '..='~'), "?")
+    text.replace(|character| !matches!(character, ' '..='~'), "?")
 }
 
-/// Answers the local call `backups`. An agent has no `backups`.
+/// Tells `cfgctl` what it needs to know about this host before it lists or restores backups. An agent has no `backups`.
 pub(crate) async fn overview(flags: &BackupFlags, data_dir: &Path, backups: Option<&Backups>) -> Overview {
     let mut overview = Overview {
         data_dir: std::path::absolute(data_dir).unwrap_or_default(),
         backup_dir: chosen_dir(flags).unwrap_or_else(|| default_dir(data_dir)),
         ..Overview::default()
     };
-    if let Some(backups) = backups {
-        let member = &backups.files.ctx.member;
-        overview.orphan = backups.orphan().await.map(|it| it.file);
-        let (state, members) = (member.state(), member.members());
-        (overview.cluster_id, overview.revision) = (member.cluster_id(), state.revision());
-        overview.environments = state.environments().map(ToString::to_string).collect();
-        overview.variables = newest_variables(&state);
-        overview.expects_backup = !backups.interval.is_zero() && backups.files.has_new_variables();
-        overview.hosts = state
-            .auth()
-            .users()
-            .filter_map(|it| Some(it.0.strip_prefix(HOST_USER_PREFIX)?.to_owned()))
+    let Some(backups) = backups else { return overview };
+    overview.orphan = backups.orphan().await.map(|backup| backup.file);
+
+    let member = &backups.files.ctx.member;
+    let state = member.state();
+    let members = member.members();
+    overview.cluster_id = member.cluster_id();
+    overview.revision = state.revision();
+    overview.environments = state.environments().map(ToString::to_string).collect();
+    overview.variables = newest_variables(&state);
+    overview.expects_backup = !backups.interval.is_zero() && backups.files.has_new_variables();
+    overview.lacks_backup_command = backups.files.hook.is_none();
+
+    // Each joined machine has a user, and those that are no members are application hosts.
+    let joined = state
+        .auth()
+        .users()
+        .filter_map(|(user, _)| user.strip_prefix(HOST_USER_PREFIX));
+    let hosts = joined.filter(|name| members.iter().all(|member| member.name != *name));
+    overview.hosts = hosts.map(str::to_owned).collect();
+    overview.machines = cfgstore_server::known_machines(&state);
+
+    overview.is_cut_off = !backups.is_confirmed().await;
+    if !overview.is_cut_off {
+        overview.members = members
+            .iter()
+            .flat_map(|member| member.peer_urls.clone())
             .collect();
-        overview
-            .hosts
-            .retain(|name| members.iter().all(|it| it.name != *name));
-        overview.machines = cfgstore_server::known_machines(&state);
-        overview.lacks_backup_command = backups.files.hook.is_none();
-        overview.is_cut_off = !backups.is_confirmed().await;
-        if !overview.is_cut_off {
-            overview.members = members.iter().flat_map(|it| it.peer_urls.clone()).collect();
-            let voters = members.into_iter().filter(|it| !it.is_learner);
-            overview.voters = voters.flat_map(|it| it.peer_urls).collect();
-        }
+        let voters = members.into_iter().filter(|member| !member.is_learner);
+        overview.voters = voters.flat_map(|voter| voter.peer_urls).collect();
     }
     overview
 }
 
+/// Returns the keys of the variables that were written last, each with a hash of its value.
 fn newest_variables(state: &cfgstore_store::State) -> Vec<(String, u64)> {
     const MAX_VARIABLES: usize = 1_000;
-    let mut records = Vec::from_iter(state.environments().flat_map(|it| state.variables(it)));
-    records.sort_by_key(|it| std::cmp::Reverse(it.mod_revision()));
+    let mut records = Vec::from_iter(
+        state
+            .environments()
+            .flat_map(|environment| state.variables(environment)),
+    );
+    records.sort_by_key(|record| std::cmp::Reverse(record.mod_revision()));
     records
         .iter()
         .take(MAX_VARIABLES)
-        .map(|it| {
-            (
-                String::from_utf8_lossy(it.key()).into_owned(),
-                cfgstore_common::fnv1a(it.value()),
-            )
+        .map(|record| {
+            let key = String::from_utf8_lossy(record.key()).into_owned();
+            (key, cfgstore_common::fnv1a(record.value()))
         })
         .collect()
 }
 
+/// Returns when a backup was taken, in Unix seconds.
+fn taken_at(backup: &Backup) -> u64 {
+    backup.time_ms as u64 / 1_000
+}
+
+fn age_of(backup: &Backup) -> Duration {
+    Duration::from_secs(now().saturating_sub(taken_at(backup)))
+}
+
 impl Backups {
     pub fn new(flags: &BackupFlags, ctx: Arc<Context>, state: watch::Sender<BackupState>) -> Backups {
-        let (dir, keep) = (chosen_dir(flags), flags.backup_keep.into());
+        // Backups are daily by default if the administrator has shown interest in them, or the member has joined a
+        // cluster.
+        let dir = chosen_dir(flags);
         let is_wanted = dir.is_some() || flags.on_backup.is_some() || ctx.config.node.is_some();
-        let interval = flags.backup_interval.unwrap_or(DAY * u32::from(is_wanted));
+        let default_interval = if is_wanted { DAY } else { Duration::ZERO };
+        let interval = flags.backup_interval.unwrap_or(default_interval);
+
         let dir = dir.unwrap_or_else(|| default_dir(&ctx.config.data_dir));
-        let hook = flags.on_backup.clone().filter(|it| !it.trim().is_empty());
-        state.send_modify(|state| (state.is_enabled, state.has_hook) = (!interval.is_zero(), hook.is_some()));
+        let keep = flags.backup_keep.into();
+        let hook = flags
+            .on_backup
+            .clone()
+            .filter(|command| !command.trim().is_empty());
+        state.send_modify(|state| {
+            state.is_enabled = !interval.is_zero();
+            state.has_hook = hook.is_some();
+        });
         Backups {
-            files: Files {
+            files: BackupFiles {
                 ctx,
                 dir,
                 keep,
@@ -133,7 +170,7 @@ impl Backups {
                 backups.report_lost_data(),
                 backups.schedule(),
                 backups.follow_variables(),
-                backups.copy()
+                backups.run_hook()
             );
         }
         std::future::pending().await
@@ -146,11 +183,12 @@ impl Backups {
         Ok((self.on_disk(|files| files.write(kind)).await?, is_confirmed))
     }
 
+    /// Returns whether a majority confirms within a moment that this member has the current data.
     async fn is_confirmed(&self) -> bool {
         timeout(2 * TICK, self.files.ctx.member.ready()).await.is_ok()
     }
 
-    /// Nobody has used such a store, so a backup would only hide those that matter.
+    /// Returns whether nobody has used the store. A backup of it would only hide those that matter.
     fn is_unused(&self) -> bool {
         self.files.ctx.config.node.is_none() && self.files.ctx.member.state().revision() <= 1
     }
@@ -159,87 +197,102 @@ impl Backups {
         self.on_disk(|files| Ok(files.orphan())).await.ok()?
     }
 
-    /// Runs even if backups are off, because a member that has lost its directory starts as a single host.
+    /// Warns for as long as this store is new although there are backups of an earlier one. This runs even if backups
+    /// are off, because a member that has lost its directory starts as a single host.
     async fn report_lost_data(&self) {
         // Until a member has the data, it does not know the id of a restored cluster.
         self.files.ctx.member.ready().await;
         let mark = self.files.ctx.config.data_dir.join(STARTED_EMPTY);
         while let Some(Backup { store, .. }) = self.orphan().await {
             set_mark(&mark, true);
-            let dir = self.files.dir.display();
-            let problem = format!(
-                "DATA MAY BE LOST: this store started empty, but {dir} has backups of an earlier one. If this was a \
-                 member of a cluster that still works, use `cfgctl cluster remove NAME` there and join again. Otherwise \
-                 run `cfgctl backup restore`, or move the files *-{store}-* away to dismiss this"
-            );
-            self.report("data", Some(problem));
+            let problem = BackupProblem::DataMayBeLost {
+                dir: &self.files.dir,
+                store: &store,
+            };
+            self.report("data", Some(problem.into_text()));
             sleep(TICK).await;
         }
         set_mark(&mark, false);
         self.report("data", None);
     }
 
-    /// A restore leaves the hook of the backup's member in a file, because settings are not restored.
+    /// Warns for as long as a restored member lacks the hook that the backup's member had. Settings are not restored,
+    /// so the restore has named that hook in a file.
     async fn report_lost_hook(&self) {
         let file = self.files.ctx.config.data_dir.join(LOST_BACKUP_HOOK);
         if self.files.hook.is_some() {
-            return drop(std::fs::remove_file(file));
+            let _ = std::fs::remove_file(file);
+            return;
         }
         while file.exists() {
-            let problem = format!(
-                "none has left this machine since the restore, which lost the --on-backup command; set it again \
-                 ({file:?} names its program), or do without it: `sudo rm {file:?}`"
-            );
-            self.report("hook", Some(Machine::this().fit(&problem)));
+            self.report("hook", Some(BackupProblem::HookLost { file: &file }.into_text()));
             sleep(TICK).await;
         }
         self.report("hook", None);
     }
 
+    /// Takes the scheduled backups, and those after a change of the cluster's machines or tokens.
     async fn schedule(&self) {
-        let (mut delay, mut checked_revision) = (TICK, 0);
+        let mut delay = TICK;
+        let mut checked_revision = 0;
         while !self.interval.is_zero() {
             let started = Instant::now();
             let problem = self.take_if_due(&mut checked_revision).await.err();
-            // However often hosts join, a large store spends at most half of its time on backups.
-            delay = problem.as_ref().map_or(started.elapsed(), |_| 2 * delay);
+            // The pause is as long as the work, so that however often hosts join, backups take at most half of the
+            // time.
+            delay = if problem.is_some() {
+                2 * delay
+            } else {
+                started.elapsed()
+            };
             delay = delay.clamp(TICK, MAX_RETRY_DELAY);
             self.report("schedule", problem);
             sleep(delay).await;
         }
     }
 
+    /// `checked_revision` is the last revision at which the membership was found to be as in the newest backup.
     async fn take_if_due(&self, checked_revision: &mut i64) -> Result<(), String> {
-        let (own, state) = (self.on_disk(Files::own).await?, self.files.ctx.member.state());
-        let secs = |backup: &Backup| backup.time_ms as u64 / 1_000;
-        let age = |backup: &Backup| Duration::from_secs(now().saturating_sub(secs(backup)));
-        let newest = own.iter().find(|it| it.kind != UNCONFIRMED);
-        self.state.send_modify(|state| state.newest = newest.map(secs));
-        let is_recent = |it: &Backup| it.kind == SCHEDULED && age(it) < self.interval;
-        let (is_due, revision) = (!own.iter().any(is_recent), state.revision());
+        let backups = self.on_disk(BackupFiles::of_this_store).await?;
+        let state = self.files.ctx.member.state();
+        let revision = state.revision();
+        let newest = backups.iter().find(|backup| backup.kind != UNCONFIRMED);
+        self.state
+            .send_modify(|state| state.newest = newest.map(taken_at));
+
+        let is_recent = |backup: &Backup| backup.kind == SCHEDULED && age_of(backup) < self.interval;
+        let is_due = !backups.iter().any(is_recent);
         if self.is_unused() || (!is_due && revision == *checked_revision) {
             return Ok(());
         }
-        let file = newest.map(|it| it.file.clone()).unwrap_or_default();
+
+        let newest_file = newest.map(|backup| backup.file.clone()).unwrap_or_default();
         let is_needed = self.on_disk(move |files| {
-            let saved = File::open(file).and_then(|file| unpack(file, None));
+            let saved = File::open(newest_file).and_then(|file| unpack(file, None));
             let current = files.manifest(&state)?;
-            let has_changed = !saved.is_ok_and(|it| it.membership_hash == current.membership_hash);
-            Ok((is_due || has_changed) && (current.keychain.is_none() || !current.members.is_empty()))
+            let has_changed = !saved.is_ok_and(|saved| saved.membership_hash == current.membership_hash);
+            // A member that has just joined has not received the data yet.
+            let has_data = current.keychain.is_none() || !current.members.is_empty();
+            Ok((is_due || has_changed) && has_data)
         });
         if !is_needed.await? {
             *checked_revision = revision;
-        } else if self.is_confirmed().await {
-            let kind = if is_due { SCHEDULED } else { "membership" };
+            return Ok(());
+        }
+
+        if self.is_confirmed().await {
+            let kind = if is_due { SCHEDULED } else { MEMBERSHIP };
             self.on_disk(|files| files.write(kind)).await?;
             self.state.send_modify(|state| state.newest = Some(now()));
-        } else if newest.is_some_and(|it| age(it).saturating_sub(self.interval) > MAX_RETRY_DELAY) {
-            return Err("one is overdue, because this member lags or has no leader; start the others".into());
+        } else if newest.is_some_and(|backup| age_of(backup).saturating_sub(self.interval) > MAX_RETRY_DELAY)
+        {
+            return Err(BackupProblem::Overdue.into_text());
         }
         Ok(())
     }
 
-    /// Runs beside the schedule, so that its failures delay no other backup.
+    /// Takes a backup soon after variables have changed. It runs beside the schedule, so that its failures delay no
+    /// other backup.
     async fn follow_variables(&self) {
         let mut delay = TICK;
         while !self.interval.is_zero() {
@@ -247,20 +300,20 @@ impl Backups {
             let started = Instant::now();
             let problem = self.save_new_variables().await.err();
             let worked = started.elapsed().saturating_sub(VARIABLES_DELAY);
-            delay = problem.as_ref().map_or(worked, |_| 2 * delay);
+            delay = if problem.is_some() { 2 * delay } else { worked };
             delay = delay.clamp(TICK, MAX_RETRY_DELAY);
             self.report(VARIABLES, problem);
         }
     }
 
     async fn save_new_variables(&self) -> Result<(), String> {
-        let is_needed = |files: &Files| -> io::Result<bool> {
+        let is_needed = |files: &BackupFiles| -> io::Result<bool> {
             if !files.has_new_variables() {
                 return Ok(false);
             }
             // The schedule takes the first backup, and reports a directory that cannot be read.
-            let own = files.own().unwrap_or_default();
-            let Some(newest) = own.iter().find(|it| it.kind != UNCONFIRMED) else {
+            let backups = files.of_this_store().unwrap_or_default();
+            let Some(newest) = backups.iter().find(|backup| backup.kind != UNCONFIRMED) else {
                 return Ok(false);
             };
             files.recall(&newest.file);
@@ -268,6 +321,7 @@ impl Backups {
         };
         if self.on_disk(is_needed).await? {
             sleep(VARIABLES_DELAY).await;
+            // Another backup may have saved the variables in the meantime.
             if self.is_confirmed().await && self.on_disk(is_needed).await? {
                 self.on_disk(|files| files.write(VARIABLES)).await?;
             }
@@ -275,30 +329,40 @@ impl Backups {
         Ok(())
     }
 
-    /// A slow hook delays no backup. It also runs after a restart, which may have interrupted it.
-    async fn copy(&self) {
-        let (mut copied, mut delay) = (PathBuf::new(), TICK);
+    /// Gives the newest backup to the hook, until that succeeds. This is a task of its own, so that a slow hook delays
+    /// no backup. The hook also runs after a restart, which may have interrupted it.
+    async fn run_hook(&self) {
         self.report_lost_hook().await;
-        while let Some(hook) = &self.files.hook {
+        let Some(hook) = &self.files.hook else { return };
+
+        let mut copied = PathBuf::new();
+        let mut delay = TICK;
+        loop {
             sleep(delay).await;
-            let own = self.on_disk(Files::own).await.unwrap_or_default();
-            let Some(Backup { file, .. }) = own.first().filter(|it| it.file != copied) else {
+            let backups = self.on_disk(BackupFiles::of_this_store).await.unwrap_or_default();
+            let Some(Backup { file, .. }) = backups.first().filter(|newest| newest.file != copied) else {
                 continue;
             };
+
             let mut words = Vec::from_iter(hook.split_whitespace().map(str::to_owned));
             words.push(file.display().to_string());
-            let cause = run_for_error(&words, HOOK_TIMEOUT).await.err();
-            match cause {
-                Some(_) => delay = MAX_RETRY_DELAY.min(2 * delay),
-                None => (copied, delay) = (file.clone(), TICK),
+            let failure = run_for_error(&words, HOOK_TIMEOUT).await.err();
+            if failure.is_some() {
+                delay = MAX_RETRY_DELAY.min(2 * delay);
+            } else {
+                copied = file.clone();
+                delay = TICK;
             }
             self.state
-                .send_modify(|state| state.hook_error = cause.as_deref().map(to_ascii));
-            let explain = |cause| format!("--on-backup failed ({cause}); try it as the server's user");
-            self.report("hook", cause.map(explain));
+                .send_modify(|state| state.hook_error = failure.as_deref().map(to_ascii));
+            self.report(
+                "hook",
+                failure.map(|cause| BackupProblem::HookFailed { cause }.into_text()),
+            );
         }
     }
 
+    /// Sets or clears the problem of one task, and logs it if it is new.
     fn report(&self, source: &'static str, problem: Option<String>) {
         let mut problems = self.problems.lock().ignore_poison();
         let previous = problems.remove(source);
@@ -309,26 +373,26 @@ impl Backups {
             }
             problems.insert(source, problem);
         }
+
         // A full disk gives the schedule and the variables the same problem.
         let mut all = Vec::from_iter(problems.values().cloned());
         all.dedup();
         self.state.send_modify(|state| state.problems = all);
     }
 
+    /// Runs blocking work on another thread, and words its failure.
     async fn on_disk<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Files) -> io::Result<T> + Send + 'static,
+        work: impl FnOnce(&BackupFiles) -> io::Result<T> + Send + 'static,
     ) -> Result<T, String> {
-        let (files, dir) = (self.files.clone(), self.files.dir.display());
+        let files = self.files.clone();
         let done = tokio::task::spawn_blocking(move || work(&files)).await;
         done.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
-            let remedy = match error.kind() {
-                io::ErrorKind::ReadOnlyFilesystem => {
-                    "under systemd, add it to the unit's ReadWritePaths= (see docs/service.md)"
-                }
-                _ => "check its owner and free space",
-            };
-            format!("cannot back up to {dir}: {error}; {remedy}, or set --backup-dir")
+            BackupProblem::Disk {
+                dir: &self.files.dir,
+                error,
+            }
+            .into_text()
         })
     }
 }
