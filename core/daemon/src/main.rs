@@ -24,6 +24,7 @@ fn main() -> ExitCode {
         Ok(flags) => flags,
         Err(error) => error.exit(),
     };
+
     let is_json = flags.logging().is_ok_and(|logging| logging.json);
     match run(flags) {
         Ok(()) => ExitCode::SUCCESS,
@@ -40,6 +41,21 @@ fn main() -> ExitCode {
 
 fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
     start_logging(&flags.logging()?)?;
+    log_sources_of(&flags);
+    cfgstore_daemon::raise_open_files_limit();
+
+    let runtime = allocator::start_releasing().and_then(|()| cfgstore_server::runtime());
+    let runtime = runtime.map_err(|error| {
+        format!("no thread can be started: {error}; see ulimit -u, or TasksMax= of the unit")
+    })?;
+    runtime.block_on(cfgstore_daemon::serve(flags))?;
+    // All required work is complete, so do not wait for background threads.
+    runtime.shutdown_background();
+    Ok(())
+}
+
+/// Logs where the flags come from, and which of the given settings have no effect.
+fn log_sources_of(flags: &Flags) {
     if let Some(file) = &flags.autostart_file {
         tracing::info!(file = %file.display(), "flags are read from a file");
     }
@@ -58,15 +74,6 @@ fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
             "flags of etcd that have no effect here"
         );
     }
-    cfgstore_daemon::raise_open_files_limit();
-    let runtime = allocator::start_releasing().and_then(|()| cfgstore_server::runtime());
-    let runtime = runtime.map_err(|error| {
-        format!("no thread can be started: {error}; see ulimit -u, or TasksMax= of the unit")
-    })?;
-    runtime.block_on(cfgstore_daemon::serve(flags))?;
-    // All required work is complete, so do not wait for background threads.
-    runtime.shutdown_background();
-    Ok(())
 }
 
 fn start_logging(logging: &Logging) -> Result<(), Box<dyn Error>> {
@@ -74,8 +81,11 @@ fn start_logging(logging: &Logging) -> Result<(), Box<dyn Error>> {
         .filter
         .parse()
         .map_err(|error| format!("--log-level: {error}"))?;
+    // A misspelt level is a valid filter, because it is taken for the name of a module.
     let only_module = filter.iter().find(|(module, _)| *module == logging.filter);
-    if let (Some((word, _)), false) = (only_module, logging.json) {
+    if let Some((word, _)) = only_module
+        && !logging.json
+    {
         eprintln!(
             "cfgstored: warning: --log-level {word:?} is not debug, info, warn or error, so only a module of that name logs"
         );
@@ -83,6 +93,7 @@ fn start_logging(logging: &Logging) -> Result<(), Box<dyn Error>> {
     // These modules log every rejected request as an error, also during a normal stop. The caller receives the
     // error too and decides whether it matters.
     let filter = filter.with_target("openraft::raft::", LevelFilter::OFF);
+
     let (output, is_terminal) = if logging.stdout {
         (
             BoxMakeWriter::new(std::io::stdout),
@@ -97,14 +108,16 @@ fn start_logging(logging: &Logging) -> Result<(), Box<dyn Error>> {
     let lines = tracing_subscriber::fmt::layer()
         .with_ansi(is_terminal && !logging.json)
         .with_writer(output);
-    let lines = match logging.json {
-        true => lines
+    let lines = if logging.json {
+        lines
             .json()
             .flatten_event(true)
             .map_event_format(WithTraceIds)
-            .boxed(),
-        false => lines.boxed(),
+            .boxed()
+    } else {
+        lines.boxed()
     };
+
     tracing_subscriber::registry()
         .with(lines)
         .with(SkipRepeatedOutages)

@@ -19,22 +19,24 @@ const FILE_NAME: &str = "started";
 /// A few mistakes show only when the store opens. That is usually quick, so a member gets this much time for it.
 const TIME_TO_OPEN: Duration = Duration::from_secs(2);
 
-/// Does nothing outside our units. It may be called again.
+/// Writes the file for which the unit waits. It does nothing outside our units, and may be called again.
 pub(crate) fn report() {
     let (Ok(directories), Ok(id)) = (env::var("RUNTIME_DIRECTORY"), env::var("INVOCATION_ID")) else {
         return;
     };
     // A drop-in may add further directories.
-    for directory in directories.split(':').filter(|it| DIRECTORIES.contains(it)) {
-        if let Err(error) =
-            cfgstore_os::replace_file(&Path::new(directory).join(FILE_NAME), id.as_bytes(), 0o644)
-        {
+    for directory in directories
+        .split(':')
+        .filter(|directory| DIRECTORIES.contains(directory))
+    {
+        let file = Path::new(directory).join(FILE_NAME);
+        if let Err(error) = cfgstore_os::replace_file(&file, id.as_bytes(), 0o644) {
             tracing::warn!(target: "cfgstored", directory, %error, "cannot tell systemd that the server has started");
         }
     }
 }
 
-/// Reports for a member that has bound its ports, but still replays its log or waits for other members.
+/// Reports success for a member that has bound its ports, but still replays its log or waits for other members.
 pub(crate) async fn report_slow_start(bound: &mut UnboundedReceiver<Vec<SocketAddr>>) -> Infallible {
     if bound.recv().await.is_some() {
         // Only the first start of the process matters to systemd.

@@ -1,4 +1,4 @@
-//! Tells the service's manager when another start cannot help.
+//! Chooses the exit status after a failure, so that systemd does not restart a server that its cluster has rejected.
 
 use std::error::Error;
 use std::process::ExitCode;
@@ -8,7 +8,7 @@ use cfgstore_replica::BootstrapError::{AlreadyBootstrapped, NotAdded};
 use cfgstore_replica::OpenError;
 use cfgstore_server::StartError;
 
-/// `RestartPreventExitStatus` of `cfgstored.service`.
+/// This status is the `RestartPreventExitStatus` of `cfgstored.service`.
 const REJECTED: u8 = 78;
 
 /// The cluster refuses this host's token or login.
@@ -16,6 +16,7 @@ const REJECTED: u8 = 78;
 #[error("{0}")]
 pub(crate) struct Rejected(pub String);
 
+/// Returns whether a member cannot start because its cluster does not count it as one.
 pub(crate) fn is_unknown_member(error: &StartError) -> bool {
     matches!(
         error,
@@ -25,9 +26,11 @@ pub(crate) fn is_unknown_member(error: &StartError) -> bool {
 
 /// Returns the status after a failure. Outside the service it is always 1, on which scripts may rely.
 pub fn exit_code(error: &(dyn Error + 'static)) -> ExitCode {
-    let is_service = std::env::var_os("RUNTIME_DIRECTORY").is_some_and(|it| it == SERVICE_DIR);
-    match is_service && (error.is::<Rejected>() || error.downcast_ref().is_some_and(is_unknown_member)) {
-        true => REJECTED.into(),
-        false => ExitCode::FAILURE,
+    let is_service = std::env::var_os("RUNTIME_DIRECTORY").is_some_and(|directory| directory == SERVICE_DIR);
+    let is_rejected = error.is::<Rejected>() || error.downcast_ref().is_some_and(is_unknown_member);
+    if is_service && is_rejected {
+        REJECTED.into()
+    } else {
+        ExitCode::FAILURE
     }
 }

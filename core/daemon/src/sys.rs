@@ -1,4 +1,5 @@
-//! The limit on open files of this process and its children, and their process groups.
+//! The system calls with which the server raises its limit on open files, gives its children the original limit, and
+//! ends a child's process group.
 
 use std::io;
 use std::os::unix::process::CommandExt;

@@ -41,7 +41,7 @@ pub(super) struct AuthFlags {
     master_key_file: Option<PathBuf>,
 }
 
-/// etcd takes only a number here.
+/// Parses a number of seconds, which is all that etcd takes here, or a duration with a unit.
 fn whole_seconds(text: &str) -> Result<u64, &'static str> {
     let with_unit = duration::parse(text).ok().filter(|time| time.subsec_nanos() == 0);
     let secs = text.parse().ok().or(with_unit.map(|time| time.as_secs()));
@@ -53,25 +53,25 @@ impl AuthFlags {
     pub fn read(&self) -> Result<AuthSettings, StartError> {
         let default = AuthSettings::default();
         let ttl_secs = self.auth_token_ttl.filter(|secs| *secs > 0);
-        let read = |file: &PathBuf| {
-            MasterKeys::read(file).map_err(|error| {
-                let error = cfgstore_os::container::explain_unreadable(&error);
-                StartError::config("--master-key-file", format!("{}: {error}", file.display()))
-            })
-        };
         Ok(AuthSettings {
-            master_keys: self
-                .master_key_file
-                .as_ref()
-                .map(read)
-                .transpose()?
-                .unwrap_or_default(),
+            master_keys: self.master_keys()?,
             tokens: TokenKind::parse(&self.auth_token)?,
             simple_token_ttl: ttl_secs.map_or(default.simple_token_ttl, Duration::from_secs),
             bcrypt_cost: self
                 .bcrypt_cost
                 .filter(|cost| *cost > 0)
                 .unwrap_or(default.bcrypt_cost),
+        })
+    }
+
+    /// Reads `--master-key-file`. Without that flag, there are no keys.
+    fn master_keys(&self) -> Result<MasterKeys, StartError> {
+        let Some(file) = &self.master_key_file else {
+            return Ok(MasterKeys::default());
+        };
+        MasterKeys::read(file).map_err(|error| {
+            let error = cfgstore_os::container::explain_unreadable(&error);
+            StartError::config("--master-key-file", format!("{}: {error}", file.display()))
         })
     }
 }

@@ -1,4 +1,7 @@
-//! The flags in the `CMD` of the server's image. They outrank variables like any others, but nobody has chosen them.
+//! Drops those default flags of the server's container image that conflict with what the user has set.
+//!
+//! The image's `CMD` passes some flags, and marks them with `--image-defaults`. Like any flags, they outrank the user's
+//! environment variables. But nobody has chosen them, so they must not keep the server from starting.
 
 use std::ffi::OsString;
 
@@ -18,25 +21,32 @@ impl Flags {
         if !complete.image_defaults || complete.can_start() {
             return Ok(complete);
         }
+
         // The command is the program, --image-defaults, and pairs of a flag and its value.
         let (start, defaults) = arguments.split_at(2.min(arguments.len()));
-        let read =
+        let read_with =
             |pairs: &[&[OsString]]| Flags::read([start, &pairs.concat()].concat(), environment.to_vec());
-        let variables = Vec::from_iter(environment.iter().filter_map(flag_of).map(|it| it.0));
+        let set_by_variables = Vec::from_iter(environment.iter().filter_map(flag_of).map(|(name, _)| name));
+
+        // Add the defaults one by one, and keep each that yields to no variable and still lets the server start.
         let mut kept = Vec::new();
         for pair in defaults.chunks(2) {
+            if names_in(pair).iter().any(|name| set_by_variables.contains(name)) {
+                continue;
+            }
             kept.push(pair);
-            if names_in(pair).iter().any(|it| variables.contains(it)) || !read(&kept)?.can_start() {
+            if !read_with(&kept)?.can_start() {
                 kept.pop();
             }
         }
-        read(&kept)
+        read_with(&kept)
     }
 
     fn can_start(&self) -> bool {
+        // A host with a join token gets its addresses and certificates from that, so its settings are not complete yet.
         if join_token::is_set() || data_dir::role(&self.data_dir()).has_joined {
             return self.check_for_joining().is_ok() && self.member_config().is_ok();
         }
-        self.member_config().is_ok_and(|it| it.validate().is_ok())
+        self.member_config().is_ok_and(|config| config.validate().is_ok())
     }
 }

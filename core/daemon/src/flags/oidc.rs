@@ -70,18 +70,21 @@ impl OidcFlags {
         if !self.is_set() {
             return Ok(None);
         }
+
         let required = |flag, text| given(text).map(str::to_owned).ok_or_else(|| missing(flag));
         let issuer = required(ISSUER, &self.oidc_issuer)?;
         protected_url(&issuer).map_err(|reason| StartError::config(ISSUER, reason))?;
         if issuer.contains("/.well-known/") {
             return Err(StartError::config(ISSUER, "must end before /.well-known/"));
         }
+
         let redirect_url = required(REDIRECT, &self.oidc_redirect_url)?;
         let page = protected_url(&redirect_url).map_err(|reason| StartError::config(REDIRECT, reason))?;
         if page.path() != "/" || page.query().or(page.fragment()).is_some() {
             let reason = "must be the console's address without a path, such as https://config.example.com/";
             return Err(StartError::config(REDIRECT, reason));
         }
+
         let tls = Connector::new(&ClientSettings {
             ca_file: self.oidc_ca_file.clone(),
             ..ClientSettings::default()
@@ -94,7 +97,11 @@ impl OidcFlags {
         let provider = Provider::new(Settings {
             issuer,
             client_id: required("--oidc-client-id", &self.oidc_client_id)?,
-            client_secret: self.oidc_client_secret_file.as_deref().map(secret).transpose()?,
+            client_secret: self
+                .oidc_client_secret_file
+                .as_deref()
+                .map(read_secret)
+                .transpose()?,
             redirect_url,
             scopes: scopes.split_whitespace().map(str::to_owned).collect(),
             groups_claim: given(&self.oidc_groups_claim).unwrap_or("groups").to_owned(),
@@ -105,20 +112,19 @@ impl OidcFlags {
         Ok(Some(SingleSignOn::new(provider, self.roles()?)))
     }
 
+    /// Returns the pairs of a group and a role that `--oidc-role` names.
     fn roles(&self) -> Result<Vec<(String, String)>, StartError> {
         let rules = listed(&self.oidc_role);
         if rules.is_empty() {
             return Err(missing(ROLE));
         }
-        // The name of a group from LDAP contains equals signs.
-        let parse = |rule: &String| match rule
-            .rsplit_once('=')
-            .map(|(group, role)| (group.trim(), role.trim()))
-        {
-            None | Some(("", _) | (_, "")) => {
-                Err(StartError::config(ROLE, format!("{rule:?} is not GROUP=ROLE")))
+        let parse = |rule: &String| {
+            // The last equals sign counts, because the name of a group from LDAP contains some too.
+            let (group, role) = rule.rsplit_once('=').unwrap_or_default();
+            if group.trim().is_empty() || role.trim().is_empty() {
+                return Err(StartError::config(ROLE, format!("{rule:?} is not GROUP=ROLE")));
             }
-            Some((group, role)) => Ok((group.to_owned(), role.to_owned())),
+            Ok((group.trim().to_owned(), role.trim().to_owned()))
         };
         rules.iter().map(parse).collect()
     }
@@ -131,7 +137,7 @@ fn missing(flag: &'static str) -> StartError {
     )
 }
 
-fn secret(path: &Path) -> Result<String, StartError> {
+fn read_secret(path: &Path) -> Result<String, StartError> {
     match File::open(path).and_then(Secret::read_line) {
         Ok(secret) => Ok(secret.expose().to_owned()),
         Err(error) => Err(StartError::config(

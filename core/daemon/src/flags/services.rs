@@ -76,7 +76,8 @@ pub(super) struct ServiceFlags {
 }
 
 impl ServiceFlags {
-    /// `login` has the TLS settings and credentials for the other data centres.
+    /// Checks the flags, and returns the settings of service discovery. `login` has the TLS settings and credentials
+    /// for the other data centres.
     pub fn read(&self, login: &Options) -> Result<ServicesConfig, StartError> {
         let host = given(&self.service_host).unwrap_or_default();
         if !host.is_empty() {
@@ -95,11 +96,13 @@ impl ServiceFlags {
                 "must be between 2s and 1h",
             ));
         }
+
         let network = |text: String| {
             let reason = format!("{text:?} is not valid: use an address, or a network such as 10.0.0.0/8");
             parse_network(&text).ok_or_else(|| StartError::config("--service-check-networks", reason))
         };
         let networks = |texts: &Vec<String>| listed(texts).into_iter().map(network).collect();
+
         let settings = Settings {
             host: host.to_owned(),
             address: address.to_owned(),
@@ -108,10 +111,10 @@ impl ServiceFlags {
             run_command: |command| Box::pin(crate::hooks::run_silently(command)),
             check_networks: self.service_check_networks.as_ref().map(networks).transpose()?,
             recovery_interval: self.service_recovery_interval,
-            datacenter: datacenter(&self.datacenter)
+            datacenter: parse_datacenter(&self.datacenter)
                 .map_err(|reason| StartError::config("--datacenter", reason))?,
             other_datacenters: self
-                .others(login)
+                .other_datacenters(login)
                 .map_err(|reason| StartError::config("--other-datacenter", reason))?,
             ..Settings::default()
         };
@@ -119,15 +122,18 @@ impl ServiceFlags {
         Ok(ServicesConfig { settings, role })
     }
 
-    fn others(&self, login: &Options) -> Result<Vec<(String, Options)>, String> {
+    /// Returns the name of each other data centre, and the options of a client for it.
+    fn other_datacenters(&self, login: &Options) -> Result<Vec<(String, Options)>, String> {
         let mut others = Vec::<(String, Options)>::new();
         for text in listed(&self.other_datacenter) {
             let syntax = || format!("{text:?} is not valid: use NAME=http://HOST:PORT[,http://HOST:PORT…]");
             let (name, urls) = text.split_once('=').ok_or_else(syntax)?;
-            let (name, address) = (datacenter(name)?, Address::parse_with(urls, &login.tls));
+            let name = parse_datacenter(name)?;
+            let address = Address::parse_with(urls, &login.tls);
             let address @ Address::Members(_) = address.map_err(|error| error.message)? else {
                 return Err(syntax());
             };
+
             if name.eq_ignore_ascii_case(&self.datacenter) || others.iter().any(|(other, _)| *other == name) {
                 return Err(format!(
                     "two data centres have the name {name}; --datacenter names this one"
@@ -136,6 +142,7 @@ impl ServiceFlags {
             if others.len() == MAX_OTHER_DATACENTERS {
                 return Err(format!("names more than {MAX_OTHER_DATACENTERS} data centres"));
             }
+
             let options = Options {
                 address,
                 autostart: false,
@@ -146,6 +153,7 @@ impl ServiceFlags {
         Ok(others)
     }
 
+    /// Returns the listeners for DNS and for Consul's API, as far as they have addresses.
     pub fn listeners(&self) -> Result<Vec<Box<dyn Listener>>, StartError> {
         let mut listeners = Vec::<Box<dyn Listener>>::new();
         let urls = listed(&self.listen_dns_urls);
@@ -158,6 +166,7 @@ impl ServiceFlags {
             let domains = domains.map_err(|reason| StartError::config("--dns-domains", reason))?;
             listeners.push(Box::new(DnsListener::new(&urls, domains)?));
         }
+
         let urls = addresses(consul::FLAG, &self.listen_consul_urls)?;
         if !urls.is_empty() {
             listeners.push(Box::new(ConsulListener::new(urls, &self.consul_prefix)?));
@@ -166,13 +175,13 @@ impl ServiceFlags {
     }
 }
 
-/// The name must be one label in DNS.
-fn datacenter(name: &str) -> Result<String, String> {
+/// Checks the name of a data centre, which must be one label in DNS, and returns it in lower case.
+fn parse_datacenter(name: &str) -> Result<String, String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-    match (1..=63).contains(&name.len()) && name.bytes().all(is_allowed) {
-        true => Ok(name.to_ascii_lowercase()),
-        false => Err(format!(
+    if !(1..=63).contains(&name.len()) || !name.bytes().all(is_allowed) {
+        return Err(format!(
             "{name:?} is not valid: use 1 to 63 letters, digits, - and _"
-        )),
+        ));
     }
+    Ok(name.to_ascii_lowercase())
 }

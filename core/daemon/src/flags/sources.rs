@@ -1,6 +1,8 @@
-//! Collects flags with the same precedence as etcd. A configuration file overrides all other sources. Without
-//! one, the environment supplies the flags that the command line omits. A server that a client starts has no
-//! command line of the user's, so it also takes the flags of a file in its data directory.
+//! Collects the server's flags from the command line, the environment and files, with the same precedence as etcd.
+//!
+//! A configuration file overrides all other sources. Without one, the environment supplies the flags that the command
+//! line omits. A server that a client starts has no command line of the user's, so it also takes the flags of a file in
+//! its data directory. Each source is turned into `--name=value` arguments, so that clap checks them all alike.
 
 use std::any::TypeId;
 use std::collections::BTreeSet;
@@ -69,48 +71,48 @@ impl Flags {
         environment: Vec<(OsString, OsString)>,
     ) -> Result<Flags, clap::Error> {
         let arguments: Vec<_> = arguments.into_iter().map(normalized).collect();
-        let (typed, mut overridden) = (names_in(&arguments), Vec::new());
+        let typed = names_in(&arguments);
         let arguments = with_environment(arguments, &environment);
         let matches = command().try_get_matches_from(&arguments)?;
-        let mut ignored = outranked(&environment, &typed, &matches);
-        let given = matches
+        let mut outranked_variables = outranked(&environment, &typed, &matches);
+
+        let config_file = matches
             .get_one::<String>("config_file")
             .filter(|path| !path.is_empty());
-        let is_autostart = given.is_none() && environment.iter().any(|(name, _)| name == STARTED_BY_CLIENT);
-        let found = is_autostart.then(|| autostart_file(&matches)).flatten();
-        let matches = match (given, &found) {
-            (Some(path), _) => {
-                let of_file = from_file(Path::new(path), arguments.first())?;
-                overridden = differing(&typed, [&matches, &of_file]);
-                ignored.clear();
-                of_file
-            }
-            (None, Some(path)) => with_autostart_file(path, arguments).map_err(|reason| {
+        let is_autostart =
+            config_file.is_none() && environment.iter().any(|(name, _)| name == STARTED_BY_CLIENT);
+        let autostart_file = if is_autostart {
+            find_autostart_file(&matches)
+        } else {
+            None
+        };
+
+        let mut overridden = Vec::new();
+        let matches = if let Some(path) = config_file {
+            let of_file = from_file(Path::new(path), arguments.first())?;
+            overridden = differing(&typed, [&matches, &of_file]);
+            outranked_variables.clear();
+            of_file
+        } else if let Some(path) = &autostart_file {
+            with_autostart_file(path, arguments).map_err(|reason| {
                 clap::Error::raw(
                     ErrorKind::ValueValidation,
                     format!("{}: {reason}\n", path.display()),
                 )
-            })?,
-            (None, None) => matches,
+            })?
+        } else {
+            matches
         };
+
+        // Note what has no effect, so that the server can warn of it.
         let mut flags = Flags::from_arg_matches(&matches)?;
-        flags.autostart_file = found;
+        flags.autostart_file = autostart_file;
         flags.overridden = overridden;
-        let remedy = match flags.image_defaults {
-            true => "those flags are the image's, so give the container the command `cfgstored` alone",
-            false => "remove each variable or its flag",
+        flags.ignored_variables = if outranked_variables.is_empty() {
+            misspelt(&environment)
+        } else {
+            Some(describe_outranked(&outranked_variables, flags.image_defaults))
         };
-        flags.ignored_variables = (!ignored.is_empty())
-            .then(|| {
-                (
-                    format!(
-                        "the server ignores {}, because its flags take precedence",
-                        ignored.join(", ")
-                    ),
-                    remedy.to_owned(),
-                )
-            })
-            .or_else(|| misspelt(&environment));
         let unused = etcd_only::check(&matches)
             .map_err(|error| command().error(ErrorKind::ValueValidation, error.to_string()))?;
         flags.without_effect = unused.iter().map(|name| format!("--{name}")).collect();
@@ -130,7 +132,7 @@ fn normalized(argument: OsString) -> OsString {
     let name = text.strip_prefix("--").or_else(|| text.strip_prefix('-'));
     match name {
         // Leave one-letter flags and negative numbers unchanged.
-        Some(name) if name.len() > 1 && !name.starts_with(|c: char| c.is_ascii_digit()) => {
+        Some(name) if name.len() > 1 && !name.starts_with(|first: char| first.is_ascii_digit()) => {
             format!("--{}", current_name(name)).into()
         }
         _ => argument,
@@ -151,6 +153,7 @@ fn long_names(is_wanted: fn(&Arg) -> bool) -> BTreeSet<String> {
     names.map(str::to_owned).collect()
 }
 
+/// Returns the names of the flags on a command line, without their dashes.
 pub(super) fn names_in(arguments: &[OsString]) -> BTreeSet<String> {
     arguments
         .iter()
@@ -179,8 +182,12 @@ pub(super) fn flag_of((variable, value): &(OsString, OsString)) -> Option<(Strin
         .strip_prefix(ENVIRONMENT_PREFIX)?
         .to_ascii_lowercase()
         .replace('_', "-");
-    let (name, value) = (current_name(&name), value.to_str()?);
-    (!AGENT_ONLY.contains(&name) && !value.is_empty()).then(|| (name.to_owned(), value))
+    let name = current_name(&name);
+    let value = value.to_str()?;
+    if AGENT_ONLY.contains(&name) || value.is_empty() {
+        return None;
+    }
+    Some((name.to_owned(), value))
 }
 
 /// Returns the variables to whose flags the command line gives other values.
@@ -189,22 +196,39 @@ fn outranked(
     typed: &BTreeSet<String>,
     matches: &ArgMatches,
 ) -> Vec<String> {
-    let differs = |variable: &(OsString, OsString)| {
-        let (name, value) = flag_of(variable).filter(|it| typed.contains(&it.0))?;
-        let id = command()
+    let if_outranked = |entry @ (variable, _): &(OsString, OsString)| {
+        let (name, value) = flag_of(entry).filter(|(name, _)| typed.contains(name))?;
+        let command = command();
+        let flag = command
             .get_arguments()
-            .find(|it| it.get_long() == Some(&name))?
-            .get_id()
-            .clone();
-        let given = Vec::from_iter(matches.get_raw(id.as_str())?.map(|it| it.to_string_lossy()));
-        (given.join(",") != value).then(|| variable.0.to_string_lossy().into_owned())
+            .find(|flag| flag.get_long() == Some(&name))?;
+        let typed_values = matches.get_raw(flag.get_id().as_str())?;
+        let typed_value = Vec::from_iter(typed_values.map(|part| part.to_string_lossy())).join(",");
+        if typed_value == value {
+            return None;
+        }
+        Some(variable.to_string_lossy().into_owned())
     };
-    environment.iter().filter_map(differs).collect()
+    environment.iter().filter_map(if_outranked).collect()
+}
+
+/// Returns the warning about variables that flags outrank, and its remedy.
+fn describe_outranked(variables: &[String], are_flags_of_image: bool) -> (String, String) {
+    let warning = format!(
+        "the server ignores {}, because its flags take precedence",
+        variables.join(", ")
+    );
+    let remedy = if are_flags_of_image {
+        "those flags are the image's, so give the container the command `cfgstored` alone"
+    } else {
+        "remove each variable or its flag"
+    };
+    (warning, remedy.to_owned())
 }
 
 /// Describes the first variable that almost names a flag, and its remedy. Other unknown ones may be for other programs.
 fn misspelt(environment: &[(OsString, OsString)]) -> Option<(String, String)> {
-    let known = long_names(|flag| flag.get_long().is_some_and(|it| !AGENT_ONLY.contains(&it)));
+    let known = long_names(|flag| flag.get_long().is_some_and(|name| !AGENT_ONLY.contains(&name)));
     environment.iter().find_map(|entry @ (variable, _)| {
         let (name, _) = flag_of(entry).filter(|(name, _)| !known.contains(name))?;
         let meant = cfgstore_common::closest(&name, known.iter().map(String::as_str))?;
@@ -242,7 +266,7 @@ fn from_file(path: &Path, program: Option<&OsString>) -> Result<ArgMatches, clap
         command().error(ErrorKind::ValueValidation, text)
     };
     let file = File::open(path).map_err(|error| refuse(error.to_string()))?;
-    let flags = read(file).map_err(refuse)?;
+    let flags = read_flags(file).map_err(refuse)?;
     let program = program.cloned().unwrap_or_default();
     let arguments = std::iter::once(program).chain(flags.into_iter().map(OsString::from));
     command()
@@ -253,7 +277,7 @@ fn from_file(path: &Path, program: Option<&OsString>) -> Result<ArgMatches, clap
 
 /// Returns the file of a server that a client has started. The name of an agent's directory changes with its
 /// members, so the directory above it counts too.
-fn autostart_file(matches: &ArgMatches) -> Option<PathBuf> {
+fn find_autostart_file(matches: &ArgMatches) -> Option<PathBuf> {
     let levels = if matches.contains_id("endpoints") { 2 } else { 1 };
     let directories = matches.get_one::<PathBuf>("data_dir")?.ancestors().take(levels);
     directories
@@ -263,7 +287,7 @@ fn autostart_file(matches: &ArgMatches) -> Option<PathBuf> {
 
 /// Parses the flags of the file, and then the client's command line.
 fn with_autostart_file(path: &Path, mut arguments: Vec<OsString>) -> Result<ArgMatches, String> {
-    // A flag can run a command, and a group may share the directory.
+    // The file must be trustworthy, because a flag can run a command, and a group may share the directory.
     let user = cfgstore_os::effective_user_id();
     let untrusted = || {
         format!(
@@ -278,17 +302,20 @@ fn with_autostart_file(path: &Path, mut arguments: Vec<OsString>) -> Result<ArgM
         Some(libc::ELOOP) => untrusted(),
         _ => error.to_string(),
     })?;
-    let found = file.metadata().map_err(|error| error.to_string())?;
-    if !found.is_file() || ![0, user].contains(&found.uid()) || found.mode() & 0o022 != 0 {
+    let metadata = file.metadata().map_err(|error| error.to_string())?;
+    let others_may_write = ![0, user].contains(&metadata.uid()) || metadata.mode() & 0o022 != 0;
+    if !metadata.is_file() || others_may_write {
         return Err(untrusted());
     }
-    let flags = read(file)?;
+
+    let flags = read_flags(file)?;
     let is_set = |name: &&str| flags.iter().any(|flag| flag.starts_with(&format!("--{name}=")));
     if let Some(name) = CHOSEN_BY_CLIENT.into_iter().find(is_set) {
         return Err(format!(
             "the client that starts the server chooses {name}; remove it here"
         ));
     }
+
     arguments.splice(1..1, flags.into_iter().map(OsString::from));
     // The client quotes only the end of the log, so the cause must not be followed by the usage.
     command().try_get_matches_from(arguments).map_err(|error| {
@@ -301,7 +328,8 @@ fn with_autostart_file(path: &Path, mut arguments: Vec<OsString>) -> Result<ArgM
     })
 }
 
-fn read(file: File) -> Result<Vec<String>, String> {
+/// Reads a configuration file, and returns its entries as flags.
+fn read_flags(file: File) -> Result<Vec<String>, String> {
     // A pipe or a device does not tell its size, so the read itself is bounded.
     let mut bytes = Vec::new();
     file.take(MAX_CONFIG_FILE_BYTES + 1)
@@ -329,15 +357,17 @@ fn parse(bytes: &[u8]) -> Result<Vec<String>, String> {
             value => entries.push((name, value)),
         }
     }
+
     let text_flags = long_names(takes_text);
     let mut flags = Vec::new();
     for (name, value) in &entries {
         let name = current_name(name);
-        flags.extend(flag(name, value, text_flags.contains(name))?);
+        flags.extend(flags_of_entry(name, value, text_flags.contains(name))?);
     }
     Ok(flags)
 }
 
+/// Adds the entries in one of etcd's sections under the names of their flags.
 fn add_section(
     name: &str,
     section: Vec<(String, Value)>,
@@ -384,8 +414,8 @@ const DURATIONS: [&str; 5] = [
 /// Flags that are given once for each value. Others take a list as one value, separated by commas.
 const REPEATED: [&str; 4] = ["on-change", "local-access", "other-datacenter", "oidc-role"];
 
-/// Returns whether `007` or `True` is text for a flag. Times, and the hidden flags that only etcd implements,
-/// are strings for clap alone.
+/// Returns whether a flag takes text, so that `007` or `True` in a file must keep its spelling. Times, and the hidden
+/// flags that only etcd implements, do not count, although clap parses them as strings.
 fn takes_text(argument: &Arg) -> bool {
     let texts = [
         TypeId::of::<String>(),
@@ -417,7 +447,8 @@ fn respelled(name: &str, text: &str) -> String {
     }
 }
 
-fn flag(name: &str, value: &Value, takes_text: bool) -> Result<Vec<String>, String> {
+/// Converts one entry of a file to flags. An empty value gives none, and a list may give several.
+fn flags_of_entry(name: &str, value: &Value, takes_text: bool) -> Result<Vec<String>, String> {
     let scalar = |value: &Value| match value {
         Value::String(text) if takes_text => Ok(text.clone()),
         Value::String(text) => Ok(respelled(name, text)),
@@ -469,6 +500,7 @@ discovery-config:
     secure: {insecure-transport: true}
     auth: {username: u}
 ";
+
         let expected = [
             "--name=a",
             "--snapshot-count=10000",

@@ -1,6 +1,7 @@
-//! Gives commands a place for temporary files where `/tmp` is read-only, as in our systemd units and in many pods.
+//! Gives the commands that the server runs, such as its hooks, a place for temporary files where `/tmp` is read-only.
 //!
-//! `PrivateTmp=` would instead hide the host's files and sockets in `/tmp` from the commands that use them.
+//! That is so in our systemd units and in many pods. systemd's `PrivateTmp=` is no remedy, because it would hide the
+//! host's files and sockets in `/tmp` from the commands that use them.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,6 +14,7 @@ use super::LOG;
 
 const VARIABLE: &str = "TMPDIR";
 
+/// This is set only if the commands need a directory.
 static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
 
 /// Decides whether the commands of this process need a directory. It changes no file.

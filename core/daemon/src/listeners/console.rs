@@ -1,7 +1,7 @@
-//! The web console of a member, at `--listen-console-urls` or from `cfgctl console enable`.
+//! Serves the web console on a member's port, which comes from `--listen-console-urls` or from `cfgctl console enable`.
 //!
-//! A call has the rights of its token and no others. The listener has no unix socket, on which a process would
-//! count as its user, and its TLS asks for no certificate.
+//! A call has the rights of the person who has logged in, and no others. So the listener has no unix socket, on which a
+//! process would count as its unix user, and its TLS asks for no client certificate.
 
 use std::sync::Arc;
 
@@ -76,7 +76,8 @@ impl Listener for ConsoleListener {
         if !host.is_auth_enabled() {
             tracing::warn!(target: "cfgstore_server::listeners::console", "{NO_USERS}");
         }
-        let serve = |mut socket: Socket| {
+        let serve_port = |mut socket: Socket| {
+            // An https:// port gets the console's own TLS settings, in place of those for other clients.
             let tls = socket.tls();
             *tls = tls.take().and(self.tls.clone());
             let transport = match tls {
@@ -94,7 +95,7 @@ impl Listener for ConsoleListener {
                 self.sso.clone(),
             )
         };
-        join_all(sockets.into_iter().map(serve)).map(drop).boxed()
+        join_all(sockets.into_iter().map(serve_port)).map(drop).boxed()
     }
 }
 
@@ -106,7 +107,7 @@ pub(crate) async fn serve(
     transport: Transport,
     sso: Option<Arc<SingleSignOn>>,
 ) {
-    let site = Arc::new(Site {
+    let port = Arc::new(ConsolePort {
         host,
         gateway: socket.gateway(),
         page,
@@ -114,14 +115,14 @@ pub(crate) async fn serve(
         sso,
     });
     let visit = move |stream, channel| {
-        let site = site.clone();
-        Visitor { site, channel }.serve(stream)
+        let port = port.clone();
+        Visitor { port, channel }.serve(stream)
     };
     socket.serve(visit).await;
 }
 
 /// What the connections of one port share.
-struct Site {
+struct ConsolePort {
     host: Host,
     gateway: Gateway,
     page: Arc<Page>,
@@ -131,18 +132,18 @@ struct Site {
 
 /// One connection.
 struct Visitor {
-    site: Arc<Site>,
+    port: Arc<ConsolePort>,
     channel: Channel,
 }
 
 impl Visitor {
     async fn serve(self, stream: Box<dyn Stream>) {
-        let Site {
+        let ConsolePort {
             host,
             page,
             transport,
             ..
-        } = &*self.site;
+        } = &*self.port;
         let console = Console {
             page,
             entrance: &self,
@@ -155,7 +156,7 @@ impl Visitor {
 
 impl Entrance for Visitor {
     fn login(&self) -> Login {
-        let has_sso = self.site.sso.is_some();
+        let has_sso = self.port.sso.is_some();
         Login::Password { has_sso }
     }
 
@@ -165,16 +166,18 @@ impl Entrance for Visitor {
         body: &'a mut Body,
     ) -> BoxFuture<'a, Result<Response<Body>, Status>> {
         Box::pin(async move {
-            if !self.site.host.is_auth_enabled() {
+            if !self.port.host.is_auth_enabled() {
                 return Err(Status::failed_precondition(NO_USERS));
             }
-            let ctx = self.site.host.member().expect("an agent refuses the flag");
-            let answer = match (&self.site.sso, head.uri.path()) {
+
+            // Any call but the two of single sign-on needs a login.
+            let ctx = self.port.host.member().expect("an agent refuses the flag");
+            let answer = match (&self.port.sso, head.uri.path()) {
                 (Some(sso), "/console/sso/start") => sso.start().boxed().await?,
                 (Some(sso), "/console/sso/finish") => sso.finish(ctx, &self.channel, body).boxed().await?,
                 _ => {
                     self.channel.admit_user(ctx, &mut head).await?;
-                    return cfgstore_console::respond_to_user(&self.site.gateway, &head, body, None).await;
+                    return cfgstore_console::respond_to_user(&self.port.gateway, &head, body, None).await;
                 }
             };
             Ok(response::json(StatusCode::OK, answer.to_string()))

@@ -1,4 +1,6 @@
-//! Consul's HTTP API, at `--listen-consul-urls`.
+//! Serves Consul's HTTP API at `--listen-consul-urls`, so that programs written for Consul can use cfgstore.
+//!
+//! The protocol is in [`cfgstore_consul`]. This file checks its flags, binds its ports, and hands it each connection.
 
 use cfgstore_consul::{Consul, Settings};
 use cfgstore_server::{Host, HostConfig, ListenAddress, Listener, Port, Socket, StartError};
@@ -9,6 +11,7 @@ pub(crate) const FLAG: &str = "--listen-consul-urls";
 
 pub(crate) struct ConsulListener {
     urls: Vec<ListenAddress>,
+    /// The prefix that the keys of Consul's API have in the store.
     prefix: String,
 }
 
@@ -20,10 +23,8 @@ impl ConsulListener {
                 format!("{url} is not a port: use http:// or https://"),
             ));
         }
-        if ["/_cfgstore/", cfgstore_client::services::PREFIX]
-            .iter()
-            .any(|own| prefix.starts_with(own))
-        {
+        let own_prefixes = ["/_cfgstore/", cfgstore_client::services::PREFIX];
+        if own_prefixes.iter().any(|own| prefix.starts_with(own)) {
             let reason = "lies among cfgstore's own keys: choose a prefix such as /consul/";
             return Err(StartError::config("--consul-prefix", reason));
         }
@@ -61,6 +62,7 @@ impl Listener for ConsulListener {
                  127.0.0.1, or run `cfgctl auth enable`"
             );
         }
+
         let settings = Settings {
             prefix: self.prefix,
             is_loopback,
@@ -69,15 +71,18 @@ impl Listener for ConsulListener {
         };
         let consul = Consul::new(settings, host.discovery());
         consul.fit_into(host.max_connections());
-        let serve = |socket: Socket| {
-            let (consul, host) = (consul.clone(), host.clone());
+
+        let serve_port = |socket: Socket| {
+            let consul = consul.clone();
+            let host = host.clone();
             socket.serve(move |stream, channel| {
-                let (consul, stopped) = (consul.clone(), host.stopped().boxed());
+                let consul = consul.clone();
+                let stopped = host.stopped().boxed();
                 let visitors = host.visitors(Some(channel), "consul");
                 async move { consul.serve(stream, visitors, stopped).await }
             })
         };
-        let serving = join_all(Vec::from_iter(sockets.into_iter().map(serve)));
+        let serving = join_all(Vec::from_iter(sockets.into_iter().map(serve_port)));
         Box::pin(async move {
             tokio::select! {
                 _ = serving => {}

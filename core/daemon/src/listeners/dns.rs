@@ -1,4 +1,6 @@
-//! DNS for services, over UDP and TCP at `--listen-dns-urls`.
+//! Answers DNS queries for the addresses of registered services, over UDP and TCP at `--listen-dns-urls`.
+//!
+//! The protocol is in [`cfgstore_dns`]. This file binds its ports, and hands it the sockets.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -10,7 +12,7 @@ use tokio::net::UdpSocket;
 
 pub(crate) const FLAG: &str = "--listen-dns-urls";
 
-/// A port that the system chose for UDP may be taken for TCP.
+/// With port 0, the system chooses a port for UDP. That one may be taken for TCP, so binding is tried this often.
 const ATTEMPTS_WITH_PORT_0: usize = 16;
 
 pub(crate) struct DnsListener {
@@ -41,6 +43,7 @@ impl DnsListener {
     }
 }
 
+/// Binds the same port for UDP and for TCP.
 async fn bind_both(address: SocketAddr) -> Result<(UdpSocket, Vec<Port>), StartError> {
     let failed = |source: std::io::Error| {
         let address = format!("udp://{address}");

@@ -1,4 +1,7 @@
-//! The console's two calls for single sign-on, which connect the provider to the member's users.
+//! The console's two calls for single sign-on, by which a person logs in at an OpenID Connect provider.
+//!
+//! The browser first asks where to log in, and later returns with the provider's code. The person then gets the roles
+//! that `--oidc-role` gives to their groups, and a session on this member.
 
 use cfgstore_console::read_json;
 use cfgstore_oidc::{Callback, Error, Identity, Provider};
@@ -27,15 +30,20 @@ impl SingleSignOn {
         }
     }
 
+    /// Returns what the browser needs to begin a login at the provider.
     pub async fn start(&self) -> Result<Value, Status> {
         Ok(json!(self.provider.start().await.map_err(status)?))
     }
 
+    /// Exchanges the provider's code for the token of a session.
     pub async fn finish(&self, ctx: &Context, channel: &Channel, body: &mut Body) -> Result<Value, Status> {
         let callback: Callback = serde_json::from_value(read_json(body, MAX_BODY_BYTES).await?)
             .map_err(|_| Status::invalid_argument("the request needs the texts code, nonce and verifier"))?;
         let code = callback.code.clone();
-        let identify = async { Ok(self.person(self.provider.finish(callback).await.map_err(status)?)) };
+        let identify = async {
+            let identity = self.provider.finish(callback).await.map_err(status)?;
+            Ok(self.person(identity))
+        };
         let session = self.logins.log_in(ctx, channel, &code, identify).await?;
         Ok(json!({ "token": session.token, "author": session.author }))
     }
@@ -44,7 +52,9 @@ impl SingleSignOn {
         let groups = identity.groups.as_deref();
         let is_in = |group: &String| groups.is_some_and(|groups| groups.contains(group));
         let roles = self.roles.iter().filter(|(group, _)| is_in(group));
-        // An administrator needs the exact names, which may have a slash or be ids.
+
+        // If no group has a role, the refusal quotes what the provider sent. An administrator needs the exact names,
+        // which may have a slash or be ids.
         let found = match groups {
             None | Some([]) if self.provider.groups_claim() == "email" => {
                 "no verified e-mail address".to_owned()

@@ -94,10 +94,8 @@ async fn a_member_and_an_agent_serve_the_same_listener() {
 
 #[tokio::test]
 async fn an_address_in_use_fails_the_start() {
-    let (dir, taken) = (
-        tempfile::tempdir().unwrap(),
-        std::net::TcpListener::bind("127.0.0.1:0").unwrap(),
-    );
+    let dir = tempfile::tempdir().unwrap();
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
     let started = Server::start_with(config_in(&dir), probe(&format!("http://{address}"))).await;
     assert!(started.unwrap_err().to_string().contains(&address));

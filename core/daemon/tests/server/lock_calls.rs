@@ -186,7 +186,8 @@ async fn take_shares_its_queue_with_etcds_lock_service() {
         let name = "l".into();
         server.locks().lock(LockRequest { name, lease }).await.unwrap()
     };
-    let (first, last) = (server.grant(3_600).await, server.grant(3_600).await);
+    let first = server.grant(3_600).await;
+    let last = server.grant(3_600).await;
     lock(first).await;
     assert_eq!(
         state(&mut take(&server, 1, false).await.unwrap()).await,

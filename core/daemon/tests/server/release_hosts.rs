@@ -93,10 +93,8 @@ async fn agent_of(server: &TestServer, labels: &[&str]) -> (Host, Proxy) {
 #[tokio::test]
 async fn each_host_shows_its_own_share_and_stores_no_release() {
     let server = TestServer::start_with(|config| config.labels = vec!["ring=1".into()]).await;
-    let (client, (mut host, proxy)) = (
-        client(&server.server.urls()[0]),
-        agent_of(&server, &["ring=0"]).await,
-    );
+    let client = client(&server.server.urls()[0]);
+    let (mut host, proxy) = agent_of(&server, &["ring=0"]).await;
     let [own, agents] = [&server.dir, &host.dir].map(|dir| dir.path().join("mirror"));
     put(&client, "old", "0").await;
     let steps = ["label:ring=0", "label:ring=1", "10%"];
@@ -143,11 +141,10 @@ async fn each_host_shows_its_own_share_and_stores_no_release() {
 #[tokio::test]
 async fn a_host_that_was_away_returns_to_the_running_releases() {
     let server = TestServer::start().await;
-    let (client, (host, proxy)) = (client(&server.server.urls()[0]), agent_of(&server, &[]).await);
-    let (mirror, address) = (
-        host.dir.path().join("mirror"),
-        authority(&server.server.urls()[0]).parse().ok(),
-    );
+    let client = client(&server.server.urls()[0]);
+    let (host, proxy) = agent_of(&server, &[]).await;
+    let mirror = host.dir.path().join("mirror");
+    let address = authority(&server.server.urls()[0]).parse().ok();
     let mut running = None;
     // It misses the first release of the store, then some changes, and then changes that are compacted.
     for (key, is_compacted) in [("a", false), ("b", false), ("c", true)] {
@@ -199,7 +196,8 @@ fn stored_release(cluster_id: u64) -> [(Vec<u8>, Vec<u8>); 2] {
 #[tokio::test]
 async fn records_that_a_client_has_written_reach_no_mirror() {
     for member in [Member::etcd(), Member::cfgstored()] {
-        let (client, proxy) = (member.client(), Proxy::to(member.address()));
+        let client = member.client();
+        let proxy = Proxy::to(member.address());
         let early = Host::start(&[&proxy]).await;
         let mut kv = KvClient::connect(format!("http://{}", member.address()))
             .await
@@ -240,7 +238,8 @@ async fn the_steps_of_a_restored_store_are_void() {
     release(&member.client(), Txn::new().put("a", "1"), &["1%"]).await;
     shows(&mirror, "a=1 put 1, 1.1 1%").await;
     let snapshot = host.reader().snapshot().unwrap();
-    let (cluster_id, revision) = (snapshot.cluster_id(), snapshot.revision());
+    let cluster_id = snapshot.cluster_id();
+    let revision = snapshot.revision();
     let writes = stored_release(cluster_id).map(|(key, value)| {
         TxnOp::Put(Put {
             key: key.into(),
@@ -273,7 +272,8 @@ async fn the_steps_of_a_restored_store_are_void() {
 #[tokio::test]
 async fn the_counts_of_a_host_survive_its_restart_and_begin_anew_with_each_step() {
     let server = TestServer::start().await;
-    let (client, (mut host, proxy)) = (client(&server.server.urls()[0]), agent_of(&server, &[]).await);
+    let client = client(&server.server.urls()[0]);
+    let (mut host, proxy) = agent_of(&server, &[]).await;
     let mirror = host.dir.path().join("mirror");
     let id = release(&client, Txn::new().put("a", "1"), &["50%", "60%"]).await;
     shows(&mirror, "a=1 put 1, 1.1 50%").await;
@@ -286,7 +286,8 @@ async fn the_counts_of_a_host_survive_its_restart_and_begin_anew_with_each_step(
     counted(&client, id, [6, 1, 1]).await;
     client.advance_release(id, 1).await.unwrap();
     shows(&mirror, "a=1 put 1, 1.2 60%").await;
-    let (mut worker, step) = (work(&mirror, id, 3, false), 2);
+    let mut worker = work(&mirror, id, 3, false);
+    let step = 2;
     worker.draw(
         &OnHost {
             step,

@@ -9,7 +9,8 @@
 //!
 //! # Limits
 //!
-//! docs/zookeeper.md has those that an application may reach. Beyond these, the connection is closed:
+//! docs/zookeeper.md has the limits that an application may reach. A client that exceeds one of the following loses its
+//! connection:
 //!
 //! - Connections take less than half of the limit on open files.
 //! - TLS and the first bytes must arrive within `--handshake-timeout`, and so must the rest of the first packet.
@@ -20,7 +21,7 @@
 //!   again.
 //! - A login exceeds the limits on logins, which also count wrong super digests. The client then tries again.
 //!
-//! These have an error code:
+//! A client that exceeds one of the following gets an error code:
 //!
 //! - Beyond the limit on watches, a further 250,000 are reserved for connections with at most 1,000. Each 256 bytes of
 //!   a path count as a further watch. `QuotaExceeded` for `setWatches` also closes the connection.
@@ -84,7 +85,8 @@ struct ZooKeeper {
     host: Host,
     hub: hub::Hub,
     traffic: metrics::ZooKeeperTraffic,
-    /// These clients have their own budget, because they send requests before they log in.
+    /// The memory for pending requests. ZooKeeper's clients have their own, because they send requests before they log
+    /// in.
     requests: MemoryBudget,
 }
 
@@ -105,6 +107,7 @@ impl Listener for ZooKeeperListener {
         let ctx = host
             .member()
             .filter(|ctx| !ctx.config.zookeeper.listen.is_empty())?;
+
         let zk = Arc::new(ZooKeeper {
             ctx: ctx.clone(),
             host: host.clone(),
@@ -130,6 +133,7 @@ impl Listener for ZooKeeperListener {
 }
 
 impl ZooKeeper {
+    /// Serves a new connection, which either sends a four-letter word or begins a session.
     async fn dispatch(self: Arc<Self>, arrival: Arrival) {
         let opened = tokio::select! {
             // Boxing keeps the state of these steps out of every idle session.

@@ -127,7 +127,8 @@ async fn only_an_approved_publication_writes_and_repeated_steps_do_nothing() {
 #[tokio::test]
 async fn of_concurrent_proposals_for_one_key_one_is_published() {
     let (_server, [_, a, b]) = team().await;
-    let (a, b) = (&a, &b);
+    let a = &a;
+    let b = &b;
     join_all(
         (1..=12).map(|n| async move { a.change_set("Propose", &putting("a/p/k", &n.to_string())).await }),
     )
@@ -240,6 +241,7 @@ async fn refused_calls_store_nothing_and_keep_the_feature_level() {
         )
         .await;
     }
+
     let many: Vec<_> = (0..=10_000).map(|n| format!("{{'key':</{n}>}}")).collect();
     for (fields, part) in [
         (String::new(), "needs a description"),
@@ -266,6 +268,7 @@ async fn refused_calls_store_nothing_and_keep_the_feature_level() {
     ] {
         root.fails("ChangeSets/Propose", &fields, part).await;
     }
+
     root.ok("Lease/LeaseGrant", "'ID':1,'TTL':3600").await;
     root.ok("KV/Put", "'key':<a/leased>,'lease':1").await;
     for (rule, part) in [
@@ -279,6 +282,7 @@ async fn refused_calls_store_nothing_and_keep_the_feature_level() {
         root.fails("Protection/Set", &format!("'rule':{{{rule}}}"), part)
             .await;
     }
+
     root.fails("Protection/Remove", "'prefix':<a/>", "NotFound").await;
     // Only a store below the level takes this key from a client.
     root.ok("KV/Put", "'key':</_cfgstore/change/0000000000000000001/state>")

@@ -82,7 +82,8 @@ async fn curl_reads_history_checks_a_schema_and_lists_hosts() {
     let (server, anonymous) = start(|_| {}).await;
     let host = start_agent(&server, "b", &[]).await;
     let token = anonymous.token("root").await;
-    let (root, token) = (anonymous.with("token", &token), format!("Token: {token}"));
+    let root = anonymous.with("token", &token);
+    let token = format!("Token: {token}");
     let schema = r#"'schema':{'pattern':'a/port','schema':<{"type":"integer"}>}"#;
     root.ok("Schemas/Bind", schema).await;
     let agent_dir = host.agent().data_dir().to_str().unwrap();

@@ -11,10 +11,8 @@ async fn a_mirror_has_and_counts_only_the_releases_of_its_keys() {
     let rules = ["user:65533=a", "user:65534=b"];
     let (server, anonymous) = start(|config| config.local_access = rules.map(str::to_owned).into()).await;
     let root = anonymous.log_in("root").await;
-    let (of_root, of_a) = (
-        start_agent(&server, "root", &rules).await,
-        start_agent(&server, "a", &[]).await,
-    );
+    let of_root = start_agent(&server, "root", &rules).await;
+    let of_a = start_agent(&server, "a", &[]).await;
     let [member, agent] = [server.dir.path().join("data"), of_root.dir.path().join("agent")]
         .map(|dir| [65533, 65534].map(|user| HostPaths::new(&dir).rule_link(&Subject::User(user))));
     for (id, key) in [(1, "a/k"), (2, "b/k")] {

@@ -13,7 +13,8 @@ const FROZEN: &str = "FailedPrecondition: cfgstore: protected: a/k is frozen whi
 /// Change set 1 replaces the value 0 of `a/k` by 1, creates `a/new` and deletes `a/old`.
 async fn team() -> (TestServer, [Session; 3]) {
     let (server, anonymous) = start(|_| {}).await;
-    let (a, b) = (anonymous.log_in("a").await, anonymous.log_in("b").await);
+    let a = anonymous.log_in("a").await;
+    let b = anonymous.log_in("b").await;
     a.ok("KV/Put", "'key':<a/k>,'value':<0>").await;
     a.ok("KV/Put", "'key':<a/old>,'value':<0>").await;
     let entries = "'apply':{'entries':[{'key':<a/k>,'value':<1>},{'key':<a/new>,'value':<1>}]}";
@@ -88,6 +89,7 @@ async fn the_keys_are_frozen_and_change_only_at_the_publication() {
         (&started["state"], &started["release"]["verdict"]),
         (&"RELEASING".into(), &"WAITING_FOR_TRAFFIC".into())
     );
+
     for (name, fields, part) in [
         ("KV/Put", "'key':<a/k>", FROZEN),
         ("KV/Put", "'key':<a/new>", "a/new is frozen"),
@@ -110,11 +112,13 @@ async fn the_keys_are_frozen_and_change_only_at_the_publication() {
     ] {
         refused(&root, &root, name, fields, part).await;
     }
+
     a.ok("KV/Put", "'key':<a/other>,'value':<0>").await;
     for _ in 0..2 {
         assert_eq!(step_of(&release(&a, "Advance", "'id':1,'step':1").await), 2);
     }
     assert_eq!(keys(&a, "a").await, ["a/k=0", "a/old=0", "a/other=0"]);
+
     for _ in 0..2 {
         assert_eq!(
             release(&a, "Advance", "'id':1,'step':2").await["state"],
@@ -172,6 +176,7 @@ async fn a_wrong_start_changes_nothing() {
         )
         .await;
     }
+
     refused(&root, &a, "Releases/Pause", "'id':1", "has no release").await;
     refused(
         &root,
@@ -195,6 +200,7 @@ async fn a_wrong_start_changes_nothing() {
         "'schema':{'pattern':'a/new','schema':<{\"maximum\":0}>}",
     )
     .await;
+
     refused(&root, &a, "Releases/Start", "'id':1", "schema of a/new").await;
     a.ok("KV/Put", "'key':<a/k>").await;
     refused(&root, &a, "Releases/Start", "'id':1", "changed since").await;
@@ -209,6 +215,7 @@ async fn a_wrong_start_changes_nothing() {
         "has a lease",
     )
     .await;
+
     // None of these has raised the feature level, from which on the candidates may be read.
     a.expect("KV/Range", "'key':</_cfgstore/canary/a/k>", DENIED)
         .await;
@@ -271,7 +278,8 @@ async fn no_change_of_a_role_exposes_a_candidate_at_any_revision() {
     root.grant("b", "READ", "a").await;
     root.grant("b", "READ", "").await;
     root.ok("Auth/RoleAdd", "'name':'c'").await;
-    let (grant, revoke) = ("Auth/RoleGrantPermission", "Auth/RoleRevokePermission");
+    let grant = "Auth/RoleGrantPermission";
+    let revoke = "Auth/RoleRevokePermission";
     let changes = [
         (
             grant,
@@ -314,7 +322,8 @@ async fn of_two_racing_changes_that_would_expose_a_candidate_one_is_refused() {
     root.grant("b", "READ", "a").await;
     propose(&root, "a/k").await;
     begin(&root, MANUAL).await;
-    let (grant, revoke) = ("Auth/RoleGrantPermission", "Auth/RoleRevokePermission");
+    let grant = "Auth/RoleGrantPermission";
+    let revoke = "Auth/RoleRevokePermission";
     let wide = "'key':</>,'range_end':<0>";
     let widening = format!("'name':'b','perm':{{{wide}}}");
     for other in [&root, &two.log_in("root").await] {
@@ -341,6 +350,7 @@ async fn whoever_may_approve_may_stop_a_release_but_not_drive_it() {
         ("Releases/Withdraw", "'id':1,'reason':'no'"),
         ("ChangeSets/Review", "'id':2,'verdict':'REJECT','comment':'no'"),
     ];
+
     propose(&a, "a/other").await;
     for id in ["'id':1", "'id':2"] {
         release(&a, "Start", id).await;
@@ -350,6 +360,7 @@ async fn whoever_may_approve_may_stop_a_release_but_not_drive_it() {
     }
     release(&a, "Withdraw", "'id':1").await;
     release(&a, "Withdraw", "'id':2").await;
+
     root.ok(
         "Protection/Set",
         "'rule':{'prefix':<a/>,'approvals':1,'role':'b'}",
