@@ -5,7 +5,7 @@ use std::ffi::c_char;
 use cfgstore_client::Result;
 use cfgstore_client::paths::json;
 use cfgstore_local::Store;
-use cfgstore_local::flags::{Code, Fault, Kind, Outcome, parse_context};
+use cfgstore_local::flags::{Fault, FaultCode, FlagOutcome, VariantKind, parse_context};
 
 use crate::boundary::{bytes, handle, invalid, out, reading, unfailing};
 use crate::error::cfgstore_error_t;
@@ -27,12 +27,12 @@ pub unsafe extern "C" fn cfgstore_flag(
     context: *const c_char,
     context_length: usize,
 ) -> bool {
-    let is_true = |outcome: Outcome| outcome.variant.map_or(fallback, |variant| variant.json == "true");
+    let is_true = |outcome: FlagOutcome| outcome.variant.map_or(fallback, |variant| variant.json == "true");
     unfailing(fallback, || {
         let flag = || {
             let store = &handle(store, "store")?.store;
             let name = key_argument(name, name_length)?;
-            evaluate(store, name, Kind::Bool, (context, context_length), is_true)
+            evaluate(store, name, VariantKind::Bool, (context, context_length), is_true)
         };
         flag().unwrap_or(fallback)
     })
@@ -61,11 +61,11 @@ pub unsafe extern "C" fn cfgstore_flag_details(
         let fallback = value_argument(fallback.cast(), fallback_length)?;
         let fallback =
             json::parse(&fallback).ok_or_else(|| invalid("fallback is not JSON; pass false or null"))?;
-        let to_json = |outcome: Outcome| outcome.to_json(fallback);
+        let to_json = |outcome: FlagOutcome| outcome.to_json(fallback);
         let details = evaluate(
             store,
             name,
-            Kind::of(fallback),
+            VariantKind::of(fallback),
             (context, context_length),
             to_json,
         )?;
@@ -79,9 +79,9 @@ pub unsafe extern "C" fn cfgstore_flag_details(
 fn evaluate<T>(
     store: &Store,
     name: &[u8],
-    wanted: Kind,
+    wanted: VariantKind,
     (context, length): (*const c_char, usize),
-    convert: impl FnOnce(Outcome) -> T,
+    convert: impl FnOnce(FlagOutcome) -> T,
 ) -> Result<T> {
     let context = parse_context(bytes(
         context.cast(),
@@ -91,7 +91,7 @@ fn evaluate<T>(
     )?);
     let guard = store
         .read()
-        .map_err(|error| Fault::new(Code::General, error.message));
+        .map_err(|error| Fault::new(FaultCode::General, error.message));
     let flag = guard.and_then(|guard| store.flag(&guard, name));
     Ok(match (flag, context) {
         (Ok(flag), Ok(context)) => convert(flag.evaluate(wanted, &context, cfgstore_os::now_unix_ms)),

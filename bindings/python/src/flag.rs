@@ -1,7 +1,7 @@
 //! Evaluates feature flags for Python. [`FlagDetails`] is the result, and [`Attribute`] lets a flag's rules read the context
 //! that the program has passed, without converting it first.
 
-use cfgstore_local::flags::{Code, Context, Fault, Kind, MAX_CONTEXT_BYTES, Outcome, Shape};
+use cfgstore_local::flags::{Context, Fault, FaultCode, FlagOutcome, MAX_CONTEXT_BYTES, Shape, VariantKind};
 use pyo3::exceptions::PyException;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
@@ -60,7 +60,7 @@ impl FlagDetails {
         let flag = match handle.flag(py, &name) {
             // A failed read becomes the flag's fault. KeyboardInterrupt and the like must pass.
             Err(error) if error.is_instance_of::<PyException>(py) => {
-                Err(Fault::new(Code::General, error.value(py).to_string()))
+                Err(Fault::new(FaultCode::General, error.value(py).to_string()))
             }
             found => found?,
         };
@@ -69,7 +69,7 @@ impl FlagDetails {
         let context = Attribute(context.unwrap_or_else(|| py.None().into_bound(py)));
         let outcome = match &flag {
             Ok(flag) => flag.evaluate(wanted, context, cfgstore_os::now_unix_ms),
-            Err(fault) => Outcome::from(fault.clone()),
+            Err(fault) => FlagOutcome::from(fault.clone()),
         };
 
         let value = match outcome
@@ -77,8 +77,8 @@ impl FlagDetails {
             .map(|variant| (variant.kind, variant.json.as_str()))
         {
             None => default,
-            Some((Kind::Bool, json)) => PyBool::new(py, json == "true").to_owned().into_any(),
-            Some((Kind::Int | Kind::Float, json)) if wanted == Kind::Float => {
+            Some((VariantKind::Bool, json)) => PyBool::new(py, json == "true").to_owned().into_any(),
+            Some((VariantKind::Int | VariantKind::Float, json)) if wanted == VariantKind::Float => {
                 py.get_type::<PyFloat>().call1((json,))?
             }
             Some((_, json)) => value::decode(py, json.as_bytes())?,
@@ -94,15 +94,15 @@ impl FlagDetails {
 }
 
 /// Returns the type that a flag must have to stand in for this default.
-fn kind_of(default: &Bound<'_, PyAny>) -> Kind {
+fn kind_of(default: &Bound<'_, PyAny>) -> VariantKind {
     match Attribute(default.clone()).plain_shape() {
         // A string that is too long for a context has no shape.
-        _ if default.is_instance_of::<PyString>() => Kind::Text,
-        Shape::Null => Kind::Null,
-        Shape::Bool(_) => Kind::Bool,
-        Shape::Int(_) => Kind::Int,
-        Shape::Float(_) => Kind::Float,
-        _ => Kind::Structure,
+        _ if default.is_instance_of::<PyString>() => VariantKind::Text,
+        Shape::Null => VariantKind::Null,
+        Shape::Bool(_) => VariantKind::Bool,
+        Shape::Int(_) => VariantKind::Int,
+        Shape::Float(_) => VariantKind::Float,
+        _ => VariantKind::Structure,
     }
 }
 

@@ -7,7 +7,7 @@
 use std::net::TcpListener;
 
 use cfgstore_client::{Error, Result};
-use cfgstore_join::{Address, Folder, Keychain, Node, enroll};
+use cfgstore_join::{Address, IdentityFolder, Keychain, Node, enroll};
 use cfgstore_os::data_dir::Stage;
 use tokio::task::JoinSet;
 
@@ -39,7 +39,7 @@ pub async fn prepare(
         let text = "this cluster was set up with flags; run `cfgctl snapshot restore` for each member";
         return Err(invalid(text));
     }
-    let own = Folder::of_host(&present.data_dir);
+    let own = IdentityFolder::of_host(&present.data_dir);
     let node = own.node().unwrap_or_default();
 
     // This machine's keychain is at least as new as the backup's, if it belongs to the same cluster.
@@ -59,7 +59,7 @@ pub async fn prepare(
     };
 
     let (name, address) = name_and_address(backup, &node, wish)?;
-    let staged = Folder::of_host(&Stage::Restore.path(&present.data_dir));
+    let staged = IdentityFolder::of_host(&Stage::Restore.path(&present.data_dir));
     staged.found(&name, address.clone(), &keychain)?;
 
     // The new member remembers which machines belonged to the cluster before.
@@ -78,7 +78,7 @@ pub async fn prepare(
 }
 
 /// Fails unless this machine can take the backup of a single host.
-fn check_single_host(own: &Folder, wish: &Placement) -> Result<()> {
+fn check_single_host(own: &IdentityFolder, wish: &Placement) -> Result<()> {
     if wish.address.is_some() {
         let text = "a single host's backup takes no address; run `cfgctl cluster create` afterwards";
         return Err(invalid(text));
@@ -127,7 +127,12 @@ fn name_and_address(backup: &Manifest, node: &Node, wish: Placement) -> Result<(
 }
 
 /// Fails if the other members would go on without this one.
-async fn check_majority(identity: &Folder, backup: &Manifest, node: &Node, present: &Overview) -> Result<()> {
+async fn check_majority(
+    identity: &IdentityFolder,
+    backup: &Manifest,
+    node: &Node,
+    present: &Overview,
+) -> Result<()> {
     let working = members_with_majority(identity, backup, node).await;
 
     // The members of this host's own cluster may owe their majority to it, so they must be enough without it.
@@ -144,7 +149,7 @@ async fn check_majority(identity: &Folder, backup: &Manifest, node: &Node, prese
 }
 
 /// Asks all other members whether they know the key of an identity. Only one with a majority answers yes or no.
-async fn members_with_majority(identity: &Folder, backup: &Manifest, node: &Node) -> Vec<Address> {
+async fn members_with_majority(identity: &IdentityFolder, backup: &Manifest, node: &Node) -> Vec<Address> {
     let mut asked = Vec::from_iter(&node.address);
     let mut calls = JoinSet::new();
     for member in known_members(backup, node) {

@@ -18,7 +18,7 @@ use chrono::{DateTime, NaiveDateTime};
 use serde::{Deserialize, Serialize};
 
 pub use archive::{Manifest, open, open_file, pack, unpack};
-pub use restore::{Jump, Restore, own_master_keys, read_recovery_key};
+pub use restore::{Restore, RevisionJump, own_master_keys, read_recovery_key};
 
 /// Starts each warning about backups in a member's status. Clients of 0.3 depend on it.
 pub const WARNING_PREFIX: &str = "backups: ";

@@ -18,7 +18,7 @@ const START_OF_2025_UNIX_MS: i64 = 1_735_689_600_000;
 const REVISIONS_PER_MS: i64 = 100;
 
 /// How many revisions a restored store skips.
-pub enum Jump {
+pub enum RevisionJump {
     /// Exactly this many, so that members which are restored one by one agree.
     By(u64),
     /// Enough to pass this revision. A fixed step would repeat fencing tokens when a backup is restored twice, so the
@@ -26,14 +26,14 @@ pub enum Jump {
     Beyond(i64),
 }
 
-impl Jump {
+impl RevisionJump {
     /// Returns how much to add to the snapshot's `revision`.
     fn amount(self, revision: i64) -> u64 {
         let of_clock = (cfgstore_os::now_unix_ms() as i64 - START_OF_2025_UNIX_MS) * REVISIONS_PER_MS;
         match self {
-            Jump::By(amount) => amount,
-            Jump::Beyond(known) if of_clock > known.max(revision) => of_clock.abs_diff(revision),
-            Jump::Beyond(known) => known.max(revision).abs_diff(revision) + REVISION_BUMP,
+            RevisionJump::By(amount) => amount,
+            RevisionJump::Beyond(known) if of_clock > known.max(revision) => of_clock.abs_diff(revision),
+            RevisionJump::Beyond(known) => known.max(revision).abs_diff(revision) + REVISION_BUMP,
         }
     }
 }
@@ -73,7 +73,7 @@ impl Restore {
     }
 
     /// Writes the store and its master keys to `config.data_dir`, which must be missing or empty.
-    pub fn write(&mut self, jump: Jump, config: &MemberConfig) -> Result<RestoredMember> {
+    pub fn write(&mut self, jump: RevisionJump, config: &MemberConfig) -> Result<RestoredMember> {
         let store = &mut self.loaded.store;
         let bump = jump.amount(store.revision());
         let bumped = store.bump_revision(bump);

@@ -8,7 +8,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
 
-use cfgstore_join::{Folder, check_name};
+use cfgstore_join::{IdentityFolder, check_name};
 
 use crate::arguments::Connection;
 use crate::clients::require_store;
@@ -61,7 +61,7 @@ pub fn names() -> std::collections::BTreeSet<String> {
 }
 
 pub fn saved(name: &str) -> Result<Login, Failure> {
-    let folder = Folder(root()?.join(name));
+    let folder = IdentityFolder(root()?.join(name));
     if check_name(name).is_err() || !folder.has_node() {
         let message = format!("no login is saved as {name:?}; see `cfgctl context list` and `context use`");
         return Err(Failure::invalid(message));

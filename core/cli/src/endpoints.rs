@@ -5,7 +5,7 @@ use cfgstore_client::{Address, Client};
 use crate::arguments::Connection;
 use crate::clients::connect_running;
 use crate::failure::Failure;
-use crate::joined::Joined;
+use crate::joined::JoinedHost;
 use crate::output::Output;
 
 /// An endpoint and a client that connects only to it.
@@ -25,10 +25,10 @@ pub async fn all(connection: &Connection, cluster: bool) -> Result<Vec<Endpoint>
     }
     let client = connect_running(connection)?;
     let members = client.members().await?.members;
-    let joined = Joined::of(&client).await;
+    let joined = JoinedHost::of(&client).await;
     let joined = joined.filter(|_| client.options().tls.cert_file.is_none());
     let connect = |url: &str| {
-        let Some(Joined { folder, .. }) = &joined else {
+        let Some(JoinedHost { folder, .. }) = &joined else {
             return one(connection, url);
         };
         if !folder.has_node() {

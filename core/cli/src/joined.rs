@@ -4,7 +4,7 @@
 //! replica of the store, or an application host, whose agent only follows the members.
 
 use cfgstore_client::{Address, AgentStatus, Client, Error, ErrorKind};
-use cfgstore_join::{Folder, Node, enroll, pb};
+use cfgstore_join::{IdentityFolder, Node, enroll, pb};
 use tokio::task::JoinSet;
 
 /// How long a member may take to answer.
@@ -12,9 +12,9 @@ const PATIENCE: std::time::Duration = std::time::Duration::from_secs(3);
 pub const ON_A_MEMBER: &str = "run `sudo cfgctl cluster status` on a member";
 
 /// This host, if it has joined a cluster.
-pub struct Joined {
+pub struct JoinedHost {
     /// The folder with the host's identity. Only root and the server's user can read it.
-    pub folder: Folder,
+    pub folder: IdentityFolder,
     agent: AgentStatus,
 }
 
@@ -42,15 +42,15 @@ enum Disconnection {
     },
 }
 
-impl Joined {
+impl JoinedHost {
     /// Returns `None` unless the client uses the local socket of a host that has joined.
-    pub async fn of(client: &Client) -> Option<Joined> {
+    pub async fn of(client: &Client) -> Option<JoinedHost> {
         if !matches!(client.options().address, Address::Embedded | Address::Unix(_)) {
             return None;
         }
         let agent = client.agent_status().await.ok()??;
-        let folder = Folder::of_host(&agent.data_dir);
-        (agent.pid != 0 && folder.0.is_dir()).then_some(Joined { folder, agent })
+        let folder = IdentityFolder::of_host(&agent.data_dir);
+        (agent.pid != 0 && folder.0.is_dir()).then_some(JoinedHost { folder, agent })
     }
 
     pub fn is_member(&self) -> bool {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cfgstore_client::{Address, ClusterPin, Error, ErrorKind, Result};
-use cfgstore_join::{Folder, Kind, Node, Token, enroll, is_half_over};
+use cfgstore_join::{IdentityFolder, Kind, Node, Token, enroll, is_half_over};
 use tokio::time::{sleep, timeout};
 
 pub const TOKEN_VARIABLE: &str = "CFGSTORE_TOKEN";
@@ -24,7 +24,7 @@ const FIRST_LOGIN_PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub struct Login {
-    pub folder: Folder,
+    pub folder: IdentityFolder,
     /// The name of the context, or `CFGSTORE_TOKEN`.
     pub name: String,
     /// Only a CI job keeps its token, with which it can log in again by itself.
@@ -45,7 +45,7 @@ pub fn digest(token: &Token) -> Result<String> {
 }
 
 /// Gets a user's certificate from a cluster, and saves it in `folder`. The cluster soon forgets an ephemeral login.
-pub async fn join(cluster: &enroll::Cluster, folder: &Folder, is_ephemeral: bool) -> Result<Node> {
+pub async fn join(cluster: &enroll::Cluster, folder: &IdentityFolder, is_ephemeral: bool) -> Result<Node> {
     let wish = Node {
         kind: Kind::User,
         is_ephemeral,
@@ -83,7 +83,7 @@ impl Login {
         }
 
         Ok(Login {
-            folder: Folder(dir),
+            folder: IdentityFolder(dir),
             name: TOKEN_VARIABLE.to_owned(),
             token: Some(token),
         })

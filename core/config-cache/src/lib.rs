@@ -14,7 +14,7 @@
 //! the extension runs none of the application's code. The kernel holds all locks, so any process may be killed at any
 //! time.
 //!
-//! The extension owns whatever touches PHP's engine, and `cfgctl` reads the records through [`Reports`].
+//! The extension owns whatever touches PHP's engine, and `cfgctl` reads the records through [`CacheReports`].
 //!
 //! `folder.rs` has the limits. The result never passes through opcache, which would leak it to other pools and to its
 //! file cache.
@@ -40,6 +40,6 @@ pub use folder::{remove_canaries, remove_for_all_users, remove_of_application};
 pub use inputs::{Inputs, STAMP, Versions, write_stamp};
 pub use job::{BuildRole, BuilderInput};
 pub use pool::Pool;
-pub use report::{Report, Reports, State};
+pub use report::{CacheReport, CacheReports, CacheState};
 pub use supervisor::supervise;
 pub use wanted::{BuiltConfiguration, RequestValues, WantedConfiguration};

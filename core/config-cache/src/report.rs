@@ -19,7 +19,7 @@ use crate::wording;
 /// The state of a cache.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum State {
+pub enum CacheState {
     /// Requests use it.
     Cached,
     /// It is being built, or no request has needed it yet.
@@ -34,9 +34,9 @@ pub enum State {
 
 /// What is known of one cache.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub struct Report {
+pub struct CacheReport {
     /// Its state.
-    pub state: State,
+    pub state: CacheState,
     /// Continues "Laravel's configuration is".
     pub text: String,
     /// What to do, if anything.
@@ -63,7 +63,7 @@ pub(crate) enum CacheFinding<'a> {
 
 /// The records that the caller can read.
 #[derive(Default)]
-pub struct Reports {
+pub struct CacheReports {
     records: Vec<ExaminedRecord>,
     obstacles: Vec<Obstacle>,
 }
@@ -72,20 +72,20 @@ struct ExaminedRecord {
     /// The user in whose folder the record lies.
     user: u32,
     header: Header,
-    report: Report,
+    report: CacheReport,
 }
 
 /// A problem that may explain a missing record, such as a full `/dev/shm`.
 struct Obstacle {
     /// The user whom it concerns, or `None` if it concerns all.
     user: Option<u32>,
-    report: Report,
+    report: CacheReport,
 }
 
-impl Reports {
+impl CacheReports {
     /// Reads the folders of all users, as far as the caller may.
-    pub fn read() -> Reports {
-        let mut reports = Reports::default();
+    pub fn read() -> CacheReports {
+        let mut reports = CacheReports::default();
         if let Err(error) = check_room_for_mirror(0) {
             reports.add_obstacle(None, "", &error);
         }
@@ -125,7 +125,7 @@ impl Reports {
         environment: &str,
         application: Option<&Path>,
         site_users: &BTreeSet<u32>,
-    ) -> Vec<Report> {
+    ) -> Vec<CacheReport> {
         if let Some(application) = application
             && application.join(STAMP).try_exists().is_ok()
             && Inputs::of(application, None).versions().is_none()
@@ -151,7 +151,8 @@ impl Reports {
         }
 
         // Without one, requests may still be using an older build.
-        if own_records().any(|record| record.header.is_of_use() && record.report.state == State::Cached) {
+        if own_records().any(|record| record.header.is_of_use() && record.report.state == CacheState::Cached)
+        {
             return vec![CacheFinding::OnlyBeforeEdit.report("")];
         }
 

@@ -4,7 +4,7 @@ use cfgstore_common::printable;
 use cfgstore_os::User;
 
 use crate::error::Error;
-use crate::report::{CacheFinding, Report, State};
+use crate::report::{CacheFinding, CacheReport, CacheState};
 
 /// Returns the words that say whose cache a report is about.
 pub(crate) fn for_user(user: u32) -> String {
@@ -19,10 +19,10 @@ pub(crate) fn for_record(for_user: &str, is_canary: bool) -> String {
 
 impl CacheFinding<'_> {
     /// Words the finding. `whose` says whose cache it is about, and is empty if it concerns no single user.
-    pub(crate) fn report(self, whose: &str) -> Report {
+    pub(crate) fn report(self, whose: &str) -> CacheReport {
         match self {
-            CacheFinding::Cached => report(State::Cached, &format!("cached in memory{whose}"), None),
-            CacheFinding::Building => report(State::Pending, &format!("being cached{whose}"), None),
+            CacheFinding::Cached => report(CacheState::Cached, &format!("cached in memory{whose}"), None),
+            CacheFinding::Building => report(CacheState::Pending, &format!("being cached{whose}"), None),
             CacheFinding::Failed { error, output } => failure(whose, error, output),
             CacheFinding::NotAskedFor { application } => {
                 let hint = format!(
@@ -30,18 +30,18 @@ impl CacheFinding<'_> {
                     application.display()
                 );
                 report(
-                    State::Off,
+                    CacheState::Off,
                     "not cached, because no `config:cache` has asked for that",
                     Some(&hint),
                 )
             }
             CacheFinding::OnlyBeforeEdit => report(
-                State::Pending,
+                CacheState::Pending,
                 "not known to be cached since the last edit of the dotenv file",
                 Some("request a page; if this answer stays, see PHP's log"),
             ),
             CacheFinding::PerhapsOfOtherUser => report(
-                State::Unknown,
+                CacheState::Unknown,
                 "perhaps cached for another user",
                 Some("ask again with sudo"),
             ),
@@ -53,7 +53,7 @@ impl CacheFinding<'_> {
                 };
                 let hint = format!("request a page{when}; if this answer stays, see PHP's log");
                 report(
-                    State::Pending,
+                    CacheState::Pending,
                     "not known to be cached, because no build is recorded",
                     Some(&hint),
                 )
@@ -62,14 +62,14 @@ impl CacheFinding<'_> {
     }
 }
 
-fn failure(whose: &str, error: &Error, output: &str) -> Report {
+fn failure(whose: &str, error: &Error, output: &str) -> CacheReport {
     let separator = if output.is_empty() { "" } else { ": " };
     let text = format!("not cached{whose}, because {error}{separator}{output}");
-    report(State::Failed, &text, Some(error.hint()))
+    report(CacheState::Failed, &text, Some(error.hint()))
 }
 
-fn report(state: State, text: &str, hint: Option<&str>) -> Report {
-    Report {
+fn report(state: CacheState, text: &str, hint: Option<&str>) -> CacheReport {
+    CacheReport {
         state,
         // The site's user can write anything into a record.
         text: printable(text).into(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use cfgstore_client::LiveKeyring;
 use cfgstore_gateway::response;
-use cfgstore_write_warnings::{Warning, Write};
+use cfgstore_write_warnings::{PlannedWrite, Warning};
 use hyper::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -78,10 +78,10 @@ fn warning_json(
     json!({ "kind": kind, "key": BASE64_STANDARD.encode(key), "cause": cause, "hint": hint })
 }
 
-fn decode(Entry { key, value, expires }: Entry) -> Result<Write, Status> {
-    Ok(Write {
+fn decode(Entry { key, value, expires }: Entry) -> Result<PlannedWrite, Status> {
+    Ok(PlannedWrite {
         expires,
         is_from_store: true,
-        ..Write::new(&from_base64(key)?, value.map(from_base64).transpose()?)
+        ..PlannedWrite::new(&from_base64(key)?, value.map(from_base64).transpose()?)
     })
 }

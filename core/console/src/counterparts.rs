@@ -9,7 +9,7 @@ use bytes::Bytes;
 use cfgstore_client::environment::Name;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::etcdserverpb::RangeRequest;
-use cfgstore_write_warnings::{SealedParts, Store, may_read};
+use cfgstore_write_warnings::{SealedParts, WriterStore, may_read};
 use tonic::Status;
 
 use crate::calls::off_thread;

@@ -4,7 +4,7 @@
 //! request. The call reaches no store, and therefore needs no token.
 
 use cfgstore_flags::{
-    Condition, Flag, FlagChange, Form, Invalid, MAX_CONTEXT_BYTES, name_of, parse_context, set_attribute,
+    Condition, Flag, FlagChange, Form, InvalidFlag, MAX_CONTEXT_BYTES, name_of, parse_context, set_attribute,
     summary, switch, typed_value,
 };
 use cfgstore_promotion::is_flag;
@@ -71,7 +71,7 @@ fn answer_with_place(question: Question) -> Value {
     answer
 }
 
-fn answer(question: Question) -> Result<Value, Invalid> {
+fn answer(question: Question) -> Result<Value, InvalidFlag> {
     if let Some(versions) = &question.versions {
         let [before, after] = versions
             .each_ref()

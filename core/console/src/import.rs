@@ -7,10 +7,10 @@ use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, Name, Stored, Text};
 use cfgstore_client::environments::{Environment, VariableResult, Variables};
 use cfgstore_client::fleet::Host;
 use cfgstore_gateway::response;
-use cfgstore_import::{Assignment, Choices, Comments, Plan, Reading};
+use cfgstore_import::{Assignment, Choices, Comments, DotenvFiles, ImportPlan};
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_write_warnings::{HIDDEN, Write, is_exposed_variable};
+use cfgstore_write_warnings::{HIDDEN, PlannedWrite, is_exposed_variable};
 use hyper::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -52,7 +52,7 @@ struct Question {
 
 /// What the file gives, before the stored secrets are considered.
 struct PlannedImport {
-    plan: Plan,
+    plan: ImportPlan,
     comments: Comments,
     warnings: Vec<String>,
 }
@@ -152,13 +152,13 @@ fn plan(
 
     // The file's name is cut, because every line keeps a copy of it.
     let file_name = format!("{:.255}", question.file_name);
-    let mut reading = Reading::new(choices, stored);
+    let mut reading = DotenvFiles::new(choices, stored);
     reading.add_file(&file_name, &content).map_err(invalid)?;
     if reading.lines.iter().flat_map(Assignment::references).count() > MAX_REFERENCES {
         return Err(invalid(TOO_LARGE));
     }
 
-    let plan = Plan::new(&reading, declared).map_err(invalid)?;
+    let plan = ImportPlan::new(&reading, declared).map_err(invalid)?;
     let mut warnings = reading
         .surprises(environment, &plan.values, false)
         .map_err(invalid)?;
@@ -191,7 +191,7 @@ async fn write_warnings(
     environment: &Name,
     results: &[VariableResult],
 ) -> Result<Vec<String>, Status> {
-    let writes = Write::of_variables(environment, results);
+    let writes = PlannedWrite::of_variables(environment, results);
     let facts = store.facts(&writes, false).await?;
     let warnings = off_thread(move || cfgstore_write_warnings::check(&writes, &facts, None)).await?;
     Ok(warnings.iter().map(ToString::to_string).collect())

@@ -15,7 +15,7 @@ use cfgstore_proto::etcdserverpb::{
     RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse, request_op, response_op,
 };
 use cfgstore_proto::mvccpb::KeyValue;
-use cfgstore_write_warnings::{Facts, Store, Write};
+use cfgstore_write_warnings::{PlannedWrite, StoreBeforeWrite, WriterStore};
 use hyper::http::request::Parts;
 use tonic::{Code, Status};
 
@@ -161,8 +161,12 @@ impl UserStore<'_> {
     }
 
     /// Reads what the warnings about these writes must know.
-    pub async fn facts(&self, writes: &[Write], is_change_set: bool) -> Result<Facts, Status> {
-        let mut facts = Facts::read(self, writes, 0).await?;
+    pub async fn facts(
+        &self,
+        writes: &[PlannedWrite],
+        is_change_set: bool,
+    ) -> Result<StoreBeforeWrite, Status> {
+        let mut facts = StoreBeforeWrite::read(self, writes, 0).await?;
         facts.is_change_set = is_change_set;
         if !is_change_set && !writes.is_empty() {
             facts.timelines = self.timelines(writes).await?;
@@ -171,8 +175,8 @@ impl UserStore<'_> {
     }
 
     /// Asks how the writes would combine with the changes that are scheduled for their keys.
-    async fn timelines(&self, writes: &[Write]) -> Result<Vec<pb::Timeline>, Status> {
-        let difference = |write: &Write| pb::Difference {
+    async fn timelines(&self, writes: &[PlannedWrite]) -> Result<Vec<pb::Timeline>, Status> {
+        let difference = |write: &PlannedWrite| pb::Difference {
             key: write.key.clone(),
             proposed: write.value.clone(),
             ..Default::default()
@@ -188,7 +192,7 @@ impl UserStore<'_> {
     }
 }
 
-impl Store for UserStore<'_> {
+impl WriterStore for UserStore<'_> {
     type Error = Status;
 
     async fn range(&self, request: RangeRequest) -> Result<Option<RangeResponse>, Status> {

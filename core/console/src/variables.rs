@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use cfgstore_client::documents::{Dialect, Entry as DotenvLine, IfEmpty, Piece, env_entries};
+use cfgstore_client::documents::{Dialect, EnvAssignment as DotenvLine, IfEmpty, ValuePiece, env_entries};
 use cfgstore_client::environment::{MAX_VARIABLES, Part, Stored, Text, check_name};
 use cfgstore_client::environments::Variables;
-use cfgstore_write_warnings::{Typed, is_secret_variable};
+use cfgstore_write_warnings::{TypedVariable, is_secret_variable};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
@@ -103,7 +103,7 @@ fn parse_all(stored: BTreeMap<String, String>) -> Variables {
 /// Returns the warnings about a typed value, and how the page must escape it to get a template.
 fn examine(Edit { name, text, literal }: &Edit, stored: &Variables) -> Result<Value, Status> {
     let name = check_name(name.as_bytes()).map_err(invalid)?;
-    let typed = Typed { name, text, stored };
+    let typed = TypedVariable { name, text, stored };
     let is_template = !literal && typed.has_references();
     // The text may be a secret, so the answer does not have its escaped form, but only says what to replace in it.
     let escape = (!is_template).then(|| json!(["${", Text::literal("${").template()]));
@@ -116,12 +116,12 @@ fn read_line(DotenvLine { name, pieces }: DotenvLine) -> Result<Value, Status> {
     check_name(name.as_bytes()).map_err(invalid)?;
 
     let parts = pieces.into_iter().map(|piece| match piece {
-        Piece::Text(text) => Ok(Part::Literal(text)),
-        Piece::Reference(name, IfEmpty::Nothing) => Ok(Part::Reference {
+        ValuePiece::Text(text) => Ok(Part::Literal(text)),
+        ValuePiece::Reference(name, IfEmpty::Nothing) => Ok(Part::Reference {
             name,
             default: String::new(),
         }),
-        Piece::Reference(..) | Piece::Command => Err(invalid(format!(
+        ValuePiece::Reference(..) | ValuePiece::Command => Err(invalid(format!(
             "{name} has a default or a command; write out its value, or put it in single quotes"
         ))),
     });

@@ -13,7 +13,7 @@ use cfgstore_common::listed;
 use indexmap::IndexMap;
 
 use crate::budget::Budget;
-use crate::env_entry::{Dialect, Entry, Piece, Placed};
+use crate::env_entry::{Dialect, EnvAssignment, PlacedAssignment, ValuePiece};
 use crate::env_value::{MARK, MARK_INSIDE, ValueReader};
 use crate::error::ParseError;
 use crate::format::decoded;
@@ -44,14 +44,14 @@ pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError
 }
 
 /// Reads the assignments of a `.env` file, and leaves their names and references to the caller. No error quotes the file.
-pub fn env_entries(bytes: &[u8], dialect: Dialect) -> Result<Vec<Entry>, ParseError> {
+pub fn env_entries(bytes: &[u8], dialect: Dialect) -> Result<Vec<EnvAssignment>, ParseError> {
     Ok(placed_entries(bytes, dialect)?
         .into_iter()
         .map(|it| it.entry)
         .collect())
 }
 
-pub(crate) fn placed_entries(bytes: &[u8], dialect: Dialect) -> Result<Vec<Placed>, ParseError> {
+pub(crate) fn placed_entries(bytes: &[u8], dialect: Dialect) -> Result<Vec<PlacedAssignment>, ParseError> {
     let text = decoded(bytes)?;
     let read = match dialect {
         Dialect::Common | Dialect::Phpdotenv | Dialect::Symfony => entries(&text, dialect),
@@ -62,7 +62,7 @@ pub(crate) fn placed_entries(bytes: &[u8], dialect: Dialect) -> Result<Vec<Place
     read.map_err(|error| fence(&text, true, error.line).unwrap_or(error))
 }
 
-fn entries(text: &str, dialect: Dialect) -> Result<Vec<Placed>, ParseError> {
+fn entries(text: &str, dialect: Dialect) -> Result<Vec<PlacedAssignment>, ParseError> {
     let mut entries = Vec::new();
     each_entry(text, dialect, |scanner| {
         let first_line = scanner.line();
@@ -72,8 +72,8 @@ fn entries(text: &str, dialect: Dialect) -> Result<Vec<Placed>, ParseError> {
             .eat("=")
             .then(|| ValueReader::pieces(scanner, dialect))
             .transpose()?;
-        entries.push(Placed {
-            entry: Entry { name, pieces },
+        entries.push(PlacedAssignment {
+            entry: EnvAssignment { name, pieces },
             lines: first_line..=scanner.line(),
         });
         Ok(())
@@ -88,7 +88,7 @@ pub(crate) fn lost_references(bytes: &[u8]) -> Option<String> {
         it.pieces
             .iter()
             .flatten()
-            .any(|it| matches!(it, Piece::Reference(..)))
+            .any(|it| matches!(it, ValuePiece::Reference(..)))
     });
     entries.first()?;
     Some(format!(

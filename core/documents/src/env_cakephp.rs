@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use cfgstore_common::text::Encoding;
 
-use crate::env_entry::{Entry, Piece, Placed};
+use crate::env_entry::{EnvAssignment, PlacedAssignment, ValuePiece};
 use crate::env_lines::{
     NO_ASSIGNMENT, UNCLOSED, each_line, literal, trimmed, until_quote, with_references, without_comment,
 };
@@ -23,7 +23,7 @@ type EarlierNames<'a> = BTreeMap<&'a str, bool>;
 
 /// The value of one line.
 struct TypedValue {
-    pieces: Vec<Piece>,
+    pieces: Vec<ValuePiece>,
     /// The text of a boolean depends on where a later line refers to it.
     is_boolean: bool,
 }
@@ -46,7 +46,7 @@ impl TypedValue {
 }
 
 /// Reads all assignments. `bytes` is the file as it was saved, and `text` is the decoded file.
-pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<Placed>, ParseError> {
+pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<PlacedAssignment>, ParseError> {
     let encoding = Encoding::of(bytes);
     if encoding != Encoding::Plain {
         return Err(ParseError::new(
@@ -69,7 +69,7 @@ pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<Placed>, ParseErro
 
         let TypedValue { pieces, is_boolean } = value(trimmed(written), &earlier)?;
         earlier.insert(name, is_boolean);
-        Ok(Some(Entry {
+        Ok(Some(EnvAssignment {
             name: name.to_owned(),
             pieces: Some(pieces),
         }))
@@ -139,7 +139,7 @@ fn expanded(text: &str, earlier: &EarlierNames, is_bare: bool) -> Result<TypedVa
     let mut reference_count = 0;
     let mut has_boolean = false;
     for piece in &pieces {
-        if let Piece::Reference(name, _) = piece {
+        if let ValuePiece::Reference(name, _) = piece {
             reference_count += 1;
             has_boolean |= earlier.get(name.as_str()).ok_or(
                 "CakePHP refuses a reference that no earlier line defines; define it above, or use single quotes",

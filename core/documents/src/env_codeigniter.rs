@@ -4,7 +4,7 @@
 use cfgstore_common::text::Encoding;
 
 use crate::env::is_name_char;
-use crate::env_entry::{Entry, Placed};
+use crate::env_entry::{EnvAssignment, PlacedAssignment};
 use crate::env_lines::{
     NO_ASSIGNMENT, UNCLOSED, each_line, trimmed, until_quote, with_references, without_comment,
 };
@@ -14,7 +14,7 @@ use crate::error::ParseError;
 const MAX_QUOTED_BYTES: usize = 6000;
 
 /// Reads all assignments. `bytes` is the file as it was saved, and `text` is the decoded file.
-pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<Placed>, ParseError> {
+pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<PlacedAssignment>, ParseError> {
     check_saving(bytes, text)?;
     each_line(text, |line| match line.split_once('=') {
         Some((name, value)) => entry(trimmed(name), trimmed(value)).map(Some),
@@ -46,7 +46,7 @@ fn check_saving(bytes: &[u8], text: &str) -> Result<(), ParseError> {
     }
 }
 
-fn entry(name: &str, value: &str) -> Result<Entry, &'static str> {
+fn entry(name: &str, value: &str) -> Result<EnvAssignment, &'static str> {
     let exported = name
         .strip_prefix("export")
         .filter(|rest| rest.starts_with([' ', '\t']));
@@ -61,7 +61,7 @@ fn entry(name: &str, value: &str) -> Result<Entry, &'static str> {
     }
 
     let pieces = Some(with_references(&unquoted(value)?));
-    Ok(Entry { name, pieces })
+    Ok(EnvAssignment { name, pieces })
 }
 
 /// Returns a value without its quotes, escapes and comment.

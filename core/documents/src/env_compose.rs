@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 
 use crate::env::is_name_char;
-use crate::env_entry::{Entry, IfEmpty, Piece, Placed};
+use crate::env_entry::{EnvAssignment, IfEmpty, PlacedAssignment, ValuePiece};
 use crate::env_lines::literal;
 use crate::error::ParseError;
 
@@ -15,7 +15,7 @@ const NO_ASSIGNMENT: &str = "expected NAME=value; Compose takes a name without a
 const UNSUPPORTED: &str = "of Compose's references, only $NAME, ${NAME}, ${NAME:-text} and ${NAME:?text} can be imported; write $$ for a dollar sign";
 
 /// Reads all assignments. `bytes` is the file as it was saved, and `text` is the decoded file, whose lines end with LF.
-pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<Placed>, ParseError> {
+pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<PlacedAssignment>, ParseError> {
     check_line_ends(bytes)?;
     let has_returns = bytes.contains(&b'\r');
 
@@ -41,7 +41,7 @@ pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<Placed>, ParseErro
                 "Compose keeps each carriage return (CR) in a value of several lines; save the file with LF",
             ));
         }
-        entries.push(Placed {
+        entries.push(PlacedAssignment {
             entry,
             lines: line..=last_line,
         });
@@ -77,7 +77,7 @@ fn split_line(text: &str) -> (&str, &str) {
 }
 
 /// Returns the first assignment, and the text after its last line.
-fn entry(text: &str) -> Result<(Entry, &str), &'static str> {
+fn entry(text: &str) -> Result<(EnvAssignment, &str), &'static str> {
     let exported = text
         .strip_prefix("export")
         .filter(|rest| rest.starts_with([' ', '\t']));
@@ -92,7 +92,7 @@ fn entry(text: &str) -> Result<(Entry, &str), &'static str> {
     }
 
     let (pieces, rest) = value(after_name.trim_start_matches(BLANKS))?;
-    let entry = Entry {
+    let entry = EnvAssignment {
         name: name.into(),
         pieces: Some(pieces),
     };
@@ -100,7 +100,7 @@ fn entry(text: &str) -> Result<(Entry, &str), &'static str> {
 }
 
 /// Returns the value at the start of a text, and the text after its last line.
-fn value(text: &str) -> Result<(Vec<Piece>, &str), &'static str> {
+fn value(text: &str) -> Result<(Vec<ValuePiece>, &str), &'static str> {
     let Some(quote @ ('\'' | '"')) = text.chars().next() else {
         let (line, rest) = split_line(text);
         let before_comment = line.split_once(" #").map_or(line, |(before, _)| before);
@@ -150,7 +150,7 @@ fn unquoted(text: &str, quote: char) -> Result<(String, &str), &'static str> {
 }
 
 /// Splits a value into texts and references. `$$` is a dollar sign.
-fn with_references(mut rest: &str) -> Result<Vec<Piece>, &'static str> {
+fn with_references(mut rest: &str) -> Result<Vec<ValuePiece>, &'static str> {
     let mut pieces = Vec::new();
     let mut text = String::new();
     while let Some((before, after)) = rest.split_once('$') {
@@ -169,10 +169,10 @@ fn with_references(mut rest: &str) -> Result<Vec<Piece>, &'static str> {
 }
 
 /// Reads what follows a dollar sign. Returns `None` if that is text.
-fn reference(text: &str) -> Result<Option<(Piece, &str)>, &'static str> {
+fn reference(text: &str) -> Result<Option<(ValuePiece, &str)>, &'static str> {
     let Some(braced) = text.strip_prefix('{') else {
         return Ok(
-            split_name(text).map(|(name, rest)| (Piece::Reference(name.into(), IfEmpty::Nothing), rest))
+            split_name(text).map(|(name, rest)| (ValuePiece::Reference(name.into(), IfEmpty::Nothing), rest))
         );
     };
 
@@ -187,7 +187,7 @@ fn reference(text: &str) -> Result<Option<(Piece, &str)>, &'static str> {
         Some((":?", _)) => IfEmpty::Fail,
         _ => return Err(UNSUPPORTED),
     };
-    Ok(Some((Piece::Reference(name.into(), if_empty), rest)))
+    Ok(Some((ValuePiece::Reference(name.into(), if_empty), rest)))
 }
 
 /// Splits off the name of a variable, if the text begins with one.
@@ -201,17 +201,19 @@ fn split_name(text: &str) -> Option<(&str, &str)> {
 
 /// Refuses a reference whose value does not come from the lines above it. No message names the target, because what
 /// looks like one may be the end of a password.
-fn check_references(entries: &[Placed]) -> Result<(), ParseError> {
+fn check_references(entries: &[PlacedAssignment]) -> Result<(), ParseError> {
     let all_names: HashSet<_> = entries.iter().map(|placed| &placed.entry.name).collect();
     let mut set_here_or_later = HashSet::new();
-    for Placed { entry, lines } in entries.iter().rev() {
+    for PlacedAssignment { entry, lines } in entries.iter().rev() {
         set_here_or_later.insert(&entry.name);
         for piece in entry.pieces.iter().flatten() {
             let problem = match piece {
-                Piece::Reference(name, _) if set_here_or_later.contains(name) => {
+                ValuePiece::Reference(name, _) if set_here_or_later.contains(name) => {
                     "a $ refers to a variable that this or a later line sets; set that only once, above this line"
                 }
-                Piece::Reference(name, IfEmpty::Nothing | IfEmpty::Fail) if !all_names.contains(name) => {
+                ValuePiece::Reference(name, IfEmpty::Nothing | IfEmpty::Fail)
+                    if !all_names.contains(name) =>
+                {
                     "a $ refers to a variable that the file lacks, which Compose takes from its shell or leaves empty; write the value that the container has, in single quotes"
                 }
                 _ => continue,

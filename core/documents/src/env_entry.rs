@@ -21,22 +21,22 @@ pub enum Dialect {
 
 /// One assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Entry {
+pub struct EnvAssignment {
     /// The name as written.
     pub name: String,
     /// The value. It is `None` for a name without `=`, which makes phpdotenv remove the variable.
-    pub pieces: Option<Vec<Piece>>,
+    pub pieces: Option<Vec<ValuePiece>>,
 }
 
 /// An assignment, and the numbers of its lines.
-pub(crate) struct Placed {
-    pub entry: Entry,
+pub(crate) struct PlacedAssignment {
+    pub entry: EnvAssignment,
     pub lines: RangeInclusive<usize>,
 }
 
 /// A part of a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Piece {
+pub enum ValuePiece {
     /// Text without its quotes and escapes. It is not empty, and follows no other text.
     Text(String),
     /// The name of a variable, and what happens if that is empty or undefined.

@@ -1,7 +1,7 @@
 //! What the readers of CodeIgniter and CakePHP share: each takes a `.env` file one line at a time.
 
 use crate::env::is_name_char;
-use crate::env_entry::{Entry, IfEmpty, Piece, Placed};
+use crate::env_entry::{EnvAssignment, IfEmpty, PlacedAssignment, ValuePiece};
 use crate::error::ParseError;
 
 /// This message does not quote the name, because the line may be a part of a secret value.
@@ -12,13 +12,13 @@ pub(crate) const UNCLOSED: &str = "a quote is not closed on its line; add the se
 /// Calls `read` with each trimmed line that is neither blank nor a comment.
 pub(crate) fn each_line<'a>(
     text: &'a str,
-    mut read: impl FnMut(&'a str) -> Result<Option<Entry>, &'static str>,
-) -> Result<Vec<Placed>, ParseError> {
+    mut read: impl FnMut(&'a str) -> Result<Option<EnvAssignment>, &'static str>,
+) -> Result<Vec<PlacedAssignment>, ParseError> {
     let mut entries = Vec::new();
     for (line, number) in text.lines().map(trimmed).zip(1..) {
         if !line.is_empty() && !line.starts_with('#') {
             let entry = read(line).map_err(|message| ParseError::new(number, message))?;
-            entries.extend(entry.map(|entry| Placed {
+            entries.extend(entry.map(|entry| PlacedAssignment {
                 entry,
                 lines: number..=number,
             }));
@@ -55,15 +55,15 @@ pub(crate) fn until_quote(text: &str, quote: char, is_escape: impl Fn(char) -> b
 }
 
 /// Returns the pieces of a value that has no references. An empty value has none.
-pub(crate) fn literal(text: &str) -> Vec<Piece> {
+pub(crate) fn literal(text: &str) -> Vec<ValuePiece> {
     if text.is_empty() {
         return Vec::new();
     }
-    vec![Piece::Text(text.to_owned())]
+    vec![ValuePiece::Text(text.to_owned())]
 }
 
 /// Splits a value at each `${NAME}`. Neither reader has an escape for that.
-pub(crate) fn with_references(text: &str) -> Vec<Piece> {
+pub(crate) fn with_references(text: &str) -> Vec<ValuePiece> {
     let mut pieces = Vec::new();
     let mut text_start = 0;
     for (at, _) in text.match_indices("${") {
@@ -71,7 +71,7 @@ pub(crate) fn with_references(text: &str) -> Vec<Piece> {
         let (name, rest) = inner.split_at(inner.find(|c| !is_name_char(c)).unwrap_or(inner.len()));
         if !name.is_empty() && rest.starts_with('}') {
             pieces.extend(literal(&text[text_start..at]));
-            pieces.push(Piece::Reference(name.to_owned(), IfEmpty::Nothing));
+            pieces.push(ValuePiece::Reference(name.to_owned(), IfEmpty::Nothing));
             text_start = text.len() - rest.len() + 1;
         }
     }

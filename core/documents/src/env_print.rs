@@ -6,7 +6,7 @@
 
 use crate::budget::Budget;
 use crate::env::{self, is_name_char, unclosed_for_phpdotenv};
-use crate::env_entry::{Dialect, Piece};
+use crate::env_entry::{Dialect, ValuePiece};
 use crate::error::PrintError;
 use crate::value::{Value, join_path};
 use crate::{env_cakephp, env_codeigniter};
@@ -97,7 +97,7 @@ fn with_line_end(line: String) -> String {
 }
 
 /// Returns a line that is read as these pieces, if the dialect has one. It is not meant for `sh`.
-pub fn env_line(name: &str, pieces: &[Piece], dialect: Dialect) -> Option<String> {
+pub fn env_line(name: &str, pieces: &[ValuePiece], dialect: Dialect) -> Option<String> {
     let candidates = match dialect {
         Dialect::Common | Dialect::Phpdotenv | Dialect::Symfony | Dialect::Compose => {
             spellings(name, pieces, dialect)
@@ -108,7 +108,7 @@ pub fn env_line(name: &str, pieces: &[Piece], dialect: Dialect) -> Option<String
 
     // Each candidate is read back. CakePHP and Compose accept a reference only after a line that defines its target.
     let target_lines = Vec::from_iter(pieces.iter().filter_map(|piece| match piece {
-        Piece::Reference(name, _) if matches!(dialect, Dialect::Cakephp | Dialect::Compose) => {
+        ValuePiece::Reference(name, _) if matches!(dialect, Dialect::Cakephp | Dialect::Compose) => {
             Some(format!("export {name}=\n"))
         }
         _ => None,
@@ -121,23 +121,25 @@ pub fn env_line(name: &str, pieces: &[Piece], dialect: Dialect) -> Option<String
 }
 
 /// Joins the pieces of a value. `spell` quotes or escapes each text among them.
-fn spelled(pieces: &[Piece], spell: fn(&str) -> String) -> String {
+fn spelled(pieces: &[ValuePiece], spell: fn(&str) -> String) -> String {
     String::from_iter(pieces.iter().map(|piece| match piece {
-        Piece::Text(text) => spell(text),
-        Piece::Reference(name, if_empty) if if_empty.text().is_empty() => format!("${{{name}}}"),
-        Piece::Reference(name, if_empty) => format!("${{{name}:-{}}}", if_empty.text()),
-        Piece::Command => String::new(),
+        ValuePiece::Text(text) => spell(text),
+        ValuePiece::Reference(name, if_empty) if if_empty.text().is_empty() => format!("${{{name}}}"),
+        ValuePiece::Reference(name, if_empty) => format!("${{{name}:-{}}}", if_empty.text()),
+        ValuePiece::Command => String::new(),
     }))
 }
 
 /// Returns lines that may assign this value for phpdotenv, Symfony or Compose, the best first.
-fn spellings(name: &str, pieces: &[Piece], dialect: Dialect) -> Vec<String> {
+fn spellings(name: &str, pieces: &[ValuePiece], dialect: Dialect) -> Vec<String> {
     let escape = |text: &str| escaped(text).replace('\n', "\\n").replace('\r', "\\r");
     let in_double_quotes = format!("\"{}\"", spelled(pieces, escape));
     let usual = match pieces {
         [] => String::new(),
-        [Piece::Text(text)] if text.chars().all(|c| is_name_char(c) || "-+/:@,=".contains(c)) => text.clone(),
-        [Piece::Text(text)] if !text.contains(['\'', '\n', '\r']) => format!("'{text}'"),
+        [ValuePiece::Text(text)] if text.chars().all(|c| is_name_char(c) || "-+/:@,=".contains(c)) => {
+            text.clone()
+        }
+        [ValuePiece::Text(text)] if !text.contains(['\'', '\n', '\r']) => format!("'{text}'"),
         _ => in_double_quotes.clone(),
     };
 

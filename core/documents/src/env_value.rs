@@ -10,7 +10,7 @@ use indexmap::IndexMap;
 use crate::budget::Budget;
 use crate::env::is_name_char;
 use crate::env_entry::Dialect::{self, Common, Phpdotenv, Symfony};
-use crate::env_entry::{IfEmpty, Piece};
+use crate::env_entry::{IfEmpty, ValuePiece};
 use crate::error::ParseError;
 use crate::pasted::{CURLY_QUOTE, invisible_in_value, is_curly_quote, is_invisible};
 use crate::scanner::{Scanner, is_blank};
@@ -31,7 +31,7 @@ pub(crate) struct ValueReader<'r, 'a> {
     dialect: Dialect,
     /// The variables of earlier lines, if references are resolved at once.
     earlier: Option<(&'r IndexMap<&'a str, String>, &'r mut Budget)>,
-    pieces: Vec<Piece>,
+    pieces: Vec<ValuePiece>,
     /// The text after the last piece.
     value: String,
 }
@@ -49,7 +49,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
     }
 
     /// Reads a value, and keeps its references as pieces.
-    pub fn pieces(scanner: &'r mut Scanner<'a>, dialect: Dialect) -> Result<Vec<Piece>, ParseError> {
+    pub fn pieces(scanner: &'r mut Scanner<'a>, dialect: Dialect) -> Result<Vec<ValuePiece>, ParseError> {
         let mut reader = ValueReader::new(scanner, dialect).read()?;
         reader.end_text(None);
         Ok(reader.pieces)
@@ -66,10 +66,10 @@ impl<'r, 'a> ValueReader<'r, 'a> {
     }
 
     /// Turns the text that has been collected into a piece, and appends `next` after it.
-    fn end_text(&mut self, next: Option<Piece>) {
+    fn end_text(&mut self, next: Option<ValuePiece>) {
         let text = std::mem::take(&mut self.value);
         if !text.is_empty() {
-            self.pieces.push(Piece::Text(text));
+            self.pieces.push(ValuePiece::Text(text));
         }
         self.pieces.extend(next);
     }
@@ -340,7 +340,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
             && self.scanner.rest().chars().find(|c| matches!(c, ')' | '\n')) == Some(')');
 
         if is_command {
-            self.end_text(Some(Piece::Command));
+            self.end_text(Some(ValuePiece::Command));
         } else if name.is_empty() && !has_default && !rest.starts_with('}') {
             self.value.push('$');
         } else if is_braced && !rest.starts_with('}') || default.contains(['\'', '"', '{', '$', '\\']) {
@@ -354,7 +354,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
                 Some((_, text)) => IfEmpty::Use(text.to_owned()),
                 None => IfEmpty::Nothing,
             };
-            self.end_text(Some(Piece::Reference(name.to_owned(), if_empty)));
+            self.end_text(Some(ValuePiece::Reference(name.to_owned(), if_empty)));
             self.scanner
                 .advance(after.len() - rest.len() + usize::from(is_braced));
         }
@@ -366,7 +366,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
     fn reference(&mut self, at: usize, name: &str, if_empty: IfEmpty, after: &str) -> Result<(), ParseError> {
         self.scanner.take_until("}");
         let Some((variables, budget)) = &mut self.earlier else {
-            self.end_text(Some(Piece::Reference(name.to_owned(), if_empty)));
+            self.end_text(Some(ValuePiece::Reference(name.to_owned(), if_empty)));
             return Ok(());
         };
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::env::{env_entries, placed_entries};
-use crate::env_entry::{Dialect, Entry, Piece, Placed};
+use crate::env_entry::{Dialect, EnvAssignment, PlacedAssignment, ValuePiece};
 use crate::env_without::SavedEnvFile;
 use crate::error::ParseError;
 use crate::format::decoded;
@@ -104,13 +104,13 @@ fn in_style_of(saved: &SavedEnvFile, line: &str, needs_export: bool) -> Vec<u8> 
 fn is_read_as_meant(
     file: &[u8],
     dialect: Dialect,
-    old_assignments: &[Placed],
+    old_assignments: &[PlacedAssignment],
     new_lines: &BTreeMap<&String, &String>,
 ) -> bool {
     let Ok(entries) = env_entries(file, dialect) else {
         return false;
     };
-    let is_other = |entry: &&Entry| !new_lines.contains_key(&entry.name);
+    let is_other = |entry: &&EnvAssignment| !new_lines.contains_key(&entry.name);
     let old_entries = old_assignments.iter().map(|assignment| &assignment.entry);
     let others_before = Vec::from_iter(old_entries.filter(is_other));
     entries.len() == others_before.len() + new_lines.len()
@@ -118,9 +118,9 @@ fn is_read_as_meant(
 }
 
 /// Returns the names to which a value refers.
-fn targets_of(entry: &Entry) -> impl Iterator<Item = &String> {
+fn targets_of(entry: &EnvAssignment) -> impl Iterator<Item = &String> {
     entry.pieces.iter().flatten().filter_map(|piece| match piece {
-        Piece::Reference(name, _) => Some(name),
+        ValuePiece::Reference(name, _) => Some(name),
         _ => None,
     })
 }

@@ -45,7 +45,7 @@ pub use budget::{Budget, MAX_EXPANSION_BYTES};
 pub use diff::{Difference, diff};
 pub use env::env_entries;
 pub use env_comments::env_comments;
-pub use env_entry::{Dialect, Entry, IfEmpty, Piece};
+pub use env_entry::{Dialect, EnvAssignment, IfEmpty, ValuePiece};
 pub use env_print::env_line;
 pub use env_value::is_symfony_name;
 pub use env_with::env_with;

@@ -12,7 +12,7 @@ use serde_json::{Value as Json, json};
 use crate::context::TARGETING_KEY;
 use crate::flag::MAX_DEFINITION_BYTES;
 use crate::operand::{self, LIST_OPERATORS, Literal, is_among, word};
-use crate::outcome::Invalid;
+use crate::outcome::InvalidFlag;
 use crate::value::quoted;
 
 const EXPECTED: &str = "expected ATTRIBUTE OPERATOR VALUE with spaces between them, such as 'country = DE'; the \
@@ -41,14 +41,14 @@ pub struct Conditions {
     pub warnings: Vec<String>,
 }
 
-fn refusal(text: &str, cause: &str) -> Invalid {
-    Invalid::at("", format!("{}: {cause}", quoted(text)))
+fn refusal(text: &str, cause: &str) -> InvalidFlag {
+    InvalidFlag::at("", format!("{}: {cause}", quoted(text)))
 }
 
 impl Condition {
     /// Refuses conditions whose rule would be too large, before that rule is built. `contains` repeats its attribute
     /// for each value, so a short request could otherwise build a huge rule.
-    pub(crate) fn check_size(conditions: &[Condition]) -> Result<(), Invalid> {
+    pub(crate) fn check_size(conditions: &[Condition]) -> Result<(), InvalidFlag> {
         let mut rule_bytes = 0;
         for condition in conditions {
             if condition.operator.ends_with("contains") {
@@ -59,7 +59,7 @@ impl Condition {
         }
 
         if rule_bytes > MAX_DEFINITION_BYTES {
-            return Err(Invalid::at(
+            return Err(InvalidFlag::at(
                 "",
                 "the rule is too large; expected fewer values after `contains`",
             ));
@@ -69,7 +69,7 @@ impl Condition {
 
     /// Returns the condition as JsonLogic. It uses only flagd's operators, so that readers of every version can
     /// evaluate the rule.
-    pub(crate) fn to_rule(&self) -> Result<Json, Invalid> {
+    pub(crate) fn to_rule(&self) -> Result<Json, InvalidFlag> {
         let invalid = |cause: &str| refusal(&self.to_string(), cause);
         let attribute = self.attribute.trim();
         let operator = self.operator.as_str();
@@ -158,7 +158,7 @@ impl Condition {
     }
 
     /// Returns a newly typed condition as a stored flag would give it back.
-    pub(crate) fn normalized(mut self) -> Result<Condition, Invalid> {
+    pub(crate) fn normalized(mut self) -> Result<Condition, InvalidFlag> {
         // As numbers, the versions 2.1 and 2.10 are equal. So a new condition quotes such a value, or is refused.
         // `to_rule` still allows the number, so that stored rules stay editable.
         if self.compares_version_with_decimal() {
@@ -233,7 +233,7 @@ impl Condition {
     }
 
     /// Parses the first condition of a text, and also returns the text after it.
-    fn read(text: &str) -> Result<(Condition, &str), Invalid> {
+    fn read(text: &str) -> Result<(Condition, &str), InvalidFlag> {
         let (attribute, rest) = match (operand::string(text), word(text)) {
             (Some((quoted_name, rest)), _) => (quoted_name, rest),
             (None, (name, rest)) if !name.starts_with(['(', '!']) && !name.contains("->") => {
@@ -318,9 +318,9 @@ fn contains(var: &Json, items: &[Literal]) -> Json {
 }
 
 impl FromStr for Conditions {
-    type Err = Invalid;
+    type Err = InvalidFlag;
 
-    fn from_str(mut text: &str) -> Result<Conditions, Invalid> {
+    fn from_str(mut text: &str) -> Result<Conditions, InvalidFlag> {
         let mut conditions = Conditions::default();
         loop {
             let (typed, rest) = Condition::read(text.trim())?;
@@ -351,9 +351,9 @@ impl FromStr for Conditions {
 }
 
 impl FromStr for Condition {
-    type Err = Invalid;
+    type Err = InvalidFlag;
 
-    fn from_str(text: &str) -> Result<Condition, Invalid> {
+    fn from_str(text: &str) -> Result<Condition, InvalidFlag> {
         match Condition::read(text.trim())? {
             (typed, "") => typed.normalized(),
             _ => Err(refusal(text, "expected one condition")),

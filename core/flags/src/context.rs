@@ -9,7 +9,7 @@ use cfgstore_paths::json::depth;
 use serde_json::Value as Json;
 
 use crate::MAX_DEPTH;
-use crate::outcome::{Code, Fault};
+use crate::outcome::{Fault, FaultCode};
 use crate::value::Value;
 
 /// Limit for what one evaluation reads from its context. Each use of a value counts 16 bytes and its text.
@@ -149,13 +149,13 @@ impl AttributeReader {
 fn foreign() -> Fault {
     let message = "the rule reads an attribute that is too long, or is not null, a boolean, a number, a text, a list or a \
         map; convert it first";
-    Fault::new(Code::InvalidContext, message)
+    Fault::new(FaultCode::InvalidContext, message)
 }
 
 fn too_large() -> Fault {
     let message =
         format!("the context has more than {MAX_CONTEXT_BYTES} bytes or {MAX_DEPTH} levels; pass less");
-    Fault::new(Code::InvalidContext, message)
+    Fault::new(FaultCode::InvalidContext, message)
 }
 
 /// Reads a context from JSON. An empty text is a context without attributes.
@@ -164,7 +164,12 @@ pub fn parse_context(text: &[u8]) -> Result<Json, Fault> {
         return Err(too_large());
     }
     let parsed = serde_json::from_slice(if text.is_empty() { b"null" } else { text });
-    parsed.map_err(|error| Fault::new(Code::InvalidContext, format!("the context is not JSON: {error}")))
+    parsed.map_err(|error| {
+        Fault::new(
+            FaultCode::InvalidContext,
+            format!("the context is not JSON: {error}"),
+        )
+    })
 }
 
 impl<'a> Context<'a> for &'a Json {

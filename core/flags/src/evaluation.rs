@@ -4,7 +4,7 @@
 use crate::bucket;
 use crate::context::{AttributeReader, Context, TARGETING_KEY};
 use crate::operators::Operator;
-use crate::outcome::{Code, Fault};
+use crate::outcome::{Fault, FaultCode};
 use crate::rule::{MAX_WEIGHT, Rule, fraction};
 use crate::value::Value;
 
@@ -80,11 +80,11 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
     ) -> Result<Value<'a>, Fault> {
         let fault = || match *name {
             "merge" => Fault::new(
-                Code::InvalidContext,
+                FaultCode::InvalidContext,
                 "the rule needs a list, but got a map; in PHP, call array_values()",
             ),
             _ => Fault::new(
-                Code::General,
+                FaultCode::General,
                 format!("\"{name}\" got a zero or an infinity that it cannot use"),
             ),
         };
@@ -161,7 +161,7 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
             },
             [input, fractions @ ..] => {
                 let message = "\"fractional\" cannot divide by an object; name one of its members";
-                let hash = bucket::hash(input).ok_or_else(|| Fault::new(Code::General, message))?;
+                let hash = bucket::hash(input).ok_or_else(|| Fault::new(FaultCode::General, message))?;
                 (hash, fractions)
             }
         };

@@ -13,7 +13,7 @@ use serde_json::{Map, Value as Json};
 use crate::MAX_DEPTH;
 use crate::context::{AttributeReader, Context};
 use crate::evaluation::Evaluation;
-use crate::outcome::{Code, Fault, Invalid, Outcome, Reason};
+use crate::outcome::{Fault, FaultCode, FlagOutcome, InvalidFlag, Reason};
 use crate::rule::{Compiler, Rule};
 use crate::value::{Value, quoted};
 
@@ -36,7 +36,7 @@ const FIELDS: [&str; 8] = [
 /// The type of a variant, or of the caller's default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "these are the types of OpenFeature")]
-pub enum Kind {
+pub enum VariantKind {
     Bool,
     Int,
     /// As a default, it also accepts an integer.
@@ -48,33 +48,35 @@ pub enum Kind {
     Null,
 }
 
-impl Kind {
+impl VariantKind {
     /// Returns the kind of a JSON text without surrounding white space.
-    pub fn of(json: &str) -> Kind {
+    pub fn of(json: &str) -> VariantKind {
         match json.bytes().next() {
-            Some(b't' | b'f') => Kind::Bool,
-            Some(b'"') => Kind::Text,
-            Some(b'{' | b'[') => Kind::Structure,
-            Some(b'n') | None => Kind::Null,
-            _ if json.parse::<i64>().is_ok() => Kind::Int,
-            _ => Kind::Float,
+            Some(b't' | b'f') => VariantKind::Bool,
+            Some(b'"') => VariantKind::Text,
+            Some(b'{' | b'[') => VariantKind::Structure,
+            Some(b'n') | None => VariantKind::Null,
+            _ if json.parse::<i64>().is_ok() => VariantKind::Int,
+            _ => VariantKind::Float,
         }
     }
 
     /// Returns whether a caller whose default has this kind can be given a variant of the other.
     #[inline]
-    fn accepts(self, variant: Kind) -> bool {
-        self == variant || self == Kind::Null || (self, variant) == (Kind::Float, Kind::Int)
+    fn accepts(self, variant: VariantKind) -> bool {
+        self == variant
+            || self == VariantKind::Null
+            || (self, variant) == (VariantKind::Float, VariantKind::Int)
     }
 
     fn name(self) -> &'static str {
         match self {
-            Kind::Bool => "a boolean",
-            Kind::Int => "an integer",
-            Kind::Float => "a float",
-            Kind::Text => "a text",
-            Kind::Structure => "a structure",
-            Kind::Null => "null",
+            VariantKind::Bool => "a boolean",
+            VariantKind::Int => "an integer",
+            VariantKind::Float => "a float",
+            VariantKind::Text => "a text",
+            VariantKind::Structure => "a structure",
+            VariantKind::Null => "null",
         }
     }
 }
@@ -89,7 +91,7 @@ pub struct Variant {
     /// The value, as it was written.
     pub json: String,
     /// The type of the value.
-    pub kind: Kind,
+    pub kind: VariantKind,
 }
 
 impl Variant {
@@ -111,12 +113,12 @@ pub struct Flag {
     default: Value<'static>,
     pub(crate) rule: Option<Rule>,
     /// The first mistake that readers tolerate and writers refuse.
-    mistake: Option<Invalid>,
+    mistake: Option<InvalidFlag>,
 }
 
 /// Returns the members of a definition.
-pub(crate) fn parse(definition: &[u8]) -> Result<Map<String, Json>, Invalid> {
-    let refuse = |cause| Err(Invalid::at("", cause));
+pub(crate) fn parse(definition: &[u8]) -> Result<Map<String, Json>, InvalidFlag> {
+    let refuse = |cause| Err(InvalidFlag::at("", cause));
     if definition.len() > MAX_DEFINITION_BYTES {
         return refuse(format!(
             "a flag has at most {MAX_DEFINITION_BYTES} bytes; keep large values in other keys"
@@ -148,11 +150,11 @@ pub(crate) fn targeting(members: &Map<String, Json>) -> Option<&Json> {
 }
 
 /// Reads the variants in the order of their names. Each value keeps the text in which it was written.
-fn variants(definition: &[u8]) -> Result<Vec<Variant>, Invalid> {
+fn variants(definition: &[u8]) -> Result<Vec<Variant>, InvalidFlag> {
     let text = json::find(definition, b"variants").unwrap_or_default();
     let all: BTreeMap<String, &RawValue> = serde_json::from_slice(text).unwrap_or_default();
     if all.is_empty() {
-        return Err(Invalid::at(
+        return Err(InvalidFlag::at(
             "variants",
             "expected an object such as {\"on\": true, \"off\": false}",
         ));
@@ -162,7 +164,7 @@ fn variants(definition: &[u8]) -> Result<Vec<Variant>, Invalid> {
         index,
         name,
         json: json.get().to_owned(),
-        kind: Kind::of(json.get()),
+        kind: VariantKind::of(json.get()),
     };
     Ok(all.into_iter().enumerate().map(variant).collect())
 }
@@ -183,7 +185,7 @@ fn note_mistakes(members: &Map<String, Json>, compiler: &mut Compiler) {
     let first = &compiler.variants[0];
     for Variant { name, kind, .. } in compiler.variants {
         let place = "variants";
-        if *kind == Kind::Null || name.is_empty() {
+        if *kind == VariantKind::Null || name.is_empty() {
             compiler.note(
                 place,
                 format!("{} needs a name, and a value other than null", quoted(name)),
@@ -211,12 +213,12 @@ fn note_mistakes(members: &Map<String, Json>, compiler: &mut Compiler) {
 
 impl Flag {
     /// Compiles a stored flag. `name` is its key without the prefix and [`FOLDER`](crate::FOLDER).
-    pub fn compile(name: &[u8], definition: &[u8]) -> Result<Flag, Invalid> {
+    pub fn compile(name: &[u8], definition: &[u8]) -> Result<Flag, InvalidFlag> {
         let members = parse(definition)?;
         let is_enabled = match members.get("state").and_then(Json::as_str) {
             Some("ENABLED") => true,
             Some("DISABLED") => false,
-            _ => return Err(Invalid::at("state", "expected \"ENABLED\" or \"DISABLED\"")),
+            _ => return Err(InvalidFlag::at("state", "expected \"ENABLED\" or \"DISABLED\"")),
         };
 
         let variants = variants(definition)?;
@@ -231,7 +233,7 @@ impl Flag {
             Json::Bool(flag) => Value::Bool(*flag),
             Json::String(_) | Json::Null => Value::Null,
             _ => {
-                return Err(Invalid::at(
+                return Err(InvalidFlag::at(
                     "defaultVariant",
                     "expected the name of a variant, or null",
                 ));
@@ -243,10 +245,15 @@ impl Flag {
             Some(rule) if rule.to_string().len() > MAX_RULE_BYTES => {
                 let cause =
                     format!("a rule has at most {MAX_RULE_BYTES} bytes; replace a long list by an attribute");
-                return Err(Invalid::at("targeting", cause));
+                return Err(InvalidFlag::at("targeting", cause));
             }
             Some(rule @ Json::Object(_)) => Some(compiler.compile(rule, "targeting", true)?),
-            Some(_) => return Err(Invalid::at("targeting", "expected an object with one operator")),
+            Some(_) => {
+                return Err(InvalidFlag::at(
+                    "targeting",
+                    "expected an object with one operator",
+                ));
+            }
             None => None,
         };
 
@@ -262,7 +269,7 @@ impl Flag {
 
     /// Fails if the flag has a mistake that readers tolerate and writers refuse, such as the name of a variant that
     /// does not exist.
-    pub fn check(&self) -> Result<(), Invalid> {
+    pub fn check(&self) -> Result<(), InvalidFlag> {
         self.mistake.clone().map_or(Ok(()), Err)
     }
 
@@ -279,20 +286,20 @@ impl Flag {
     /// Evaluates the flag for a caller whose default has the kind `wanted`.
     pub fn evaluate<'c>(
         &self,
-        wanted: Kind,
+        wanted: VariantKind,
         context: impl Context<'c>,
         now_unix_ms: fn() -> u64,
-    ) -> Outcome<'_> {
+    ) -> FlagOutcome<'_> {
         let outcome = self.run(wanted, &mut self.begin(context, now_unix_ms, None));
-        outcome.unwrap_or_else(Outcome::from)
+        outcome.unwrap_or_else(FlagOutcome::from)
     }
 
     /// Like [`Flag::evaluate`] for any kind, with a sentence for each step of the rule.
-    pub fn explain(&self, context: &Json, now_unix_ms: fn() -> u64) -> (Outcome<'_>, Vec<String>) {
+    pub fn explain(&self, context: &Json, now_unix_ms: fn() -> u64) -> (FlagOutcome<'_>, Vec<String>) {
         let mut evaluation = self.begin(context, now_unix_ms, Some(Vec::new()));
         let outcome = self
-            .run(Kind::Null, &mut evaluation)
-            .unwrap_or_else(Outcome::from);
+            .run(VariantKind::Null, &mut evaluation)
+            .unwrap_or_else(FlagOutcome::from);
         (outcome, evaluation.notes.unwrap_or_default())
     }
 
@@ -314,9 +321,9 @@ impl Flag {
     /// Chooses the name of a variant, and looks it up. Without a name, the caller's default applies.
     fn run<'f: 'a, 'a, 'c: 'a>(
         &'f self,
-        wanted: Kind,
+        wanted: VariantKind,
         evaluation: &mut Evaluation<'a, impl Context<'c>>,
-    ) -> Result<Outcome<'f>, Fault> {
+    ) -> Result<FlagOutcome<'f>, Fault> {
         let (name, reason) = match &self.rule {
             _ if !self.is_enabled => (Value::Null, Reason::Disabled),
             None if matches!(self.default, Value::Null) => (Value::Null, Reason::Default),
@@ -331,13 +338,13 @@ impl Flag {
             Value::Null => None,
             _ => Some(self.variant(&name, wanted)?),
         };
-        Ok(Outcome { variant, reason })
+        Ok(FlagOutcome { variant, reason })
     }
 
     /// Returns the variant with this name, if its kind suits the caller.
-    fn variant(&self, name: &Value, wanted: Kind) -> Result<&Variant, Fault> {
+    fn variant(&self, name: &Value, wanted: VariantKind) -> Result<&Variant, Fault> {
         let variant = name.word().and_then(|name| Variant::named(&self.variants, &name));
-        match variant.filter(|variant| variant.kind != Kind::Null) {
+        match variant.filter(|variant| variant.kind != VariantKind::Null) {
             Some(variant) if wanted.accepts(variant.kind) => Ok(variant),
             Some(Variant { name, kind, .. }) => {
                 let name = quoted(name);
@@ -346,12 +353,12 @@ impl Flag {
                 let message = format!(
                     "the variant {name} is {kind}, but the default is {wanted}; pass {kind}, and then the user"
                 );
-                Err(Fault::new(Code::TypeMismatch, message))
+                Err(Fault::new(FaultCode::TypeMismatch, message))
             }
             None => {
                 let message =
                     "the flag has chosen a variant that it lacks; `cfgctl flag eval` shows the steps";
-                Err(Fault::new(Code::General, message))
+                Err(Fault::new(FaultCode::General, message))
             }
         }
     }

@@ -14,7 +14,7 @@ use crate::FOLDER;
 use crate::condition::Condition;
 use crate::context::TARGETING_KEY;
 use crate::flag::{Flag, parse, targeting};
-use crate::outcome::Invalid;
+use crate::outcome::InvalidFlag;
 use crate::value::quoted;
 
 /// Who gets the variant `on` instead of `off`: the users, and the share of those who meet all conditions.
@@ -95,7 +95,7 @@ impl Form {
     }
 
     /// Returns the values of the fields `defaultVariant` and `targeting` that express this form.
-    fn default_and_rule(&self) -> Result<(&'static str, Option<Json>), Invalid> {
+    fn default_and_rule(&self) -> Result<(&'static str, Option<Json>), InvalidFlag> {
         let is_plain = self.users.is_empty() && self.conditions.is_empty();
         // This is what an unlisted user gets who meets the conditions.
         let chosen = match self.share {
@@ -135,9 +135,9 @@ impl Form {
     }
 
     /// Returns the definition with this form in place of the one that it has.
-    pub fn write(&self, definition: &[u8]) -> Result<Vec<u8>, Invalid> {
+    pub fn write(&self, definition: &[u8]) -> Result<Vec<u8>, InvalidFlag> {
         let cause = "this flag has a custom rule or custom variants; change it as JSON";
-        let before = Form::read(definition).ok_or_else(|| Invalid::at("", cause))?;
+        let before = Form::read(definition).ok_or_else(|| InvalidFlag::at("", cause))?;
         self.refuse_repeated_attribute()?;
         Condition::check_size(&self.conditions)?;
 
@@ -165,7 +165,7 @@ impl Form {
     }
 
     /// Refuses a second `=` or `in` for one attribute. Its author probably meant to replace the first.
-    fn refuse_repeated_attribute(&self) -> Result<(), Invalid> {
+    fn refuse_repeated_attribute(&self) -> Result<(), InvalidFlag> {
         let mut seen = HashSet::new();
         for Condition {
             attribute, operator, ..
@@ -175,7 +175,7 @@ impl Form {
                 let cause = format!(
                     "{attribute} has two conditions, and both would have to hold; remove the old one"
                 );
-                return Err(Invalid::at("", cause));
+                return Err(InvalidFlag::at("", cause));
             }
         }
         Ok(())
@@ -184,10 +184,10 @@ impl Form {
 
 /// Returns the rule that gives `on` to a percentage of the users. The weights add up to 100 or to a million. A user's
 /// place does not depend on that sum, so an edit may change it.
-fn fractional(share: f64) -> Result<Json, Invalid> {
+fn fractional(share: f64) -> Result<Json, InvalidFlag> {
     let millionths = (share * 1e4).round();
     if !(0.0..=100.0).contains(&share) || (millionths - share * 1e4).abs() > 1e-6 {
-        return Err(Invalid::at(
+        return Err(InvalidFlag::at(
             "",
             "a percentage is from 0% to 100%, with at most four decimals",
         ));
@@ -202,13 +202,13 @@ fn fractional(share: f64) -> Result<Json, Invalid> {
 }
 
 /// Returns the definition with one field replaced or added.
-fn set(definition: &[u8], field: &str, value: &Json) -> Result<Vec<u8>, Invalid> {
+fn set(definition: &[u8], field: &str, value: &Json) -> Result<Vec<u8>, InvalidFlag> {
     let edited = edit::set(definition, field.as_bytes(), value.to_string().as_bytes());
-    edited.map_err(|error| Invalid::at("", error.to_string()))
+    edited.map_err(|error| InvalidFlag::at("", error.to_string()))
 }
 
 /// Returns the definition turned on or off. Its rule stays.
-pub fn switch(definition: &[u8], is_on: bool) -> Result<Vec<u8>, Invalid> {
+pub fn switch(definition: &[u8], is_on: bool) -> Result<Vec<u8>, InvalidFlag> {
     parse(definition)?;
     set(
         definition,

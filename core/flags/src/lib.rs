@@ -32,9 +32,9 @@ pub use bucket::hash_of_subject;
 pub use change::FlagChange;
 pub use condition::{Condition, Conditions};
 pub use context::{Context, MAX_CONTEXT_BYTES, Shape, parse_context};
-pub use flag::{Flag, Kind, MAX_DEFINITION_BYTES, Variant};
+pub use flag::{Flag, MAX_DEFINITION_BYTES, Variant, VariantKind};
 pub use form::{Form, switch, turned_off};
-pub use outcome::{Code, Fault, Invalid, Outcome, Reason};
+pub use outcome::{Fault, FaultCode, FlagOutcome, InvalidFlag, Reason};
 
 /// The folder that holds the flags. A reader with the prefix `/shop/` finds the flag `beta` in `/shop/flags/beta`.
 pub const FOLDER: &str = "flags/";

@@ -8,16 +8,16 @@ use crate::flag::Variant;
 /// Why a text is not a flag.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{}{cause}", if place.is_empty() { String::new() } else { format!("at {place}: ") })]
-pub struct Invalid {
+pub struct InvalidFlag {
     /// A path in the definition, such as `targeting.if.0`. It is empty for the whole.
     pub place: String,
     /// What is wrong there, and what is expected.
     pub cause: String,
 }
 
-impl Invalid {
-    pub(crate) fn at(place: &str, cause: impl Into<String>) -> Invalid {
-        Invalid {
+impl InvalidFlag {
+    pub(crate) fn at(place: &str, cause: impl Into<String>) -> InvalidFlag {
+        InvalidFlag {
             place: place.to_owned(),
             cause: cause.into(),
         }
@@ -26,10 +26,10 @@ impl Invalid {
 
 /// The kind of a [`Fault`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Code {
+pub enum FaultCode {
     /// The key does not exist.
     FlagNotFound,
-    /// Its value is [`Invalid`].
+    /// Its value is [`InvalidFlag`].
     ParseError,
     /// The variant and the caller's default differ in their types.
     TypeMismatch,
@@ -39,15 +39,15 @@ pub enum Code {
     General,
 }
 
-impl Code {
+impl FaultCode {
     /// Returns OpenFeature's name.
     pub fn name(self) -> &'static str {
         match self {
-            Code::FlagNotFound => "FLAG_NOT_FOUND",
-            Code::ParseError => "PARSE_ERROR",
-            Code::TypeMismatch => "TYPE_MISMATCH",
-            Code::InvalidContext => "INVALID_CONTEXT",
-            Code::General => "GENERAL",
+            FaultCode::FlagNotFound => "FLAG_NOT_FOUND",
+            FaultCode::ParseError => "PARSE_ERROR",
+            FaultCode::TypeMismatch => "TYPE_MISMATCH",
+            FaultCode::InvalidContext => "INVALID_CONTEXT",
+            FaultCode::General => "GENERAL",
         }
     }
 }
@@ -57,7 +57,7 @@ impl Code {
 #[error("{message}")]
 pub struct Fault {
     /// The kind.
-    pub code: Code,
+    pub code: FaultCode,
     /// What happened. It quotes no attribute.
     pub message: Box<str>,
 }
@@ -65,7 +65,7 @@ pub struct Fault {
 impl Fault {
     /// Creates a fault.
     #[cold]
-    pub fn new(code: Code, message: impl Into<Box<str>>) -> Fault {
+    pub fn new(code: FaultCode, message: impl Into<Box<str>>) -> Fault {
         let message = message.into();
         Fault { code, message }
     }
@@ -75,13 +75,13 @@ impl Fault {
         let key = String::from_utf8_lossy(key);
         let message =
             format!("the key \"{key}\" does not exist; check the prefix, or run `cfgctl flag init`");
-        Fault::new(Code::FlagNotFound, message)
+        Fault::new(FaultCode::FlagNotFound, message)
     }
 }
 
-impl From<&Invalid> for Fault {
-    fn from(invalid: &Invalid) -> Fault {
-        Fault::new(Code::ParseError, format!("the flag is invalid: {invalid}"))
+impl From<&InvalidFlag> for Fault {
+    fn from(invalid: &InvalidFlag) -> Fault {
+        Fault::new(FaultCode::ParseError, format!("the flag is invalid: {invalid}"))
     }
 }
 
@@ -102,24 +102,24 @@ pub enum Reason {
 
 /// The result of an evaluation.
 #[derive(Clone, Debug)]
-pub struct Outcome<'a> {
+pub struct FlagOutcome<'a> {
     /// `None` stands for the caller's default.
     pub variant: Option<&'a Variant>,
     /// Why the evaluation has this variant, or none.
     pub reason: Reason,
 }
 
-impl From<Fault> for Outcome<'_> {
+impl From<Fault> for FlagOutcome<'_> {
     fn from(fault: Fault) -> Self {
         let reason = Reason::Error(fault);
-        Outcome {
+        FlagOutcome {
             variant: None,
             reason,
         }
     }
 }
 
-impl Outcome<'_> {
+impl FlagOutcome<'_> {
     /// Returns OpenFeature's name of the reason.
     pub fn reason_name(&self) -> &'static str {
         match self.reason {

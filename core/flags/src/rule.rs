@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 
 use crate::flag::Variant;
 use crate::operators::{OPERATORS, Operator, compare_versions};
-use crate::outcome::Invalid;
+use crate::outcome::InvalidFlag;
 use crate::value::{Value, quoted};
 
 /// The greatest sum of the weights in `fractional`.
@@ -38,13 +38,13 @@ pub(crate) enum Rule {
 pub(crate) struct Compiler<'a> {
     pub variants: &'a [Variant],
     /// The first part that readers accept, as flagd does, although its author cannot have meant it.
-    pub mistake: Option<Invalid>,
+    pub mistake: Option<InvalidFlag>,
 }
 
 impl Compiler<'_> {
     /// Records a mistake, unless there is an earlier one.
     pub fn note(&mut self, place: &str, cause: String) {
-        self.mistake.get_or_insert_with(|| Invalid::at(place, cause));
+        self.mistake.get_or_insert_with(|| InvalidFlag::at(place, cause));
     }
 
     /// Notes a value that should name a variant, and does not.
@@ -66,7 +66,7 @@ impl Compiler<'_> {
     }
 
     /// Compiles one part of a rule. `is_result` says that the value of this part names the chosen variant.
-    pub fn compile(&mut self, json: &Json, place: &str, is_result: bool) -> Result<Rule, Invalid> {
+    pub fn compile(&mut self, json: &Json, place: &str, is_result: bool) -> Result<Rule, InvalidFlag> {
         let constant = match json {
             Json::Null => Value::Null,
             Json::Bool(flag) => Value::Bool(*flag),
@@ -83,7 +83,7 @@ impl Compiler<'_> {
                 let mut entries = members.iter();
                 let (Some((name, arguments)), None) = (entries.next(), entries.next()) else {
                     let cause = "an object must have exactly one operator; join several with \"and\"";
-                    return Err(Invalid::at(place, cause));
+                    return Err(InvalidFlag::at(place, cause));
                 };
                 // JsonLogic allows a single argument without a list around it.
                 let arguments = arguments
@@ -105,7 +105,7 @@ impl Compiler<'_> {
         items: &[Json],
         place: &str,
         is_result: impl Fn(usize) -> bool,
-    ) -> Result<Vec<Rule>, Invalid> {
+    ) -> Result<Vec<Rule>, InvalidFlag> {
         let mut rules = Vec::with_capacity(items.len());
         for (index, json) in items.iter().enumerate() {
             rules.push(self.compile(json, &format!("{place}.{index}"), is_result(index))?);
@@ -120,7 +120,7 @@ impl Compiler<'_> {
         arguments: &[Json],
         outer_place: &str,
         is_result: bool,
-    ) -> Result<Rule, Invalid> {
+    ) -> Result<Rule, InvalidFlag> {
         let place = &format!("{outer_place}.{name}");
         let paths = |names: &[Json]| {
             names
@@ -143,13 +143,16 @@ impl Compiler<'_> {
                 self.compile_all(&arguments[..1], place, |_| false)?,
             ),
             ("var", _) => {
-                return Err(Invalid::at(
+                return Err(InvalidFlag::at(
                     place,
                     "expected the name of an attribute, and perhaps a default",
                 ));
             }
             ("missing_some", _) => {
-                return Err(Invalid::at(place, "expected a number and a list of attributes"));
+                return Err(InvalidFlag::at(
+                    place,
+                    "expected a number and a list of attributes",
+                ));
             }
             ("if" | "?:", _) => {
                 let is_branch = |index: usize| is_result && (index % 2 == 1 || index + 1 == arguments.len());
@@ -164,7 +167,7 @@ impl Compiler<'_> {
             }
             _ => {
                 let operator = OPERATORS.iter().find(|operator| operator.name == name);
-                let operator = operator.ok_or_else(|| Invalid::at(outer_place, why_unknown(name)))?;
+                let operator = operator.ok_or_else(|| InvalidFlag::at(outer_place, why_unknown(name)))?;
                 let rules = self.compile_all(arguments, place, |_| false)?;
                 self.check_count(arguments.len(), &operator.arguments, place);
                 if name == "sem_ver" {
@@ -266,10 +269,10 @@ fn list(rules: Vec<Rule>) -> Rule {
 }
 
 /// Reads the path of an attribute.
-fn path(json: &Json, place: &str) -> Result<Box<str>, Invalid> {
+fn path(json: &Json, place: &str) -> Result<Box<str>, InvalidFlag> {
     let name = json.as_str().filter(|name| !name.is_empty());
     let cause = "expected the name of an attribute, such as \"country\"; it cannot be computed";
-    name.map(Box::from).ok_or_else(|| Invalid::at(place, cause))
+    name.map(Box::from).ok_or_else(|| InvalidFlag::at(place, cause))
 }
 
 /// Says why a name is not accepted as an operator.

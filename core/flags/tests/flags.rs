@@ -1,7 +1,7 @@
 //! The frozen bucketing, the refusals, the limits and the forms. `tests/features/flags` compares the operators with flagd's.
 
 use cfgstore_flags::{
-    Code, Conditions, Flag, FlagChange, Form, Kind, audience, audience_warning, hash_of_subject,
+    Conditions, FaultCode, Flag, FlagChange, Form, VariantKind, audience, audience_warning, hash_of_subject,
     parse_context, summary, switch,
 };
 use serde_json::{Value, json};
@@ -11,9 +11,9 @@ fn definition(rule: Value) -> Vec<u8> {
     flag.to_string().into()
 }
 
-fn evaluate(definition: &[u8], context: &Value) -> Result<bool, Code> {
+fn evaluate(definition: &[u8], context: &Value) -> Result<bool, FaultCode> {
     let flag = Flag::compile(b"checkout", definition).unwrap();
-    let outcome = flag.evaluate(Kind::Bool, context, || 5_000);
+    let outcome = flag.evaluate(VariantKind::Bool, context, || 5_000);
     outcome.fault().map_or(
         Ok(outcome.variant.is_some_and(|variant| variant.json == "true")),
         |fault| Err(fault.code),
@@ -68,7 +68,7 @@ fn a_share_grows_without_moving_anybody_out() {
         };
         let flag = Flag::compile(b"f", &switch(&form.write(Form::NEW).unwrap(), true).unwrap()).unwrap();
         let is_on = |user| {
-            flag.evaluate(Kind::Bool, &json!(user), || 0)
+            flag.evaluate(VariantKind::Bool, &json!(user), || 0)
                 .variant
                 .unwrap()
                 .name
@@ -148,7 +148,7 @@ fn only_what_the_rule_reads_counts_towards_the_limit_of_a_context() {
     assert_eq!(reading(&["small", "large"]), Ok(true));
     assert_eq!(
         [reading(&["large", "large"]), reading(&["list"])],
-        [Err(Code::InvalidContext); 2]
+        [Err(FaultCode::InvalidContext); 2]
     );
     for text in [
         "[".repeat(49) + &"]".repeat(49),
@@ -157,7 +157,7 @@ fn only_what_the_rule_reads_counts_towards_the_limit_of_a_context() {
     ] {
         assert_eq!(
             parse_context(text.as_bytes()).unwrap_err().code,
-            Code::InvalidContext
+            FaultCode::InvalidContext
         );
     }
 }

@@ -6,14 +6,14 @@ use cfgstore_client::descriptions::{Description, MAX_DESCRIPTION_BYTES};
 use cfgstore_client::environment::Name;
 use cfgstore_client::environments::{ResultKind, VariableResult};
 
-use crate::Reading;
+use crate::DotenvFiles;
 
 /// The comments of an import's files. There are none unless its choices ask for descriptions.
 pub struct Comments(BTreeMap<String, String>);
 
 impl Comments {
     /// Leaves out each comment that is too long, and adds a warning about it.
-    pub fn of(reading: &Reading<'_>, warnings: &mut Vec<String>) -> Comments {
+    pub fn of(reading: &DotenvFiles<'_>, warnings: &mut Vec<String>) -> Comments {
         let comments = reading.comments.clone().into_iter();
         let (fitting, too_long): (BTreeMap<_, _>, BTreeMap<_, _>) =
             comments.partition(|(_, text)| text.len() <= MAX_DESCRIPTION_BYTES);

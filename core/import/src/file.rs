@@ -7,7 +7,7 @@
 use cfgstore_client::environment::{MAX_ENVIRONMENT_BYTES, MAX_VARIABLES, precedence};
 use cfgstore_documents::{Dialect, env_comments, env_entries};
 
-use crate::{Assignment, DUMP, Reader, Reading};
+use crate::{Assignment, DUMP, DotenvFiles, Reader};
 
 /// A file may be larger than an environment, because it also has comments and overridden lines.
 pub const MAX_FILE_BYTES: usize = 4 * MAX_ENVIRONMENT_BYTES;
@@ -41,7 +41,7 @@ pub fn precedence(file: &str) -> u32 {
     }
 }
 
-impl Reading<'_> {
+impl DotenvFiles<'_> {
     /// Adds the file that is named `source`, in whichever encoding it was saved. An error names neither the file nor
     /// a value.
     pub fn add_file(&mut self, source: &str, bytes: &[u8]) -> Result<(), String> {

@@ -1,6 +1,6 @@
 //! Turns `.env` files into a write of variables, for `cfgctl env import` and the console. It reads no file and no store.
 //!
-//! A [`Reading`] collects the files' lines and resolves them as the application does. A [`Plan`] says what to store. The
+//! A [`DotenvFiles`] collects the files' lines and resolves them as the application does. A [`ImportPlan`] says what to store. The
 //! server merges that with the edits in the store.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
@@ -20,8 +20,8 @@ pub use cfgstore_links::frameworks::symfony::DUMP;
 pub use choices::{Choices, Reader, Tool};
 pub use comments::Comments;
 pub use file::{MAX_FILE_BYTES, mark_secrets, precedence};
-pub use plan::Plan;
-pub use values::{Assignment, Reading, Seen, Values};
+pub use plan::ImportPlan;
+pub use values::{Assignment, DotenvFiles, SeenVariable, Values};
 
 use cfgstore_client::{Error, ErrorKind, Message};
 

@@ -3,7 +3,7 @@
 //! A variable is stored with its references, such as `${DB_HOST}`, where they mean the same in the store. It stays in
 //! its file if its name is invalid or reserved, or if only the application can compute its value.
 //!
-//! Planning has two steps. Between [`Plan::new`] and [`Plan::finish`], the caller has some stored secrets decrypted.
+//! Planning has two steps. Between [`ImportPlan::new`] and [`ImportPlan::finish`], the caller has some stored secrets decrypted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,17 +16,17 @@ use cfgstore_client::{Error, cause};
 
 use crate::values::ImportedVariable;
 use crate::wording;
-use crate::{ABOVE_FILES, Choices, DUMP, Reading, Seen, Tool, Values, invalid};
+use crate::{ABOVE_FILES, Choices, DUMP, DotenvFiles, SeenVariable, Tool, Values, invalid};
 
 /// Symfony's notes about its own work, which are never imported. With the first, it would let the files override the
 /// store.
 const BOOKKEEPING: [&str; 2] = ["SYMFONY_DOTENV_VARS", "SYMFONY_DOTENV_PATH"];
 
 /// The variables of an import.
-pub struct Plan {
+pub struct ImportPlan {
     /// What the application sees.
     pub values: Values,
-    /// The stored variables whose texts [`Plan::finish`] needs. The user may reveal them.
+    /// The stored variables whose texts [`ImportPlan::finish`] needs. The user may reveal them.
     pub to_reveal: Variables,
     /// The variables to store.
     imports: Imports,
@@ -64,9 +64,9 @@ pub(crate) enum Remark {
     UnknownSyntax,
 }
 
-impl Plan {
+impl ImportPlan {
     /// Plans the import into the `declared` environment. For a new environment, pass the default.
-    pub fn new(reading: &Reading<'_>, declared: Environment) -> Result<Plan, Error> {
+    pub fn new(reading: &DotenvFiles<'_>, declared: Environment) -> Result<ImportPlan, Error> {
         let choices = reading.choices;
         let allowed = declared.allowed;
         let mut values = reading.values()?;
@@ -87,7 +87,7 @@ impl Plan {
 
         // A reference that found nothing at an earlier import may now find a stored variable. If the stored references
         // fit only the result without the store, that may have happened, and `finish` must compare the texts.
-        let files_alone = Reading {
+        let files_alone = DotenvFiles {
             stored: &Variables::new(),
             ..reading.clone()
         };
@@ -102,7 +102,7 @@ impl Plan {
             fits_only_alone && !choices.overwrite && (declared.may_reveal || !stored.is_secret())
         });
 
-        Ok(Plan {
+        Ok(ImportPlan {
             values,
             to_reveal,
             imports,
@@ -112,7 +112,7 @@ impl Plan {
         })
     }
 
-    /// Takes the texts of [`Plan::to_reveal`]. Returns the write, which lacks the environment's name, and the warnings
+    /// Takes the texts of [`ImportPlan::to_reveal`]. Returns the write, which lacks the environment's name, and the warnings
     /// about the files.
     pub fn finish(
         mut self,
@@ -192,7 +192,12 @@ impl Plan {
 }
 
 /// Returns the first reason why an imported variable may not be what its author meant.
-fn remark_on_import(name: &str, seen: &Seen, import: &ImportedVariable, tool: Tool) -> Option<Remark> {
+fn remark_on_import(
+    name: &str,
+    seen: &SeenVariable,
+    import: &ImportedVariable,
+    tool: Tool,
+) -> Option<Remark> {
     let differs_in_shell = || {
         tool.shell_variable(name)
             .is_some_and(|value| value != *seen.value())

@@ -8,9 +8,9 @@ use cfgstore_client::environment::{Name, Stored};
 use cfgstore_documents::Dialect;
 use cfgstore_links::app_env::{APP_ENV, DEVELOPMENT, PRODUCTION};
 
-use crate::{DUMP, Reader, Reading, Seen, Values, invalid, precedence, wording};
+use crate::{DUMP, DotenvFiles, Reader, SeenVariable, Values, invalid, precedence, wording};
 
-impl Reading<'_> {
+impl DotenvFiles<'_> {
     /// Returns the environment's present `APP_ENV`, if that is plain text.
     pub fn stored_app_env(&self) -> Option<String> {
         match self.stored.get(APP_ENV)? {
@@ -35,7 +35,7 @@ impl Reading<'_> {
         has_production_file: bool,
     ) -> Result<Vec<String>, Error> {
         let tool = self.choices.tool;
-        let value_of = |name| values.get(name).map(Seen::value).unwrap_or_default();
+        let value_of = |name| values.get(name).map(SeenVariable::value).unwrap_or_default();
         let app_env = value_of(APP_ENV);
         let is_settled = self.is_settled(&app_env);
         let is_production = has_word_from(environment, &PRODUCTION);

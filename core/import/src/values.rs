@@ -1,7 +1,7 @@
 //! Works out what an application sees in its `.env` files, and how to store the same in an environment.
 //!
 //! A line such as `URL=https://${HOST}/` has a reference, whose target is `HOST`. Each library resolves references in
-//! its own way, which [`Reading::values`] imitates. `Reading::imports` then keeps each reference that gives the same
+//! its own way, which [`DotenvFiles::values`] imitates. `Reading::imports` then keeps each reference that gives the same
 //! text in the store, and turns the others into text.
 //!
 //! The dump is Symfony's `.env.local.php`. It has the resolved values of all files, and outranks them.
@@ -12,7 +12,7 @@ use cfgstore_client::environment::{MAX_VARIABLE_BYTES, Part, Problem, Stored, Te
 use cfgstore_client::environments::Variables;
 use cfgstore_client::variables::php::is_reserved;
 use cfgstore_client::{Error, cause};
-use cfgstore_documents::{IfEmpty, Piece};
+use cfgstore_documents::{IfEmpty, ValuePiece};
 use cfgstore_write_warnings::is_secret_variable;
 
 use crate::{ABOVE_FILES, APP_ENV, Choices, DUMP, MAX_FILE_BYTES, Reader, invalid, precedence};
@@ -28,7 +28,7 @@ pub struct Assignment {
     /// The variable.
     pub name: String,
     /// The texts, references and commands of the value. It is `None` for a line with only a name.
-    pub(crate) pieces: Option<Vec<Piece>>,
+    pub(crate) pieces: Option<Vec<ValuePiece>>,
     /// The name of its file, or of another origin.
     pub source: String,
     /// The rank of that origin. A higher one overrides a lower one.
@@ -37,7 +37,7 @@ pub struct Assignment {
 
 /// What the application sees of a variable.
 #[derive(Clone, Default)]
-pub struct Seen {
+pub struct SeenVariable {
     /// The assignment that counts.
     pub line: Assignment,
     /// What each piece of the line gave.
@@ -67,15 +67,15 @@ impl ResolvedPiece {
 }
 
 /// The variables by name.
-pub type Values = BTreeMap<String, Seen>;
+pub type Values = BTreeMap<String, SeenVariable>;
 
-impl Seen {
+impl SeenVariable {
     /// Returns an entry of [`Values`] without references.
-    pub fn literal(name: &str, value: &str, source: &str, precedence: u32) -> (String, Seen) {
+    pub fn literal(name: &str, value: &str, source: &str, precedence: u32) -> (String, SeenVariable) {
         let pieces = if value.is_empty() {
             Vec::new()
         } else {
-            vec![Piece::Text(value.to_owned())]
+            vec![ValuePiece::Text(value.to_owned())]
         };
         let line = Assignment {
             name: name.to_owned(),
@@ -83,10 +83,10 @@ impl Seen {
             source: source.to_owned(),
             precedence,
         };
-        let seen = Seen {
+        let seen = SeenVariable {
             line,
             resolved: vec![ResolvedPiece::plain(value)],
-            ..Seen::default()
+            ..SeenVariable::default()
         };
         (name.to_owned(), seen)
     }
@@ -102,14 +102,14 @@ impl Seen {
 }
 
 impl Assignment {
-    fn pieces(&self) -> &[Piece] {
+    fn pieces(&self) -> &[ValuePiece] {
         self.pieces.as_deref().unwrap_or_default()
     }
 
     /// Returns the target and the form of each reference.
     pub fn references(&self) -> impl Iterator<Item = (&String, &IfEmpty)> {
         self.pieces().iter().filter_map(|piece| match piece {
-            Piece::Reference(name, if_empty) => Some((name, if_empty)),
+            ValuePiece::Reference(name, if_empty) => Some((name, if_empty)),
             _ => None,
         })
     }
@@ -117,7 +117,7 @@ impl Assignment {
 
 /// The files of one import.
 #[derive(Clone)]
-pub struct Reading<'a> {
+pub struct DotenvFiles<'a> {
     /// The options of the import.
     pub choices: &'a Choices,
     /// The chosen library, or the one that was found beside the files.
@@ -134,14 +134,14 @@ pub struct Reading<'a> {
     pub stored: &'a Variables,
 }
 
-impl<'a> Reading<'a> {
+impl<'a> DotenvFiles<'a> {
     /// Begins without files.
-    pub fn new(choices: &'a Choices, stored: &'a Variables) -> Reading<'a> {
+    pub fn new(choices: &'a Choices, stored: &'a Variables) -> DotenvFiles<'a> {
         let app_env = choices.app_env.iter();
         let given = app_env
-            .map(|value| Seen::literal(APP_ENV, value, "--app-env", ABOVE_FILES))
+            .map(|value| SeenVariable::literal(APP_ENV, value, "--app-env", ABOVE_FILES))
             .collect();
-        Reading {
+        DotenvFiles {
             choices,
             reader: choices.reader,
             lines: Vec::new(),
@@ -209,10 +209,10 @@ impl<'a> Reading<'a> {
     }
 
     /// Resolves one line against the `values` of the lines before it.
-    fn resolve(&self, line: &Assignment, values: &mut Values) -> Result<Seen, Error> {
-        let mut seen = Seen {
+    fn resolve(&self, line: &Assignment, values: &mut Values) -> Result<SeenVariable, Error> {
+        let mut seen = SeenVariable {
             line: line.clone(),
-            ..Seen::default()
+            ..SeenVariable::default()
         };
         let mut size_bytes = 0;
 
@@ -222,17 +222,17 @@ impl<'a> Reading<'a> {
                 .last()
                 .is_some_and(|previous| previous.text.ends_with('$'));
             let resolved = match piece {
-                Piece::Text(text) => ResolvedPiece::plain(text),
-                Piece::Command => ResolvedPiece::plain(UNKNOWN),
+                ValuePiece::Text(text) => ResolvedPiece::plain(text),
+                ValuePiece::Command => ResolvedPiece::plain(UNKNOWN),
                 // In `$$NAME`, Symfony's next pass takes the value for a name.
-                Piece::Reference(name, _)
+                ValuePiece::Reference(name, _)
                     if self.reader == Some(Reader::Symfony)
                         && follows_dollar
                         && (name.is_empty() || values.contains_key(name)) =>
                 {
                     ResolvedPiece::plain(UNKNOWN)
                 }
-                Piece::Reference(name, if_empty) => {
+                ValuePiece::Reference(name, if_empty) => {
                     let target_value = self.value_of_target(line, name, if_empty, values);
                     seen.lacks_target |= target_value.is_none();
                     let text = self.substitute(line, name, if_empty, target_value, values)?;
@@ -253,7 +253,7 @@ impl<'a> Reading<'a> {
     }
 
     /// Returns whether there is any reason to take a variable with this `text` for a secret.
-    fn is_secret(&self, seen: &Seen, text: &str) -> bool {
+    fn is_secret(&self, seen: &SeenVariable, text: &str) -> bool {
         let name = &seen.line.name;
         seen.is_secret
             || seen.refers_to_secret()
@@ -325,10 +325,15 @@ impl<'a> Reading<'a> {
 
     /// Symfony substitutes unresolved text in several passes. This returns whether that could matter for a reference
     /// to `name`, in which case its line is left to Symfony.
-    fn depends_on_symfony_passes(&self, name: &String, if_empty: &IfEmpty, target: Option<&Seen>) -> bool {
+    fn depends_on_symfony_passes(
+        &self,
+        name: &String,
+        if_empty: &IfEmpty,
+        target: Option<&SeenVariable>,
+    ) -> bool {
         let is_empty = target.is_none_or(|target| target.value().is_empty());
 
-        if let Some(Seen { line: definition, .. }) = target {
+        if let Some(SeenVariable { line: definition, .. }) = target {
             let refers_to_itself = definition.references().any(|(other, _)| other == name);
             let extends_itself = refers_to_itself && definition.pieces().len() > 1;
             // The target is not empty as long as its own references are unresolved, so the default may not apply.
@@ -363,7 +368,7 @@ impl<'a> Reading<'a> {
         let last_in_first_file = definitions.rfind(|other| other.source == *first_file)?;
         match last_in_first_file.pieces() {
             [] => Some(String::new()),
-            [Piece::Text(text)] if !text.contains('\\') => Some(text.clone()),
+            [ValuePiece::Text(text)] if !text.contains('\\') => Some(text.clone()),
             _ => Some(UNKNOWN.to_owned()),
         }
     }
@@ -398,7 +403,7 @@ impl<'a> Reading<'a> {
             (None, Some(Reader::Phpdotenv | Reader::Codeigniter), _) => Ok(format!("${{{name}}}")),
             // `${NAME:=text}` also sets its target.
             (_, Some(Reader::SymfonyLegacy), IfEmpty::Assign(text)) if !self.given.contains_key(name) => {
-                values.extend([Seen::literal(name, text, &line.source, line.precedence)]);
+                values.extend([SeenVariable::literal(name, text, &line.source, line.precedence)]);
                 Ok(text.clone())
             }
             _ => Ok(if_empty.text().to_owned()),
@@ -437,7 +442,7 @@ impl<'a> Reading<'a> {
 }
 
 /// Decides what counts if a line of the files sets a variable that is `given` already, and so outranks the files.
-fn combine_with_given(mut of_line: Seen, given: &Seen) -> Seen {
+fn combine_with_given(mut of_line: SeenVariable, given: &SeenVariable) -> SeenVariable {
     let line = &of_line.line;
     let is_dumped = line.name != APP_ENV && given.line.source == DUMP;
     of_line.has_dumped_references = is_dumped && line.references().any(|(target, _)| *target != line.name);
@@ -474,7 +479,7 @@ pub(crate) struct ImportedVariable {
 }
 
 impl ImportedVariable {
-    fn of(seen: &Seen, values: &Values, can_be_target: impl Fn(&String) -> bool) -> ImportedVariable {
+    fn of(seen: &SeenVariable, values: &Values, can_be_target: impl Fn(&String) -> bool) -> ImportedVariable {
         let mut import = ImportedVariable {
             precedence: seen.line.precedence,
             is_secret: seen.is_secret,
@@ -483,11 +488,11 @@ impl ImportedVariable {
 
         let mut parts = Vec::new();
         for (piece, resolved) in seen.line.pieces().iter().zip(&seen.resolved) {
-            if let Piece::Reference(name, if_empty) = piece {
+            if let ValuePiece::Reference(name, if_empty) = piece {
                 // In the store, a reference finds its target's final value. It stays if it found the same in the files.
                 let target = values.get(name);
                 let default = if_empty.text().to_owned();
-                let final_value = target.map_or(UNKNOWN.to_owned(), Seen::value);
+                let final_value = target.map_or(UNKNOWN.to_owned(), SeenVariable::value);
                 let text_in_store = if final_value.is_empty() {
                     &default
                 } else {

@@ -15,7 +15,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 
-use crate::{Address, Folder, Node, Token, dial, internal, invalid, now, pb};
+use crate::{Address, IdentityFolder, Node, Token, dial, internal, invalid, now, pb};
 
 /// The greatest difference between the clocks of a joiner and a member.
 const MAX_SKEW_SECS: u64 = 120;
@@ -56,7 +56,7 @@ pub fn client(endpoint: &str, tls: TlsOptions) -> Result<Client> {
 }
 
 /// Returns a client that verifies the member, but presents no certificate, because that may be missing or expired.
-pub fn anonymous(folder: &Folder, endpoint: &str) -> Result<Client> {
+pub fn anonymous(folder: &IdentityFolder, endpoint: &str) -> Result<Client> {
     let tls = TlsOptions {
         ca_file: folder.tls().ca_file,
         ..TlsOptions::default()
@@ -110,7 +110,7 @@ fn proof_text(time: u64, token_id: &str) -> Vec<u8> {
     format!("cfgstore key proof {time} {token_id}").into_bytes()
 }
 
-fn prove(folder: &Folder, token_id: &str) -> Result<pb::KeyProof> {
+fn prove(folder: &IdentityFolder, token_id: &str) -> Result<pb::KeyProof> {
     prove_key(&folder.key()?, token_id)
 }
 
@@ -216,7 +216,7 @@ async fn discover_at(token: &Token, endpoint: String, own_ip: IpAddr) -> Result<
 }
 
 /// Returns the CA certificates of a member that the identity in `folder` trusts.
-pub async fn authorities(folder: &Folder, endpoints: &[String]) -> Result<Vec<String>> {
+pub async fn authorities(folder: &IdentityFolder, endpoints: &[String]) -> Result<Vec<String>> {
     let request = &pb::DiscoverRequest::default();
     let ask = |endpoint: String, _| async move { anonymous(folder, &endpoint)?.discover(request).await };
     Ok(ask_any(endpoints, ask).await?.authorities)
@@ -229,7 +229,7 @@ impl Cluster {
     }
 
     /// Returns whether a member that the identity in `folder` trusts has the token's CA.
-    pub async fn has_issued(&self, folder: &Folder) -> Result<bool> {
+    pub async fn has_issued(&self, folder: &IdentityFolder) -> Result<bool> {
         // A member that has got another one's address fails the check of its name, although it has the right CA.
         let asked = if folder.trusts(&self.token) {
             self.endpoints()
@@ -246,7 +246,7 @@ impl Cluster {
     /// Creates the identity in `folder`, or completes an interrupted attempt. `wish` has the kind, name and address.
     pub fn join<'a>(
         &'a self,
-        folder: &'a Folder,
+        folder: &'a IdentityFolder,
         wish: Node,
         checks_ports: bool,
         present: &'a pb::JoinRequest,
@@ -267,7 +267,7 @@ impl Cluster {
     /// Presents the token, and saves nothing. `present` has the fields that describe what runs on the machine.
     pub async fn use_token(
         &self,
-        folder: &Folder,
+        folder: &IdentityFolder,
         wish: &Node,
         mut endpoints: Vec<String>,
         checks_ports: bool,
@@ -300,7 +300,7 @@ impl Cluster {
 }
 
 /// Removes the machine with the identity in `folder` from its cluster.
-pub async fn leave(folder: &Folder, member_id: u64) -> Result<pb::RemoveNodeResponse> {
+pub async fn leave(folder: &IdentityFolder, member_id: u64) -> Result<pb::RemoveNodeResponse> {
     let request = &pb::LeaveRequest {
         proof: Some(prove(folder, LEAVE)?),
         member_id,
@@ -324,7 +324,7 @@ pub async fn bind(address: &Address) -> Result<Vec<TcpListener>> {
 /// `check` is a dry run of the join, during which the member connects to this machine's ports, and expects its public
 /// key.
 async fn check_ports<F: Future<Output = Result<pb::Enrolled>>>(
-    folder: &Folder,
+    folder: &IdentityFolder,
     endpoints: &[String],
     check: impl Fn(String, IpAddr) -> F + Copy,
     own: &Address,
@@ -355,7 +355,7 @@ async fn check_ports<F: Future<Output = Result<pb::Enrolled>>>(
 }
 
 /// Takes the CA from a token if an application host's `ca.crt` is damaged. Its server can then start, and [`renew`].
-pub async fn repair_trust(folder: &Folder, token: &Token) -> Result<()> {
+pub async fn repair_trust(folder: &IdentityFolder, token: &Token) -> Result<()> {
     let is_host = folder.node().is_ok_and(|node| node.kind == crate::Kind::Host);
     let is_readable = |pem: &String| cfgstore_tls::Unverified::parse(pem).is_some();
     if !is_host || folder.trusted().iter().any(is_readable) {
@@ -369,7 +369,7 @@ pub async fn repair_trust(folder: &Folder, token: &Token) -> Result<()> {
 }
 
 /// Replaces a damaged certificate, without which an agent cannot start. The key proves who asks.
-pub async fn repair_certificate(folder: &Folder) -> Result<()> {
+pub async fn repair_certificate(folder: &IdentityFolder) -> Result<()> {
     if cfgstore_tls::Unverified::parse(&folder.certificate()).is_none() {
         renew(folder).await?;
     }
@@ -380,7 +380,7 @@ pub async fn repair_certificate(folder: &Folder) -> Result<()> {
 ///
 /// Fails with [`ErrorKind::NotFound`] if the cluster does not know the key, and with [`ErrorKind::Denied`] if it must
 /// not return by itself.
-pub fn renew(folder: &Folder) -> BoxFuture<'_, Result<Node>> {
+pub fn renew(folder: &IdentityFolder) -> BoxFuture<'_, Result<Node>> {
     Box::pin(async move {
         let node = folder.node()?;
         folder.save_enrolled(check(folder, &node.endpoints()).await?, node)
@@ -388,13 +388,13 @@ pub fn renew(folder: &Folder) -> BoxFuture<'_, Result<Node>> {
 }
 
 /// Like [`renew`], but saves nothing.
-pub async fn check(folder: &Folder, endpoints: &[String]) -> Result<pb::Enrolled> {
+pub async fn check(folder: &IdentityFolder, endpoints: &[String]) -> Result<pb::Enrolled> {
     let permanent = folder.node().ok().filter(|node| !node.is_ephemeral);
     check_as_of(folder, endpoints, permanent.map_or(0, |node| node.cluster_id), 0).await
 }
 
 /// Returns the id of a cluster that has a majority and knows the key, without waiting for one that has none.
-pub async fn working_cluster(folder: &Folder, endpoints: &[String]) -> Option<u64> {
+pub async fn working_cluster(folder: &IdentityFolder, endpoints: &[String]) -> Option<u64> {
     let asked = endpoints
         .chunks(1)
         .map(|one| tokio::time::timeout(QUICK_TIMEOUT, check(folder, one)));
@@ -408,7 +408,7 @@ pub async fn working_cluster(folder: &Folder, endpoints: &[String]) -> Option<u6
 /// Like [`check`], but an unknown key is [`ErrorKind::Denied`] only for the store `cluster_id`, which has removed it,
 /// and for one that was restored since `last_write`.
 pub async fn check_as_of(
-    folder: &Folder,
+    folder: &IdentityFolder,
     endpoints: &[String],
     cluster_id: u64,
     last_write: u64,

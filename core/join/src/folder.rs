@@ -91,12 +91,12 @@ impl Node {
 
 /// A directory that only its owner can read.
 #[derive(Clone, Debug)]
-pub struct Folder(pub PathBuf);
+pub struct IdentityFolder(pub PathBuf);
 
-impl Folder {
+impl IdentityFolder {
     /// Returns the folder in a data directory, which exists only on a host that has joined.
-    pub fn of_host(data_dir: &Path) -> Folder {
-        Folder(data_dir.join(CLUSTER))
+    pub fn of_host(data_dir: &Path) -> IdentityFolder {
+        IdentityFolder(data_dir.join(CLUSTER))
     }
 
     /// Returns whether the identity is complete.
@@ -152,7 +152,7 @@ impl Folder {
     }
 
     /// Copies the identity without a member's keychain.
-    pub fn copy_as_agent(&self, node: Node, to: &Folder) -> Result<()> {
+    pub fn copy_as_agent(&self, node: Node, to: &IdentityFolder) -> Result<()> {
         to.create_key()?;
         for name in ["node.key", "node.crt", "ca.crt"] {
             to.write(name, &self.read(name)?)?;
@@ -218,10 +218,10 @@ impl Folder {
     }
 
     /// Returns the identities in the stores that were set aside.
-    pub fn former(data_dir: &Path) -> impl Iterator<Item = Folder> {
+    pub fn former(data_dir: &Path) -> impl Iterator<Item = IdentityFolder> {
         let listing = data_dir.join(SET_ASIDE).read_dir();
         let stores = listing.into_iter().flatten().filter_map(io::Result::ok);
-        stores.map(|store| Folder::of_host(&store.path()))
+        stores.map(|store| IdentityFolder::of_host(&store.path()))
     }
 
     /// Returns whether release 0.3.0, which lacked [`Node::environment_token`], was the last to write the role.

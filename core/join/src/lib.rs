@@ -1,6 +1,6 @@
 //! How a host or a person comes to belong to a cluster.
 //!
-//! It exchanges a [`Token`] for a certificate, and keeps both its key and its role in a [`Folder`]. Members also keep
+//! It exchanges a [`Token`] for a certificate, and keeps both its key and its role in a [`IdentityFolder`]. Members also keep
 //! the [`Keychain`] there, with which they issue certificates. The server's `features/join` is the other side.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
@@ -17,7 +17,7 @@ use cfgstore_client::{Error, ErrorKind, Result};
 pub use address::{Address, dial};
 pub use cfgstore_client::token::{Kind, Token};
 pub use cfgstore_proto::cfgstore::v1 as pb;
-pub use folder::{Folder, Node};
+pub use folder::{IdentityFolder, Node};
 pub use keychain::{Authorities, Keychain, MEMBER_HOST, is_half_over};
 pub use unheard::Unheard;
 

@@ -19,7 +19,7 @@ const HEADING: &str = "cfgstore saved copy 1";
 
 /// The published variables of an environment, with the keys of its secrets.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SavedCopy {
+pub struct SavedEnvironment {
     /// The store.
     pub cluster_id: u64,
     /// The stores from whose backups that one descends. A file has this member only after a restore.
@@ -56,9 +56,13 @@ pub fn digest(snapshot: &Snapshot, folder: &[u8]) -> Result<u64, ReadError> {
     snapshot.digest(folder, &[folder, &[u8::MAX]].concat())
 }
 
-impl SavedCopy {
+impl SavedEnvironment {
     /// Returns `None` unless the snapshot has the whole environment.
-    pub fn of(snapshot: &Snapshot, environment: &Name, keys: String) -> Result<Option<SavedCopy>, ReadError> {
+    pub fn of(
+        snapshot: &Snapshot,
+        environment: &Name,
+        keys: String,
+    ) -> Result<Option<SavedEnvironment>, ReadError> {
         let folder = environment.folder().into_bytes();
         if !snapshot.covers_prefix(&folder) {
             return Ok(None);
@@ -72,7 +76,7 @@ impl SavedCopy {
         let found: Vec<_> = snapshot.iter_prefix(&folder).collect::<Result<_, _>>()?;
         let entries = found.iter().map(|entry| (text(entry.key), text(entry.value)));
         let mod_revisions = found.iter().map(|entry| (text(entry.key), entry.mod_revision));
-        Ok(Some(SavedCopy {
+        Ok(Some(SavedEnvironment {
             cluster_id: snapshot.cluster_id(),
             ancestors: Vec::new(),
             revision: snapshot.revision(),
@@ -114,7 +118,7 @@ impl SavedCopy {
     }
 
     /// Returns whether only their revisions differ.
-    pub fn is_like(&self, other: &SavedCopy) -> bool {
+    pub fn is_like(&self, other: &SavedEnvironment) -> bool {
         (self.cluster_id, self.digest, &self.keys, self.stands_in)
             == (other.cluster_id, other.digest, &other.keys, other.stands_in)
     }
@@ -123,8 +127,8 @@ impl SavedCopy {
         file::with_checksum(HEADING, self).into()
     }
 
-    pub(crate) fn decode(bytes: &[u8], environment: &Name) -> Result<SavedCopy, &'static str> {
-        let copy: SavedCopy = file::checked(HEADING, bytes)?;
+    pub(crate) fn decode(bytes: &[u8], environment: &Name) -> Result<SavedEnvironment, &'static str> {
+        let copy: SavedEnvironment = file::checked(HEADING, bytes)?;
         copy.check_environment(environment)?;
         Ok(copy)
     }

@@ -13,7 +13,7 @@ use cfgstore_client::seal::{Keyring, managed_id};
 use cfgstore_client::{Error, ErrorKind, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::{SavedCopy, file};
+use crate::{SavedEnvironment, file};
 
 const HEADING: &str = "cfgstore displaced values 1";
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -26,7 +26,7 @@ pub struct Displaced {
     /// The variables for which the store has neither this value, nor one that was written since the restore.
     pub missing: BTreeSet<String>,
     /// The values.
-    pub copy: SavedCopy,
+    pub copy: SavedEnvironment,
 }
 
 impl Displaced {
@@ -35,7 +35,7 @@ impl Displaced {
 
     /// Takes the values of the `last` copy before a restore. Those that are still missing since an `earlier` restore
     /// outrank them, because the copy has only the values of that restore's backup.
-    pub fn of(environment: &Name, last: &SavedCopy, earlier: Option<&Displaced>) -> Result<Displaced> {
+    pub fn of(environment: &Name, last: &SavedEnvironment, earlier: Option<&Displaced>) -> Result<Displaced> {
         let mut variables = open_all(environment, last)?;
         if let Some(earlier) = earlier {
             let kept = open_all(environment, &earlier.copy)?.into_iter();
@@ -45,7 +45,7 @@ impl Displaced {
         // Encrypt the secrets again, with a key that opens nothing else.
         let keyring = Keyring::generate(&managed_id(0), Vec::new())
             .map_err(|reason| Error::new(ErrorKind::Internal, reason))?;
-        let mut copy = SavedCopy {
+        let mut copy = SavedEnvironment {
             keys: keyring.to_line().to_string(),
             stands_in: None,
             ancestors: Vec::new(),
@@ -71,7 +71,7 @@ impl Displaced {
     }
 
     /// Takes the variables off the missing ones for which the `present` copy has the same value.
-    pub fn note_equal(&mut self, environment: &Name, present: &SavedCopy) {
+    pub fn note_equal(&mut self, environment: &Name, present: &SavedEnvironment) {
         let text_in = |copy, name: &str| Some(open(environment, copy, name).ok()??.text);
         self.missing
             .retain(|name| text_in(&self.copy, name) != text_in(present, name));
@@ -79,7 +79,7 @@ impl Displaced {
 
     /// Takes the variables off the missing ones that were written after the backup's revision. `present` must come from
     /// a mirror, because a file does not say when each was written.
-    pub fn note_rewritten(&mut self, environment: &Name, present: &SavedCopy, backup_revision: i64) {
+    pub fn note_rewritten(&mut self, environment: &Name, present: &SavedEnvironment, backup_revision: i64) {
         self.missing.retain(|name| {
             let written = present.mod_revisions.get(&environment.key(name));
             written.is_none_or(|revision| *revision <= backup_revision)
@@ -109,7 +109,7 @@ struct Variable {
 }
 
 /// Decrypts one variable of a copy. Returns `None` if the copy lacks it.
-fn open(environment: &Name, copy: &SavedCopy, name: &str) -> Result<Option<Variable>> {
+fn open(environment: &Name, copy: &SavedEnvironment, name: &str) -> Result<Option<Variable>> {
     let key = environment.key(name);
     let Some(value) = copy.entries.get(&key) else {
         return Ok(None);
@@ -123,7 +123,7 @@ fn open(environment: &Name, copy: &SavedCopy, name: &str) -> Result<Option<Varia
 }
 
 /// Decrypts all variables of a copy.
-fn open_all(environment: &Name, copy: &SavedCopy) -> Result<BTreeMap<String, Variable>> {
+fn open_all(environment: &Name, copy: &SavedEnvironment) -> Result<BTreeMap<String, Variable>> {
     let folder = environment.folder();
     let names = copy.entries.keys().filter_map(|key| key.strip_prefix(&folder));
 

@@ -10,7 +10,7 @@ use cfgstore_client::environment::{Name, Stored, Text};
 use cfgstore_client::seal::{Keyring, managed_id};
 use serde::{Deserialize, Serialize};
 
-use crate::{Lack, SavedCopy, file};
+use crate::{Lack, SavedEnvironment, file};
 
 const HEADING: &str = "cfgstore exported copy 1";
 
@@ -56,7 +56,7 @@ impl ExportedCopy {
 
     /// Converts it into the saved copy that programs read, with the secrets under a new key. That copy serves until
     /// somebody removes it.
-    pub fn to_saved(&self, name: &Name) -> Result<SavedCopy, String> {
+    pub fn to_saved(&self, name: &Name) -> Result<SavedEnvironment, String> {
         let keyring = Keyring::generate(&managed_id(0), Vec::new())?;
         let mut entries = BTreeMap::from([(name.folder(), self.declaration.clone())]);
         for (variable, template) in &self.variables {
@@ -70,7 +70,7 @@ impl ExportedCopy {
             entries.insert(key, String::from_utf8_lossy(&stored.encode()).into_owned());
         }
 
-        Ok(SavedCopy {
+        Ok(SavedEnvironment {
             cluster_id: self.cluster_id,
             ancestors: Vec::new(),
             revision: self.revision,

@@ -17,7 +17,7 @@ use cfgstore_mirror::acl::{self, Grantee};
 use cfgstore_os::StagedFile;
 use cfgstore_os::data_dir::{MIRROR, PRIVATE_COPIES, SAVED};
 
-use crate::{Displaced, Lack, SavedCopy, file};
+use crate::{Displaced, Lack, SavedEnvironment, file};
 
 /// Each file has this much spare room, so that an environment can grow while the disk is full.
 const SPARE_BYTES: usize = 4 << 10;
@@ -35,36 +35,36 @@ pub enum Readers {
 
 /// The folder with the saved copies for the readers of one mirror. It need not exist.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Folder(PathBuf);
+pub struct SavedFolder(PathBuf);
 
-impl Folder {
+impl SavedFolder {
     /// Returns the folder for the mirror to which this symbolic link in the data directory leads.
-    pub fn of_mirror(link: &Path) -> Folder {
-        Folder(
+    pub fn of_mirror(link: &Path) -> SavedFolder {
+        SavedFolder(
             link.with_file_name(SAVED)
                 .join(link.file_name().unwrap_or_default()),
         )
     }
 
     /// Returns the folder of a container's server. No program reads it, and it only shows what a restore displaces.
-    pub fn private(paths: &HostPaths) -> Folder {
-        Folder(paths.data_dir().join(PRIVATE_COPIES).join(MIRROR))
+    pub fn private(paths: &HostPaths) -> SavedFolder {
+        SavedFolder(paths.data_dir().join(PRIVATE_COPIES).join(MIRROR))
     }
 
     /// Returns the folder for the mirror that this process would read.
-    pub fn own(paths: &HostPaths) -> Folder {
+    pub fn own(paths: &HostPaths) -> SavedFolder {
         let process = Process::current();
-        let main = Folder::of_mirror(&paths.mirror_link());
+        let main = SavedFolder::of_mirror(&paths.mirror_link());
         match paths.rule_link_of(&process) {
-            Some(link) => Folder::of_mirror(&link),
+            Some(link) => SavedFolder::of_mirror(&link),
             // The `.` exists only for a process that may enter the folder.
             None if main.0.join(".").exists() => main,
-            None => Folder::of_mirror(&paths.site_link(process.uid)),
+            None => SavedFolder::of_mirror(&paths.site_link(process.uid)),
         }
     }
 
     /// Lists the existing folders, for root and the server's user.
-    pub fn all(paths: &HostPaths) -> Vec<Folder> {
+    pub fn all(paths: &HostPaths) -> Vec<SavedFolder> {
         let parents = [SAVED, PRIVATE_COPIES].map(|name| paths.data_dir().join(name));
         let entries = parents
             .iter()
@@ -73,18 +73,21 @@ impl Folder {
             .flatten();
         entries
             .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
-            .map(|entry| Folder(entry.path()))
+            .map(|entry| SavedFolder(entry.path()))
             .collect()
     }
 
     /// Lists the environments that have a copy in any folder.
     pub fn all_environments(paths: &HostPaths) -> BTreeSet<Name> {
-        Folder::all(paths).iter().flat_map(Folder::environments).collect()
+        SavedFolder::all(paths)
+            .iter()
+            .flat_map(SavedFolder::environments)
+            .collect()
     }
 
     /// Lists the environments that have a copy or displaced values in any folder.
     pub fn all_owners(paths: &HostPaths) -> BTreeSet<Name> {
-        let files = Folder::all(paths)
+        let files = SavedFolder::all(paths)
             .into_iter()
             .flat_map(|folder| folder.0.read_dir().into_iter().flatten().flatten());
         files
@@ -129,9 +132,9 @@ impl Folder {
     }
 
     /// Reads an environment's copy. Returns `None` if there is none, or none for this process.
-    pub fn read(&self, environment: &Name) -> Result<Option<SavedCopy>> {
+    pub fn read(&self, environment: &Name) -> Result<Option<SavedEnvironment>> {
         let path = self.path_of(environment);
-        let decode = |bytes: Vec<u8>| SavedCopy::decode(&bytes, environment).map_err(io::Error::other);
+        let decode = |bytes: Vec<u8>| SavedEnvironment::decode(&bytes, environment).map_err(io::Error::other);
         file::read(&path)
             .and_then(|content| content.map(decode).transpose())
             .map_err(|error| {
@@ -143,7 +146,7 @@ impl Folder {
             })
     }
 
-    /// Creates the folder. It is private until [`Folder::admit`].
+    /// Creates the folder. It is private until [`SavedFolder::admit`].
     pub fn create(&self) -> io::Result<()> {
         file::create_folder(&self.0.with_file_name(""), PARENT_MODE)?;
         file::create_folder(&self.0, 0o700)
@@ -151,7 +154,7 @@ impl Folder {
 
     /// Writes an environment's copy. After a failure, the old copy does not remain, because it may have a revoked key
     /// or a redacted value.
-    pub fn write(&self, environment: &Name, copy: &SavedCopy) -> io::Result<()> {
+    pub fn write(&self, environment: &Name, copy: &SavedEnvironment) -> io::Result<()> {
         self.create()?;
         let path = self.path_of(environment);
         let content = copy.encode();

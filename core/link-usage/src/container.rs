@@ -18,8 +18,8 @@ use cfgstore_client::environment::Name;
 use cfgstore_links::Link;
 use cfgstore_mirror::notes::{PAGE_NAME, Page, create_for_all};
 
-use crate::notes::{Event, Fact, Note, Stage, lock_patiently, notes_in};
-use crate::{Tag, Values};
+use crate::notes::{ContainerFact, Event, Note, Stage, lock_patiently, notes_in};
+use crate::{Tag, ValuesId};
 
 /// The file with the entrypoint's own facts.
 const ENTRYPOINT_NOTES: &str = "entrypoint-notes";
@@ -45,7 +45,7 @@ pub fn notes_dir() -> Option<PathBuf> {
 /// Writes a fact of the entrypoint in place of an earlier one about the same subject.
 ///
 /// That fails with a full `/dev/shm`, which the agent reports.
-pub fn announce(environment: Option<&Name>, fact: Fact) -> io::Result<()> {
+pub fn announce(environment: Option<&Name>, fact: ContainerFact) -> io::Result<()> {
     let note = note_of(environment, fact);
     let mut notes = entrypoint_notes();
     notes.retain(|earlier| earlier.key() != note.key());
@@ -55,14 +55,14 @@ pub fn announce(environment: Option<&Name>, fact: Fact) -> io::Result<()> {
 }
 
 /// Writes facts of PHP into the page.
-pub fn announce_from_php(facts: Vec<Fact>) -> io::Result<()> {
+pub fn announce_from_php(facts: Vec<ContainerFact>) -> io::Result<()> {
     let page = lock_patiently(&container::dir()?)?;
     facts
         .into_iter()
         .try_for_each(|fact| note_of(None, fact).put_into(&page))
 }
 
-fn note_of(environment: Option<&Name>, fact: Fact) -> Note {
+fn note_of(environment: Option<&Name>, fact: ContainerFact) -> Note {
     let link = Link::of_everything(environment.map_or("", Name::as_str));
     Note::new(&link, Event::Container(fact))
 }
@@ -105,7 +105,7 @@ impl Notes {
         Notes(notes)
     }
 
-    fn facts(&self) -> impl Iterator<Item = (&Note, &Fact)> {
+    fn facts(&self) -> impl Iterator<Item = (&Note, &ContainerFact)> {
         self.0.iter().filter_map(|note| match &note.event {
             Event::Container(fact) => Some((note, fact)),
             _ => None,
@@ -115,23 +115,23 @@ impl Notes {
     /// Returns the process of the entrypoint, once it has started its command.
     pub fn entrypoint(&self) -> Option<u32> {
         self.facts().find_map(|(_, fact)| match fact {
-            Fact::Launched { entrypoint, .. } => Some(*entrypoint),
+            ContainerFact::Launched { entrypoint, .. } => Some(*entrypoint),
             _ => None,
         })
     }
 
     /// Returns the values with which the worker has failed, and the container with it.
-    pub fn failed_worker(&self) -> Option<Values> {
+    pub fn failed_worker(&self) -> Option<ValuesId> {
         self.facts().find_map(|(_, fact)| match fact {
-            Fact::WorkerFailed { values } => Some(Values::of_word(*values)),
+            ContainerFact::WorkerFailed { values } => Some(ValuesId::of_word(*values)),
             _ => None,
         })
     }
 
     /// Returns the values of the worker that has left for a change, and so ended the container.
-    pub fn left_worker(&self) -> Option<Values> {
+    pub fn left_worker(&self) -> Option<ValuesId> {
         self.facts().find_map(|(_, fact)| match fact {
-            Fact::WorkerLeft { values } => Some(Values::of_word(*values)),
+            ContainerFact::WorkerLeft { values } => Some(ValuesId::of_word(*values)),
             _ => None,
         })
     }
@@ -139,7 +139,7 @@ impl Notes {
     /// Returns the time that the agent has left to sign off, if the container is ending.
     pub fn time_to_sign_off(&self) -> Option<Duration> {
         self.facts().find_map(|(note, fact)| match fact {
-            Fact::Stopping { sign_off_ms } => {
+            ContainerFact::Stopping { sign_off_ms } => {
                 Some(Duration::from_millis(*sign_off_ms).saturating_sub(note.age()))
             }
             _ => None,
@@ -149,7 +149,7 @@ impl Notes {
     /// Returns the variables that PHP's configuration names.
     pub fn expanded(&self) -> impl Iterator<Item = &str> {
         self.facts().filter_map(|(_, fact)| match fact {
-            Fact::Expanded { name } => Some(name.as_str()),
+            ContainerFact::Expanded { name } => Some(name.as_str()),
             _ => None,
         })
     }
@@ -157,7 +157,7 @@ impl Notes {
     /// Returns those of the [expanded](Notes::expanded) variables that have changed in an environment.
     pub(crate) fn old_settings(&self, tag: Tag) -> Option<&str> {
         self.facts().find_map(|(note, fact)| match fact {
-            Fact::OldSettings { names, .. } if !names.is_empty() && note.tag() == Some(tag) => {
+            ContainerFact::OldSettings { names, .. } if !names.is_empty() && note.tag() == Some(tag) => {
                 Some(names.as_str())
             }
             _ => None,
@@ -168,7 +168,9 @@ impl Notes {
     /// container sets its own values.
     pub(crate) fn own_settings(&self, tag: Tag) -> Option<&str> {
         self.facts().find_map(|(note, fact)| match fact {
-            Fact::OldSettings { own_names, .. } if !own_names.is_empty() && note.tag() == Some(tag) => {
+            ContainerFact::OldSettings { own_names, .. }
+                if !own_names.is_empty() && note.tag() == Some(tag) =>
+            {
                 Some(own_names.as_str())
             }
             _ => None,
@@ -183,7 +185,7 @@ impl Notes {
     /// Returns whether the PHP that has started last is a web server, or `None` until one has started.
     pub fn was_last_php_a_server(&self) -> Option<bool> {
         let starts = self.facts().filter_map(|(note, fact)| match fact {
-            Fact::PhpStarted { is_server } => Some((note.boot_ms, *is_server)),
+            ContainerFact::PhpStarted { is_server } => Some((note.boot_ms, *is_server)),
             _ => None,
         });
         starts.max().map(|(_, is_server)| is_server)
@@ -200,7 +202,7 @@ impl Notes {
         };
 
         notes.iter().any(|note| match &note.event {
-            Event::Container(Fact::Launched { expects_worker, .. }) => {
+            Event::Container(ContainerFact::Launched { expects_worker, .. }) => {
                 *expects_worker && note.age() < MAX_START && !has_worked_since(note.boot_ms)
             }
             Event::Worker(worker) if worker.command.is_some() => match worker.stage {

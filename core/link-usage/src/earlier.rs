@@ -19,7 +19,7 @@ use crate::Tag;
 
 /// A process that began before its link.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Earlier {
+pub struct EarlierProcess {
     pub(crate) id: u32,
     /// The [`Tag`] of the link's environment.
     pub(crate) tag: u32,
@@ -38,10 +38,10 @@ fn boot_id() -> String {
         .to_owned()
 }
 
-impl Earlier {
+impl EarlierProcess {
     /// Returns `None` if the process has ended.
-    pub fn new(id: u32, tag: Tag, role: Role) -> Option<Earlier> {
-        Some(Earlier {
+    pub fn new(id: u32, tag: Tag, role: Role) -> Option<EarlierProcess> {
+        Some(EarlierProcess {
             id,
             tag: tag.0,
             role: role as u32,
@@ -69,17 +69,17 @@ impl Earlier {
 }
 
 /// Returns the listed processes that still run.
-pub fn read(folder: &Path) -> io::Result<Vec<Earlier>> {
-    let mut processes: Vec<Earlier> = match open_without_waiting(&folder.join(EARLIER_PROCESSES)) {
+pub fn read(folder: &Path) -> io::Result<Vec<EarlierProcess>> {
+    let mut processes: Vec<EarlierProcess> = match open_without_waiting(&folder.join(EARLIER_PROCESSES)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         file => serde_json::from_reader(BufReader::new(file?))?,
     };
-    processes.retain(Earlier::is_running);
+    processes.retain(EarlierProcess::is_running);
     Ok(processes)
 }
 
 /// Extends the list, or replaces a damaged one. The caller has locked the links.
-pub fn add(folder: &Path, mut found: Vec<Earlier>) -> io::Result<()> {
+pub fn add(folder: &Path, mut found: Vec<EarlierProcess>) -> io::Result<()> {
     let known = read(folder);
     if let Ok(known) = &known
         && found.iter().all(|process| known.contains(process))

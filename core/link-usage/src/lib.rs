@@ -1,7 +1,7 @@
 //! Finds out which values of an environment the running processes of a host have. After a change of a password, that
 //! shows whether anything still uses the old one.
 //!
-//! Each process keeps a [`Record`] of its [`Values`]. A [`Survey`] reads the records and names the *laggards*, which
+//! Each process keeps a [`Record`] of its [`ValuesId`]. A [`Survey`] reads the records and names the *laggards*, which
 //! are whatever lacks the stored values. It serves the host's reports, `cfgctl env links` and `doctor` alike. What must
 //! outlast its process is in the [`notes`]. `core/link-usage/README.md` specifies the files.
 
@@ -30,4 +30,4 @@ pub use record::{Activity, Holder, Record, Records};
 pub use remarks::Evidence;
 pub use seat::Seat;
 pub use survey::{Survey, goes_by_itself, laggard};
-pub use values::{Fingerprint, Tag, Values};
+pub use values::{Fingerprint, Tag, ValuesId};

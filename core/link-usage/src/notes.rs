@@ -52,7 +52,7 @@ pub enum Event {
     /// A queue worker has reached a stage.
     Worker(Worker),
     /// Something that concerns a whole container.
-    Container(Fact),
+    Container(ContainerFact),
     /// A process has written lines that the link outranks into a dotenv file.
     Edited {
         /// The file.
@@ -120,7 +120,7 @@ pub enum Stage {
 /// What the entrypoint, PHP and the agent of a container tell each other.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Fact {
+pub enum ContainerFact {
     /// The entrypoint starts its command.
     Launched {
         /// Its process.
@@ -162,21 +162,24 @@ pub enum Fact {
     },
 }
 
-impl Fact {
+impl ContainerFact {
     /// Returns whether PHP writes it. Only the entrypoint may write the others.
     pub(crate) fn is_from_php(&self) -> bool {
-        matches!(self, Fact::PhpStarted { .. } | Fact::Expanded { .. })
+        matches!(
+            self,
+            ContainerFact::PhpStarted { .. } | ContainerFact::Expanded { .. }
+        )
     }
 
     /// Returns what the fact is about. A new fact replaces an earlier one with the same subject.
     fn subject(&self) -> String {
         match self {
-            Fact::Launched { .. } => "launched".into(),
-            Fact::WorkerFailed { .. } | Fact::WorkerLeft { .. } => "ended".into(),
-            Fact::Stopping { .. } => "stopping".into(),
-            Fact::PhpStarted { is_server } => format!("php_started {is_server}"),
-            Fact::Expanded { name } => format!("expanded {name}"),
-            Fact::OldSettings { .. } => "old_settings".into(),
+            ContainerFact::Launched { .. } => "launched".into(),
+            ContainerFact::WorkerFailed { .. } | ContainerFact::WorkerLeft { .. } => "ended".into(),
+            ContainerFact::Stopping { .. } => "stopping".into(),
+            ContainerFact::PhpStarted { is_server } => format!("php_started {is_server}"),
+            ContainerFact::Expanded { name } => format!("expanded {name}"),
+            ContainerFact::OldSettings { .. } => "old_settings".into(),
         }
     }
 }

@@ -27,10 +27,10 @@ use cfgstore_os::{ByteLock, locked_ranges, set_byte_lock};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::{FdFlags, fcntl_dupfd_cloexec, fcntl_setfd};
 
-use crate::Values;
+use crate::ValuesId;
 use crate::values::fold;
 
-/// The starts of the file's parts. The words of [`Values`] lie before them.
+/// The starts of the file's parts. The words of [`ValuesId`] lie before them.
 const HOLDERS: u64 = 1 << 61;
 const ACTIVITIES: u64 = 2 << 61;
 const END: u64 = 3 << 61;
@@ -55,7 +55,7 @@ pub enum Activity {
 pub struct Record {
     path: CString,
     file: OwnedFd,
-    values: Values,
+    values: ValuesId,
     role: Role,
     /// The offset of the lock that shows the present activity.
     activity: Option<u64>,
@@ -64,7 +64,7 @@ pub struct Record {
 const FLAGS: OFlags = OFlags::CLOEXEC.union(OFlags::NOFOLLOW).union(OFlags::NONBLOCK);
 
 /// Opens the file, and takes the two locks that make up a record. They last as long as the descriptor.
-fn lock(path: &CStr, values: Values, role: Role) -> io::Result<OwnedFd> {
+fn lock(path: &CStr, values: ValuesId, role: Role) -> io::Result<OwnedFd> {
     let file = fcntl_dupfd_cloexec(rustix::fs::open(path, FLAGS, Mode::empty())?, FIRST_DESCRIPTOR)?;
 
     let values_and_role = u64::from(fold(values.word())) << ROLE_BITS | role as u64;
@@ -95,7 +95,7 @@ impl Activity {
 
 impl Record {
     /// Records this process for the server whose socket is in `folder`.
-    pub fn new(folder: &Path, values: Values, role: Role) -> io::Result<Record> {
+    pub fn new(folder: &Path, values: ValuesId, role: Role) -> io::Result<Record> {
         let path = CString::new(folder.join(LINKED_PROCESSES).as_os_str().as_bytes())?;
         Ok(Record {
             file: lock(&path, values, role)?,
@@ -149,7 +149,7 @@ pub struct Holder {
     /// Its id in its own namespace, or 0 if that is unknown.
     pub id: u32,
     /// What it has.
-    pub values: Values,
+    pub values: ValuesId,
     /// What it is.
     pub role: Role,
 }
@@ -207,7 +207,7 @@ fn read_holders(file: &File) -> io::Result<Vec<Holder>> {
         let processes = processes_by_hash
             .remove(&fold(word))
             .unwrap_or_else(|| vec![(0, Role::Command)]);
-        let values = Values::of_word(word);
+        let values = ValuesId::of_word(word);
         holders.extend(
             processes
                 .into_iter()

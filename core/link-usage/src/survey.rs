@@ -9,9 +9,9 @@ use std::path::Path;
 use cfgstore_links::{Command, Link, Role, frameworks};
 
 use crate::container::{self, outranked};
-use crate::earlier::{self, Earlier};
+use crate::earlier::{self, EarlierProcess};
 use crate::{
-    Activity, Cause, Fingerprint, Holder, Laggard, Records, Remark, RemarkKind, Tag, Values, kept_cache,
+    Activity, Cause, Fingerprint, Holder, Laggard, Records, Remark, RemarkKind, Tag, ValuesId, kept_cache,
 };
 
 const MAX_NAME_CHARS: usize = 60;
@@ -37,7 +37,7 @@ pub struct Survey {
     /// What the processes have recorded.
     pub records: Records,
     /// The commands that began before their link, and so have no record.
-    pub earlier: Vec<Earlier>,
+    pub earlier: Vec<EarlierProcess>,
     /// Each worker of a web server, with its pool and the [word](Values::word) of its values. The word is 0 while the
     /// worker has no values, and an older extension has none.
     pub workers: Vec<(String, Option<u64>)>,
@@ -70,10 +70,10 @@ impl Survey {
     }
 
     /// Returns the pool and the values of each web worker that shows any.
-    fn requests(&self) -> impl Iterator<Item = (&str, Values)> {
+    fn requests(&self) -> impl Iterator<Item = (&str, ValuesId)> {
         self.workers.iter().filter_map(|(pool, word)| match *word {
             None | Some(0) => None,
-            Some(word) => Some((pool.as_str(), Values::of_word(word))),
+            Some(word) => Some((pool.as_str(), ValuesId::of_word(word))),
         })
     }
 
@@ -100,7 +100,7 @@ impl Survey {
     }
 
     /// Counts the commands and workers that have these values.
-    pub fn count_current(&self, wanted: Values) -> u32 {
+    pub fn count_current(&self, wanted: ValuesId) -> u32 {
         let holders = self.records.holders.iter();
         holders
             .filter(|holder| {
@@ -161,7 +161,7 @@ impl Survey {
     }
 
     /// Returns what lacks these values, with similar processes in one item. `links` are those of the environment.
-    pub fn laggards<'a>(&self, wanted: Values, links: impl IntoIterator<Item = &'a Link>) -> Vec<Laggard> {
+    pub fn laggards<'a>(&self, wanted: ValuesId, links: impl IntoIterator<Item = &'a Link>) -> Vec<Laggard> {
         let processes = self.lagging_processes(wanted);
         let own_variables = self.used_own_variables(wanted.tag);
         let is_starting = self.container.awaits_worker(wanted.tag) && processes.is_empty();
@@ -192,9 +192,9 @@ impl Survey {
     }
 
     /// Returns the processes that have other values than the wanted ones, or may have.
-    fn lagging_processes(&self, wanted: Values) -> Vec<Laggard> {
+    fn lagging_processes(&self, wanted: ValuesId) -> Vec<Laggard> {
         let mut groups = ProcessGroups::default();
-        let is_outdated = |values: Values| {
+        let is_outdated = |values: ValuesId| {
             values.tag == wanted.tag && values != wanted && values.fingerprint != Fingerprint::NONE
         };
 

@@ -76,23 +76,23 @@ impl Fingerprint {
 
 /// The environment and the values that a process has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Values {
+pub struct ValuesId {
     /// Its environment.
     pub tag: Tag,
     /// Its variables.
     pub fingerprint: Fingerprint,
 }
 
-impl Values {
+impl ValuesId {
     /// Packs both parts into one number. It has 61 bits, and is never 0.
     #[inline]
     pub fn word(self) -> u64 {
         u64::from(self.tag.0) << 32 | u64::from(self.fingerprint.0)
     }
 
-    /// Reverses [`Values::word`].
-    pub fn of_word(word: u64) -> Values {
-        Values {
+    /// Reverses [`ValuesId::word`].
+    pub fn of_word(word: u64) -> ValuesId {
+        ValuesId {
             tag: Tag((word >> 32) as u32),
             fingerprint: Fingerprint(word as u32),
         }
@@ -101,8 +101,8 @@ impl Values {
     /// Returns other values of the same environment.
     #[inline]
     #[must_use]
-    pub fn with(self, fingerprint: Fingerprint) -> Values {
-        Values { fingerprint, ..self }
+    pub fn with(self, fingerprint: Fingerprint) -> ValuesId {
+        ValuesId { fingerprint, ..self }
     }
 }
 

@@ -13,12 +13,12 @@ use std::rc::Rc;
 use crate::frameworks::composer::is_composer;
 use crate::frameworks::{self, phinx, test_runners};
 use crate::{
-    Command, Link, Links, NO_CHILDREN, Outcome, Place, Process, Reason, Switch, app_env, sites, tools,
+    Command, Link, LinkOutcome, Links, NO_CHILDREN, Place, Process, Reason, Switch, app_env, sites, tools,
 };
 
 /// What is known of a program when it starts.
 #[derive(Clone, Copy)]
-pub struct Facts<'a> {
+pub struct ProgramFacts<'a> {
     /// What runs.
     pub program: Program<'a>,
     /// The variables of its process. For a request, that is the web server.
@@ -58,7 +58,7 @@ pub struct Request<'a> {
 pub struct Decision {
     /// The rule that applies.
     pub reason: Reason,
-    /// The link that concerns the program. It is never `None` if the outcome is [`Outcome::Variables`].
+    /// The link that concerns the program. It is never `None` if the outcome is [`LinkOutcome::Variables`].
     pub place: Option<Rc<Place>>,
     /// Rule 8 needs the stored `APP_ENV`, which is not known yet. For each `APP_ENV` that the program asks for, this
     /// list has the reason that applies unless the environment turns out to have that value.
@@ -66,7 +66,7 @@ pub struct Decision {
 }
 
 /// Decides what a program gets. A caller that then reads the environment must also ask [`Decision::overruled_by`].
-pub fn decide(facts: &Facts<'_>) -> Decision {
+pub fn decide(facts: &ProgramFacts<'_>) -> Decision {
     // Rule 1: PHP's own settings come first. `Links` treats `cfgstore.environment` as the link of every script.
     if facts.has_documents {
         return Decision::new(Reason::Documents, None);
@@ -90,7 +90,7 @@ pub fn decide(facts: &Facts<'_>) -> Decision {
 
 /// Applies rules 2 to 7 to PHP on the command line.
 #[cold]
-fn for_command(command: &Command, facts: &Facts<'_>) -> Decision {
+fn for_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision {
     let script_place = facts.place_of(&command.script);
     let may_guess = facts.process.switch != Switch::On;
     let tool_decision = for_tool(command, script_place.as_deref(), facts);
@@ -157,7 +157,7 @@ fn for_command(command: &Command, facts: &Facts<'_>) -> Decision {
 }
 
 /// Applies rules 2 and 6 to a web request.
-fn for_request(request: Request<'_>, facts: &Facts<'_>) -> Decision {
+fn for_request(request: Request<'_>, facts: &ProgramFacts<'_>) -> Decision {
     let place = facts.links.around_request(request.script);
     let Some(place) = place.or_else(|| facts.place_under_parent(request.script?)) else {
         return Decision::new(Reason::NoLink, None);
@@ -184,7 +184,7 @@ fn for_request(request: Request<'_>, facts: &Facts<'_>) -> Decision {
 
 /// Decides for the main program of a container, whose link covers the whole file system.
 #[cold]
-fn for_container(facts: &Facts<'_>) -> Decision {
+fn for_container(facts: &ProgramFacts<'_>) -> Decision {
     let place = facts.links.around(Path::new("/"));
     let reason = match place {
         None => Reason::NoLink,
@@ -195,7 +195,7 @@ fn for_container(facts: &Facts<'_>) -> Decision {
 }
 
 /// Decides again for a tool without variables, once a file that it loads has shown its site.
-pub(crate) fn for_loaded_site(command: &Command, site: Rc<Place>, facts: &Facts<'_>) -> Decision {
+pub(crate) fn for_loaded_site(command: &Command, site: Rc<Place>, facts: &ProgramFacts<'_>) -> Decision {
     let may_guess = facts.process.switch != Switch::On;
     let reason = if let Some(reason) = reason_to_exclude(command, true, facts) {
         reason
@@ -209,7 +209,7 @@ pub(crate) fn for_loaded_site(command: &Command, site: Rc<Place>, facts: &Facts<
 
 /// Applies the last rules, which concern every program that would get variables.
 #[inline]
-fn apply_last_rules(mut decision: Decision, facts: &Facts<'_>) -> Decision {
+fn apply_last_rules(mut decision: Decision, facts: &ProgramFacts<'_>) -> Decision {
     let Some(place) = decision.granted() else {
         return decision;
     };
@@ -227,7 +227,11 @@ fn apply_last_rules(mut decision: Decision, facts: &Facts<'_>) -> Decision {
 /// Returns why rule 2 keeps the variables from a command, if it does.
 ///
 /// The search among the ancestors costs system calls, so it is made only for a command that `could_get_variables`.
-fn reason_to_exclude(command: &Command, could_get_variables: bool, facts: &Facts<'_>) -> Option<Reason> {
+fn reason_to_exclude(
+    command: &Command,
+    could_get_variables: bool,
+    facts: &ProgramFacts<'_>,
+) -> Option<Reason> {
     if facts.process.switch == Switch::Off && facts.process.run.is_some() {
         Some(facts.reason_for_switch_off())
     } else if test_runners::is_runner(command) {
@@ -244,7 +248,7 @@ fn reason_to_exclude(command: &Command, could_get_variables: bool, facts: &Facts
 /// Returns whether a command asks for an `APP_ENV` such as `testing`.
 ///
 /// Workers do not count, because a site's own `APP_ENV` may be `testing`, and its workers pass that on.
-fn has_app_env_for_tests(command: &Command, facts: &Facts<'_>) -> bool {
+fn has_app_env_for_tests(command: &Command, facts: &ProgramFacts<'_>) -> bool {
     !frameworks::follows_changes(command)
         && requested_app_envs(command, facts.process).any(app_env::is_for_tests)
 }
@@ -256,7 +260,7 @@ fn requested_app_envs<'a>(command: &'a Command, process: &'a Process) -> impl It
 }
 
 /// Returns the link of a path among the arguments, or else of the working directory.
-fn place_of_arguments(command: &Command, facts: &Facts<'_>) -> Option<Rc<Place>> {
+fn place_of_arguments(command: &Command, facts: &ProgramFacts<'_>) -> Option<Rc<Place>> {
     // In `--option=PATH`, the path follows the `=`.
     let paths = command
         .arguments
@@ -268,7 +272,7 @@ fn place_of_arguments(command: &Command, facts: &Facts<'_>) -> Option<Rc<Place>>
 }
 
 /// Applies rule 5. Returns `None` unless a link names the command or its parent as a tool.
-fn for_tool(command: &Command, script_place: Option<&Place>, facts: &Facts<'_>) -> Option<Decision> {
+fn for_tool(command: &Command, script_place: Option<&Place>, facts: &ProgramFacts<'_>) -> Option<Decision> {
     // An application's own script keeps its link, even if another site has a tool of that name.
     if let Some(place) = script_place
         && !tools::looks_like_tool(command, &place.rest)
@@ -313,7 +317,11 @@ fn for_tool(command: &Command, script_place: Option<&Place>, facts: &Facts<'_>) 
 
 /// Gives the child of a tool the variables of that tool's site. Returns `None` if no tool has started the command, or
 /// if the command must be judged on its own.
-fn for_child_of_tool(command: &Command, script_place: Option<&Place>, facts: &Facts<'_>) -> Option<Decision> {
+fn for_child_of_tool(
+    command: &Command,
+    script_place: Option<&Place>,
+    facts: &ProgramFacts<'_>,
+) -> Option<Decision> {
     let site = facts.links.covering(facts.process.tool_site.as_ref()?)?;
     let is_of_other_site = match script_place {
         Some(place) => place.nested.is_some() || !place.link.has_environment_of(&site.link),
@@ -326,7 +334,7 @@ fn for_child_of_tool(command: &Command, script_place: Option<&Place>, facts: &Fa
 }
 
 /// Chooses the most helpful reason for a command that no link covers. It gets no variables in any case.
-fn for_unlinked_command(command: &Command, facts: &Facts<'_>) -> Decision {
+fn for_unlinked_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision {
     if facts.process.has_linked_parent
         && let Ok(script) = command.script.canonicalize()
         && !script.ancestors().any(|folder| folder.join(".env").is_file())
@@ -348,7 +356,7 @@ fn for_unlinked_command(command: &Command, facts: &Facts<'_>) -> Decision {
 /// Checks a program whose parent has `cfgstore.environment`. Only the user knows whether the child belongs to that
 /// environment, so the child stops unless its own link agrees. Returns `None` if it may have its variables.
 #[cold]
-fn conflict_with_parent(place: &Place, facts: &Facts<'_>) -> Option<Decision> {
+fn conflict_with_parent(place: &Place, facts: &ProgramFacts<'_>) -> Option<Decision> {
     let parent = facts.place_under_parent(&place.path)?;
     // With a setting of its own, or with the switch, the user has said what the child should get.
     if facts.links.has_setting() || facts.process.switch == Switch::On {
@@ -369,7 +377,7 @@ fn conflict_with_parent(place: &Place, facts: &Facts<'_>) -> Option<Decision> {
 
 /// Prepares rule 8: returns a reason for each `APP_ENV` that the program asks for.
 #[inline]
-fn app_env_conditions(place: &Place, facts: &Facts<'_>) -> Vec<Reason> {
+fn app_env_conditions(place: &Place, facts: &ProgramFacts<'_>) -> Vec<Reason> {
     let other_app_env = |value: &str| Reason::OtherAppEnv(value.into());
     let of_process = facts.process.app_env.as_deref();
     match facts.program {
@@ -396,7 +404,7 @@ fn app_env_conditions(place: &Place, facts: &Facts<'_>) -> Vec<Reason> {
     }
 }
 
-impl Facts<'_> {
+impl ProgramFacts<'_> {
     fn script(&self) -> Option<&Path> {
         match self.program {
             Program::Request(request) => request.script,
@@ -453,10 +461,10 @@ impl Decision {
 
     /// Returns what the program gets.
     #[inline]
-    pub fn outcome(&self) -> Outcome {
+    pub fn outcome(&self) -> LinkOutcome {
         match self.reason.outcome() {
             // Without a link, there is nothing to withhold.
-            Outcome::Withheld if self.place.is_none() => Outcome::Untouched,
+            LinkOutcome::Withheld if self.place.is_none() => LinkOutcome::Untouched,
             outcome => outcome,
         }
     }
@@ -465,7 +473,7 @@ impl Decision {
     #[inline]
     pub fn granted(&self) -> Option<&Rc<Place>> {
         match self.reason.outcome() {
-            Outcome::Variables => self.place.as_ref(),
+            LinkOutcome::Variables => self.place.as_ref(),
             _ => None,
         }
     }

@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::after_switch;
-use crate::resolve::{Exit, real_path};
+use crate::resolve::{ForeignSymlink, real_path};
 
 /// The symbolic link to the live copy.
 pub const CURRENT: &str = "current";
@@ -20,57 +20,57 @@ pub(crate) const SHARED: &str = "shared";
 const OTHER_RELEASE_FOLDERS: [&str; 5] = ["builds", "deployments", "deploys", "revisions", "versions"];
 
 /// The directory of a link, in the form in which it is written into the file of links.
-pub struct Directory {
+pub struct LinkDirectory {
     /// An absolute path, which may have a `*`.
     pub path: PathBuf,
     /// Whether the path leads through a symbolic link, which the readers of the link must resolve.
     pub is_symlink: bool,
 }
 
-impl Directory {
+impl LinkDirectory {
     /// Turns what a user has named into a directory that survives deployments.
-    pub fn named(named: &Path) -> io::Result<Directory> {
+    pub fn named(named: &Path) -> io::Result<LinkDirectory> {
         let named = PathBuf::from_iter(&std::path::absolute(named)?);
         if named.as_os_str().as_encoded_bytes().contains(&b'*') {
-            return Directory::of_pattern(&named);
+            return LinkDirectory::of_pattern(&named);
         }
 
         let real = real_directory(&named)?;
         let current = real.join(CURRENT);
         // `current` may be missing, but it must not lead to the files of another user.
         let live_copy = match real_path(&current) {
-            Err(error) if Exit::of(&error).is_some() => return Err(error),
+            Err(error) if ForeignSymlink::of(&error).is_some() => return Err(error),
             resolved => resolved.ok(),
         };
 
         if let Some(pattern) = pattern_for_all_releases(&named, &real) {
-            return Ok(Directory {
+            return Ok(LinkDirectory {
                 path: pattern,
                 is_symlink: false,
             });
         }
         // If the live copy lies elsewhere, a link of the real directory would not cover it.
         if live_copy.is_some_and(|copy| !copy.starts_with(&real)) {
-            return Ok(Directory {
+            return Ok(LinkDirectory {
                 path: current,
                 is_symlink: true,
             });
         }
         // The user has named a symbolic link, which a deployment may point elsewhere.
         if named != real && named.iter().all(|part| part != "..") {
-            return Ok(Directory {
+            return Ok(LinkDirectory {
                 path: named,
                 is_symlink: true,
             });
         }
-        Ok(Directory {
+        Ok(LinkDirectory {
             path: real,
             is_symlink: false,
         })
     }
 
     /// Checks a path in which the user has typed a `*`, and resolves the part above that.
-    fn of_pattern(named: &Path) -> io::Result<Directory> {
+    fn of_pattern(named: &Path) -> io::Result<LinkDirectory> {
         let fixed = fixed_part(named);
         let rest = after_star(named);
 
@@ -94,7 +94,7 @@ impl Directory {
         }
         check_name(&rest)?;
 
-        Ok(Directory {
+        Ok(LinkDirectory {
             path: real_directory(&fixed)?.join("*").iter().chain(&rest).collect(),
             is_symlink: false,
         })
@@ -178,16 +178,16 @@ pub fn children(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 }
 
 /// A symbolic link that deployments may point to another copy.
-pub struct Pointer {
+pub struct LiveSymlink {
     /// The path of the symbolic link.
     pub symlink: PathBuf,
     /// The application's path below the symbolic link.
     pub rest: PathBuf,
 }
 
-impl Pointer {
+impl LiveSymlink {
     /// Returns the symbolic link that chooses the live copy for a link's directory, if there is one.
-    pub fn of(directory: &Path) -> Option<Pointer> {
+    pub fn of(directory: &Path) -> Option<LiveSymlink> {
         // For `releases/*`, it is the `current` beside `releases`.
         if is_pattern(directory) {
             let releases = fixed_part(directory);
@@ -196,7 +196,7 @@ impl Pointer {
                 return None;
             }
             let rest = after_star(directory);
-            return Some(Pointer { symlink, rest });
+            return Some(LiveSymlink { symlink, rest });
         }
 
         // Otherwise it is a `current` in or above the directory, or the directory itself.
@@ -204,7 +204,7 @@ impl Pointer {
         let symlink = current
             .ancestors()
             .find(|path| (path.ends_with(CURRENT) || *path == directory) && path.is_symlink())?;
-        Some(Pointer {
+        Some(LiveSymlink {
             symlink: symlink.into(),
             rest: directory.iter().skip(symlink.iter().count()).collect(),
         })
@@ -234,7 +234,7 @@ pub fn copies(directory: &Path) -> BTreeSet<PathBuf> {
     }
 
     // `current` may also switch between folders such as `blue` and `green`.
-    if let Some(pointer) = Pointer::of(directory) {
+    if let Some(pointer) = LiveSymlink::of(directory) {
         let as_copy = |folder: PathBuf| after_switch(&pointer.application(), &folder);
         paths.extend(pointer.candidates().filter_map(as_copy));
     }
@@ -243,7 +243,7 @@ pub fn copies(directory: &Path) -> BTreeSet<PathBuf> {
 
 /// Returns the [`copies`] of a link's application: the live one, and then the others from the newest on.
 pub fn live_first(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let pointer_target = Pointer::of(directory).and_then(|pointer| pointer.symlink.canonicalize().ok());
+    let pointer_target = LiveSymlink::of(directory).and_then(|pointer| pointer.symlink.canonicalize().ok());
     // A `current` may also be a real folder, or lead into a release. Neither is a `Pointer`.
     let live_folder = pointer_target.or_else(|| {
         let fixed = fixed_part(directory);

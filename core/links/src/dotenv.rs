@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::environment::{MAX_VARIABLE_BYTES, check_name};
-use cfgstore_documents::{Dialect, Format, Piece, Value, env_entries};
+use cfgstore_documents::{Dialect, Format, Value, ValuePiece, env_entries};
 
 use crate::app_env::{self, APP_ENV};
 use crate::frameworks::{self, Framework, cakephp, laravel, symfony};
@@ -112,7 +112,7 @@ pub fn assignments(reader: &dyn ReadText, file: &Path) -> Values {
 }
 
 /// The last assignment to a name in some files.
-pub struct Line {
+pub struct DotenvLine {
     /// The file that has it.
     pub file: PathBuf,
     /// `None` if only the running application can compute it.
@@ -121,8 +121,8 @@ pub struct Line {
 
 /// Reads files in their order, and returns the last assignment to each name. A reference such as `${NAME}` prefers the
 /// `existing` variables, as it does in the dotenv libraries.
-pub fn lines(reader: &dyn ReadText, files: &[PathBuf], existing: &Values) -> BTreeMap<String, Line> {
-    let mut lines = BTreeMap::<String, Line>::new();
+pub fn lines(reader: &dyn ReadText, files: &[PathBuf], existing: &Values) -> BTreeMap<String, DotenvLine> {
+    let mut lines = BTreeMap::<String, DotenvLine>::new();
     for file in files {
         // References can multiply the text of a small file, so the values of each file have a budget.
         let mut bytes_left = 2 * file::MAX_FILE_BYTES;
@@ -131,15 +131,15 @@ pub fn lines(reader: &dyn ReadText, files: &[PathBuf], existing: &Values) -> BTr
             let value = expand(&pieces, value_of, bytes_left.min(MAX_VARIABLE_BYTES));
             bytes_left -= value.as_ref().map_or(0, String::len);
             let file = file.clone();
-            lines.insert(name, Line { file, value });
+            lines.insert(name, DotenvLine { file, value });
         }
     }
     lines
 }
 
 /// Returns each name that a file assigns, with the text and the references of which its value consists.
-fn parse_file(reader: &dyn ReadText, file: &Path) -> Vec<(String, Vec<Piece>)> {
-    let literal = |name, text| (name, vec![Piece::Text(text)]);
+fn parse_file(reader: &dyn ReadText, file: &Path) -> Vec<(String, Vec<ValuePiece>)> {
+    let literal = |name, text| (name, vec![ValuePiece::Text(text)]);
     if file.ends_with(symfony::DUMP)
         && let Ok(Value::Object(members)) = Format::Php.parse(reader.text_of(file).as_bytes())
     {
@@ -187,16 +187,16 @@ fn dialect_of(file: &Path) -> Dialect {
 
 /// Joins the pieces of a value. Returns `None` if it runs a command, refers to an unknown name, or is too long.
 fn expand<'a>(
-    pieces: &[Piece],
+    pieces: &[ValuePiece],
     value_of: impl Fn(&str) -> Option<&'a String>,
     max_bytes: usize,
 ) -> Option<String> {
     let mut value = String::new();
     for piece in pieces {
         value += match piece {
-            Piece::Text(text) => text,
-            Piece::Command => return None,
-            Piece::Reference(name, if_empty) => match value_of(name)?.as_str() {
+            ValuePiece::Text(text) => text,
+            ValuePiece::Command => return None,
+            ValuePiece::Reference(name, if_empty) => match value_of(name)?.as_str() {
                 "" => if_empty.text(),
                 text => text,
             },
@@ -218,7 +218,7 @@ pub fn ignored(
     let moved = moved_names(reader, files);
 
     let mut ignored = BTreeMap::<_, Vec<_>>::new();
-    for (name, Line { file, value }) in lines(reader, files, stored) {
+    for (name, DotenvLine { file, value }) in lines(reader, files, stored) {
         let (Some(value), Some(stored_value)) = (value, stored.get(&name)) else {
             continue;
         };

@@ -4,7 +4,7 @@
 //! PHP scripts in one directory of a host.
 //!
 //! [`decide`] has the rules for a program that starts, and [`OpenedFiles`] those for the files that a command opens
-//! later. The PHP extension, `cfgctl env explain`, `env links`, `doctor` and the entrypoint only collect [`Facts`] and
+//! later. The PHP extension, `cfgctl env explain`, `env links`, `doctor` and the entrypoint only collect [`ProgramFacts`] and
 //! obey the result. [`resolve`] says where a site's symbolic links may lead. The crate reads directories and `/proc`,
 //! but no store, and it runs no code of an application.
 //!
@@ -43,7 +43,7 @@ mod loads;
 mod wording;
 
 pub use command::{Command, Invocation};
-pub use decision::{Decision, Facts, Program, Request, decide};
+pub use decision::{Decision, Program, ProgramFacts, Request, decide};
 pub use link::{
     CACHE_CONFIG, CACHE_FILE_PREFIX, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, POOL_PREFIX, SYMLINK,
     TOOL_PREFIX, UNKNOWN_FILE, USER_PREFIX, WRITER_PREFIX,
@@ -52,7 +52,7 @@ pub use loads::{CommandState, FileVerdict, OpenedFiles};
 pub use nested::{document_roots, is_application};
 pub use place::{Links, Place};
 pub use process::{Process, SWITCH, Switch};
-pub use reason::{Outcome, Reason};
+pub use reason::{LinkOutcome, Reason};
 pub use role::Role;
 pub use switched::after_switch;
 pub use wording::{BECAUSE_OF_ENV_RUN, describe_unlisted_tools, log_line};

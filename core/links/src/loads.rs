@@ -14,7 +14,9 @@ use crate::deployment::is_same;
 use crate::dotenv::AsSite;
 use crate::frameworks::{self, composer, symfony};
 use crate::sites::{is_in_other_site, is_own, place_of, site_of, without_parent_parts};
-use crate::{Command, Decision, Facts, Link, Links, Reason, Switch, dotenv, is_application, is_in, tools};
+use crate::{
+    Command, Decision, Link, Links, ProgramFacts, Reason, Switch, dotenv, is_application, is_in, tools,
+};
 
 /// The functions of PHP that open a file without handing its text to the script. Backups and deployments use them.
 const COPYING_FUNCTIONS: &[&str] = &[
@@ -35,7 +37,7 @@ pub struct CommandState<'a> {
     /// Its command line.
     pub command: &'a Command,
     /// The facts of its start.
-    pub facts: &'a Facts<'a>,
+    pub facts: &'a ProgramFacts<'a>,
     /// The decision that applies to it so far.
     pub decision: &'a Decision,
     /// The variables of its link, if it has them.

@@ -1,4 +1,4 @@
-//! The possible answers to whether a PHP program gets the variables of a link: each [`Reason`], and the [`Outcome`]
+//! The possible answers to whether a PHP program gets the variables of a link: each [`Reason`], and the [`LinkOutcome`]
 //! that follows from it. `decision` chooses the reason, and `wording` has its sentences.
 
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use cfgstore_client::Error;
 
 /// What a program gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum LinkOutcome {
     /// The variables of its link.
     Variables,
     /// No variables, and no configuration cache of Laravel either, which may hold the real values.
@@ -103,16 +103,16 @@ impl Reason {
 
     /// Returns what follows for a program that a link concerns.
     #[inline]
-    pub(crate) fn outcome(&self) -> Outcome {
+    pub(crate) fn outcome(&self) -> LinkOutcome {
         use Reason::*;
         match self {
-            Linked | SwitchedOnTool | Tool(_) | ChildOfTool => Outcome::Variables,
+            Linked | SwitchedOnTool | Tool(_) | ChildOfTool => LinkOutcome::Variables,
             TestRunner | UnderTestRunner | EnvRun(_) | SwitchedOff | ServerSwitchedOff | LooksLikeTest
-            | LooksLikeTool(_) | OtherAppEnv(_) => Outcome::Withheld,
+            | LooksLikeTool(_) | OtherAppEnv(_) => LinkOutcome::Withheld,
             Documents | Composer | ToolWithoutSite(_) | ToolWithAlias(_) | UnlistedTool(_)
-            | UnlinkedChild | NoLink | Nested => Outcome::Untouched,
+            | UnlinkedChild | NoLink | Nested => LinkOutcome::Untouched,
             UnreadableLinks(_) | NamesOtherSite(_) | ParentHasSetting(_) | ContainerAppEnv(_) => {
-                Outcome::Stopped
+                LinkOutcome::Stopped
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Decides where a site's symbolic links may lead, so that one site cannot reach the files or secrets of another.
 //!
 //! A site's user can point `current` or `.env` anywhere. Inside the site's own folder that is harmless, because the
-//! user could as well move the target. A symbolic link that leaves this folder is an [`Exit`], and counts only if
+//! user could as well move the target. A symbolic link that leaves this folder is an [`ForeignSymlink`], and counts only if
 //! its owner has a right to the target. Root's symbolic links are trusted, because no other user can create one.
 
 use std::ffi::OsString;
@@ -48,7 +48,7 @@ struct UserSymlink {
 
 /// A symbolic link that leads out of its site, to something that its owner does not own.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Exit {
+pub struct ForeignSymlink {
     /// Its real path.
     pub symlink: PathBuf,
     /// Its owner.
@@ -57,7 +57,7 @@ pub struct Exit {
     pub target: PathBuf,
 }
 
-impl fmt::Display for Exit {
+impl fmt::Display for ForeignSymlink {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             formatter,
@@ -69,19 +69,19 @@ impl fmt::Display for Exit {
     }
 }
 
-impl std::error::Error for Exit {}
+impl std::error::Error for ForeignSymlink {}
 
-impl Exit {
+impl ForeignSymlink {
     /// What an administrator can do about an exit that is intended.
     pub const ADVICE: &str = "if that is this site's own folder, link it by its real path, or give it to the owner of the symbolic link";
 
     /// Returns the exit that is the cause of an error.
-    pub fn of(error: &io::Error) -> Option<&Exit> {
+    pub fn of(error: &io::Error) -> Option<&ForeignSymlink> {
         error.get_ref()?.downcast_ref()
     }
 }
 
-/// Returns the real path of a site's file or folder. It fails with an [`Exit`] if the way to it has one.
+/// Returns the real path of a site's file or folder. It fails with an [`ForeignSymlink`] if the way to it has one.
 pub fn real_path(path: &Path) -> io::Result<PathBuf> {
     let route = Route::to(path)?;
     match route.exits().into_iter().next() {
@@ -108,13 +108,13 @@ impl Route {
     }
 
     /// Returns the symbolic links that leave their site for something of another user.
-    pub fn exits(&self) -> Vec<Exit> {
+    pub fn exits(&self) -> Vec<ForeignSymlink> {
         // Whoever owns a folder could replace a file in it, and so has a right to that file too.
         let has_right = |user: u32| user == self.owner || (!self.is_folder && user == self.folder_owner);
         self.symlinks
             .iter()
             .filter(|symlink| !has_right(symlink.user) && !symlink.stays_in_site(&self.real))
-            .map(|symlink| Exit {
+            .map(|symlink| ForeignSymlink {
                 symlink: symlink.path.clone(),
                 user: symlink.user,
                 target: self.real.clone(),

@@ -10,7 +10,8 @@ use cfgstore_common::{listed, printable};
 
 use crate::loads::LoadProblem;
 use crate::{
-    Decision, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, Outcome, Reason, SWITCH, TOOL_PREFIX, tools,
+    Decision, KEEP_CONFIG_CACHE, Link, LinkOutcome, NO_CHILDREN, NO_RESTART, Reason, SWITCH, TOOL_PREFIX,
+    tools,
 };
 
 /// The words for [`Reason::EnvRun`]. They also hold for a program that no link could reach.
@@ -252,7 +253,7 @@ impl Decision {
     /// Returns the line with which PHP reports that a script gets no variables, or stops.
     pub fn log_line(&self) -> String {
         let result = match self.link() {
-            _ if self.outcome() == Outcome::Stopped => "stops".into(),
+            _ if self.outcome() == LinkOutcome::Stopped => "stops".into(),
             Some(link) => format!("gets no variables from {}", link.environment()),
             None => "gets no variables".into(),
         };

@@ -12,7 +12,7 @@ use cfgstore_client::seal::Keyring;
 use cfgstore_client::variables::matches;
 use cfgstore_client::variables::php::{is_reserved, items};
 use cfgstore_client::{Error, ErrorKind, Result, cause};
-use cfgstore_link_fallback::{SavedCopy, SealedOverrides};
+use cfgstore_link_fallback::{SavedEnvironment, SealedOverrides};
 use cfgstore_link_usage::Fingerprint;
 use cfgstore_mirror::{Entry, Snapshot};
 use cfgstore_releases::canary_key;
@@ -136,7 +136,7 @@ pub enum Basis {
     /// In shared memory.
     Mirror(Arc<Snapshot>),
     /// On its disk.
-    Saved(SavedCopy),
+    Saved(SavedEnvironment),
 }
 
 impl Basis {
@@ -207,7 +207,7 @@ impl Variables {
     }
 
     /// Reads a saved copy.
-    pub fn of_saved(name: &Name, saved: &SavedCopy) -> Result<Variables> {
+    pub fn of_saved(name: &Name, saved: &SavedEnvironment) -> Result<Variables> {
         Variables::parse(name, saved.entries(), saved.keyring())
     }
 

@@ -58,6 +58,6 @@ pub use options::{Change, FileKind, Location, Origin, Published, PublisherOption
 pub use publisher::Publisher;
 pub use ranges::KeyRanges;
 pub use reader::Reader;
-pub use saved::SavedCopy;
+pub use saved::AppendableCopy;
 pub use snapshot::{Entries, Entry, Snapshot};
 pub use sys::boot_ms;

@@ -17,18 +17,18 @@ use crate::{Change, PublishError, ReadError, Snapshot, trust};
 
 /// A copy that this process has written, and may extend. Its methods block on disk I/O.
 #[derive(Debug)]
-pub struct SavedCopy {
+pub struct AppendableCopy {
     path: PathBuf,
     base: Header,
     appended_bytes: u64,
 }
 
-impl SavedCopy {
+impl AppendableCopy {
     /// Replaces the copy at `path`, as [`Snapshot::save_to`] does.
-    pub fn create(snapshot: &Snapshot, path: &Path) -> Result<SavedCopy, PublishError> {
+    pub fn create(snapshot: &Snapshot, path: &Path) -> Result<AppendableCopy, PublishError> {
         snapshot.save_to(path)?;
         let base = File::open(path).and_then(|file| read_header(&file));
-        Ok(SavedCopy {
+        Ok(AppendableCopy {
             base: base.map_err(|error| PublishError::io(path, "read", error))?,
             path: path.to_path_buf(),
             appended_bytes: 0,
@@ -41,7 +41,7 @@ impl SavedCopy {
         mut self,
         snapshot: &'a Snapshot,
         keys: impl Iterator<Item = &'a [u8]>,
-    ) -> Option<SavedCopy> {
+    ) -> Option<AppendableCopy> {
         let mod_revision = snapshot.revision();
         let mut items = Vec::new();
         for key in keys {
@@ -92,7 +92,7 @@ impl SavedCopy {
 }
 
 impl Snapshot {
-    /// Opens a seed or a [`SavedCopy`], with its changes before the first incomplete or damaged delta.
+    /// Opens a seed or a [`AppendableCopy`], with its changes before the first incomplete or damaged delta.
     ///
     /// # Errors
     /// Returns a [`ReadError`] if the file is missing, damaged, or writable by users other than its owner.

@@ -1,7 +1,7 @@
 //! The rules for comparing two environments and promoting one to the other. This crate performs no I/O.
 //!
 //! A promotion copies the differences of a source, such as `/shop/staging/`, to a target, such as `/shop/prod/`.
-//! `cfgctl` and the console read both [`Side`]s and the target's [`outer_keys`], build a [`Plan`], and propose the
+//! `cfgctl` and the console read both [`Side`]s and the target's [`outer_keys`], build a [`Comparison`], and propose the
 //! [merged](ComparedKey::merged) values for review, as a change set.
 //!
 //! This crate also has the only three-way merge. `cfgctl` and the console use it to combine edits, and the members use
@@ -23,10 +23,10 @@ mod wording;
 pub use error::Error;
 pub use merge::{merge, mixes_flags};
 pub use names::outer_keys;
-pub use plan::{ComparedKey, Plan, Request};
+pub use plan::{ComparedKey, Comparison, ComparisonRequest};
 pub use replay::{Replayed, ValueChange, loses_edit, overlap, replay};
-pub use rows::{DifferenceRow, Reason, is_flag, value_at};
-pub use sides::{Entry, Side, check_prefixes};
+pub use rows::{DifferenceRow, SkipReason, is_flag, value_at};
+pub use sides::{KeyWithValue, Side, check_prefixes};
 pub use undo::{is_off, is_same, keep_off, undo};
 
 /// Lets a server bound the work. It is called before each step, with roughly the bytes that the step keeps in memory.

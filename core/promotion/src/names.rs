@@ -9,8 +9,8 @@ use cfgstore_paths::prefix::{is_open_ended, promotion_names};
 use cfgstore_seal::is_envelope;
 
 use crate::error::{Error, shown};
-use crate::plan::{Plan, Request};
-use crate::sides::{Entry, Side, mentions_list};
+use crate::plan::{Comparison, ComparisonRequest};
+use crate::sides::{KeyWithValue, Side, mentions_list};
 use crate::wording;
 
 pub(crate) const MAX_LISTED: usize = 1_000;
@@ -53,7 +53,7 @@ pub fn outer_keys(target: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// Returns the selectors of a request, and adds the lists' revisions and warnings to the plan.
-pub fn collect(request: &Request, plan: &mut Plan) -> Result<Vec<Selector>, Error> {
+pub fn collect(request: &ComparisonRequest, plan: &mut Comparison) -> Result<Vec<Selector>, Error> {
     let target = request.target;
     let places = places_of_lists(request)?;
 
@@ -90,7 +90,9 @@ pub fn collect(request: &Request, plan: &mut Plan) -> Result<Vec<Selector>, Erro
 }
 
 /// Returns the keys that hold a list for the target or could get one, each with its entry if it exists.
-fn places_of_lists<'a>(request: &Request<'a>) -> Result<Vec<(&'a Bytes, Option<&'a Entry>)>, Error> {
+fn places_of_lists<'a>(
+    request: &ComparisonRequest<'a>,
+) -> Result<Vec<(&'a Bytes, Option<&'a KeyWithValue>)>, Error> {
     let target = request.target;
     let lists = target.entries.iter().filter(|entry| target.is_list(entry));
     let mut places = Vec::from_iter(lists.map(|entry| (&entry.key, Some(entry))));
@@ -115,7 +117,7 @@ fn places_of_lists<'a>(request: &Request<'a>) -> Result<Vec<(&'a Bytes, Option<&
 
 /// Returns the names in a list. The value at the target's own prefix must be a list. Another folder may hold something
 /// else, which gets only a warning unless it looks like a damaged list.
-fn read_list(target: &Side, entry: &Entry, warnings: &mut Vec<String>) -> Result<Vec<String>, Error> {
+fn read_list(target: &Side, entry: &KeyWithValue, warnings: &mut Vec<String>) -> Result<Vec<String>, Error> {
     let is_own = entry.key == target.prefix;
     let value = match target.open(entry) {
         Ok(plaintext) => plaintext,

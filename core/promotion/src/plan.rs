@@ -11,21 +11,21 @@ use cfgstore_seal::is_envelope;
 use crate::Budget;
 use crate::error::{Error, shown};
 use crate::names::{self, Selector, SelectorOrigin};
-use crate::rows::{self, DifferenceRow, KeyScope, MemberPath, Reason};
-use crate::sides::{Entry, Side};
+use crate::rows::{self, DifferenceRow, KeyScope, MemberPath, SkipReason};
+use crate::sides::{KeyWithValue, Side};
 use crate::wording;
 
 /// A merge takes at most this many paths of a key, because each costs a pass over its document.
 pub(crate) const MAX_PATHS_PER_KEY: usize = 2_000;
 
 /// What to compare.
-pub struct Request<'a> {
+pub struct ComparisonRequest<'a> {
     /// The environment with the new values.
     pub source: &'a Side,
     /// The environment that would get them.
     pub target: &'a Side,
     /// The [`outer_keys`](crate::outer_keys) that the user may read, each with its entry if it exists.
-    pub outer: &'a [(Bytes, Option<Entry>)],
+    pub outer: &'a [(Bytes, Option<KeyWithValue>)],
     /// The keys, folders and paths to compare, without the prefix. An empty list selects everything.
     pub only: &'a [String],
     /// Names that count as if they were in the target's list of what is not promoted.
@@ -38,7 +38,7 @@ pub struct Request<'a> {
 
 /// The result of a comparison.
 #[derive(Default)]
-pub struct Plan {
+pub struct Comparison {
     /// The keys of both sides, in ascending order.
     pub keys: Vec<ComparedKey>,
     /// The keys that hold a list or could get one, and the revisions that they must still have at the proposal.
@@ -68,17 +68,17 @@ pub struct ComparedKey {
 /// What the two sides have under one name.
 #[derive(Clone, Copy, Default)]
 struct EntryPair<'a> {
-    in_target: Option<&'a Entry>,
-    in_source: Option<&'a Entry>,
+    in_target: Option<&'a KeyWithValue>,
+    in_source: Option<&'a KeyWithValue>,
 }
 
 /// A selector that applies to a key, with the path that it names in the key's document.
 type Match<'a> = (&'a mut Selector, MemberPath);
 
-impl Plan {
+impl Comparison {
     /// Compares the two sides.
-    pub fn new(request: &Request) -> Result<Plan, Error> {
-        let Request { source, target, .. } = *request;
+    pub fn new(request: &ComparisonRequest) -> Result<Comparison, Error> {
+        let ComparisonRequest { source, target, .. } = *request;
         if source
             .entries
             .iter()
@@ -89,7 +89,7 @@ impl Plan {
                 shown(&source.prefix)
             )));
         }
-        let mut plan = Plan::default();
+        let mut plan = Comparison::default();
         let mut selectors = names::collect(request, &mut plan)?;
 
         let mut pairs = BTreeMap::<_, EntryPair>::new();
@@ -131,7 +131,7 @@ impl Plan {
 
 impl ComparedKey {
     fn compare(
-        request: &Request,
+        request: &ComparisonRequest,
         key: Bytes,
         pair: EntryPair,
         selectors: &mut [Selector],
@@ -150,15 +150,15 @@ impl ComparedKey {
         let is_variable_in_source =
             in_source.is_some_and(|entry| request.source.variable(&entry.key).is_some());
         let skipped = if !is_variable && is_variable_in_source {
-            Some(Reason::UNDECLARED)
+            Some(SkipReason::UNDECLARED)
         } else if is_variable && in_source.is_none() {
-            Some(Reason::OWN_VARIABLE)
+            Some(SkipReason::OWN_VARIABLE)
         } else if pair.entries().any(|entry| entry.is_leased) {
-            Some(Reason::LEASED)
+            Some(SkipReason::LEASED)
         } else if is_secret && scope.keeps_whole_key() {
-            Some(Reason::KEPT)
+            Some(SkipReason::KEPT)
         } else if is_secret && !request.secrets {
-            Some(Reason::SEALED)
+            Some(SkipReason::SEALED)
         } else {
             None
         };
@@ -188,7 +188,7 @@ impl ComparedKey {
             let mut row = DifferenceRow::new(&[], before.clone(), after.clone(), scope.keeps_whole_key());
             // Most variables differ on purpose, such as the database's name. So the target keeps its own by default.
             if row.skipped.is_none() && in_target.is_some() && !is_named_exactly {
-                row.skipped = Some(Reason::VARIABLE);
+                row.skipped = Some(SkipReason::VARIABLE);
             }
             vec![row]
         } else {
@@ -230,14 +230,14 @@ impl ComparedKey {
 }
 
 impl<'a> EntryPair<'a> {
-    fn entries(self) -> impl Iterator<Item = &'a Entry> {
+    fn entries(self) -> impl Iterator<Item = &'a KeyWithValue> {
         self.in_target.into_iter().chain(self.in_source)
     }
 }
 
 /// Works out which paths of a key are selected, and which belong to the target. Also returns the selectors that apply.
 fn scope_of<'k, 's>(
-    request: &Request<'k>,
+    request: &ComparisonRequest<'k>,
     key: &'k [u8],
     is_in_target: bool,
     selectors: &'s mut [Selector],

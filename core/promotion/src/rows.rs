@@ -23,30 +23,30 @@ pub(crate) const RULE_FIELDS: [&str; 3] = ["variants", "defaultVariant", "target
 
 /// Why a difference is not promoted: its name in JSON, and the text that follows "it" in a message.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Reason(pub &'static str, pub &'static str);
+pub struct SkipReason(pub &'static str, pub &'static str);
 
-impl Reason {
-    pub(crate) const KEPT: Reason = Reason("kept", "belongs to the target");
-    pub(crate) const LEASED: Reason = Reason("leased", "has a lease");
-    pub(crate) const SEALED: Reason = Reason("sealed", "is sealed; --secrets includes it");
+impl SkipReason {
+    pub(crate) const KEPT: SkipReason = SkipReason("kept", "belongs to the target");
+    pub(crate) const LEASED: SkipReason = SkipReason("leased", "has a lease");
+    pub(crate) const SEALED: SkipReason = SkipReason("sealed", "is sealed; --secrets includes it");
     /// The target has its own value of a variable. This does not apply if the user names the variable.
-    pub const VARIABLE: Reason = Reason(
+    pub const VARIABLE: SkipReason = SkipReason(
         "variable",
         "is a variable of the target; --only with its name includes it",
     );
-    pub(crate) const UNDECLARED: Reason = Reason(
+    pub(crate) const UNDECLARED: SkipReason = SkipReason(
         "undeclared",
         "is a variable, and the target is no environment; `cfgctl env copy` makes it one",
     );
-    pub(crate) const OWN_VARIABLE: Reason = Reason(
+    pub(crate) const OWN_VARIABLE: SkipReason = SkipReason(
         "own_variable",
         "is only in the target; `cfgctl env unset` deletes it",
     );
-    const SEALED_PART: Reason = Reason(
+    const SEALED_PART: SkipReason = SkipReason(
         "sealed_part",
         "has a sealed value inside, which cannot be decrypted",
     );
-    const UNNAMED: Reason = Reason("unnamed", "has an empty name in its path");
+    const UNNAMED: SkipReason = SkipReason("unnamed", "has an empty name in its path");
 }
 
 /// A difference. It has no values if a lease or a seal is the reason to skip it.
@@ -58,7 +58,7 @@ pub struct DifferenceRow {
     /// The source's value.
     pub after: Option<Bytes>,
     /// Why it is not promoted.
-    pub skipped: Option<Reason>,
+    pub skipped: Option<SkipReason>,
     /// If there are any, the row stands for only these fields of a flag, which move together.
     pub(crate) parts: Vec<DifferenceRow>,
 }
@@ -80,11 +80,11 @@ impl DifferenceRow {
         }
 
         let skipped = if is_kept {
-            Some(Reason::KEPT)
+            Some(SkipReason::KEPT)
         } else if has_seal {
-            Some(Reason::SEALED_PART)
+            Some(SkipReason::SEALED_PART)
         } else if path.iter().any(String::is_empty) {
-            Some(Reason::UNNAMED)
+            Some(SkipReason::UNNAMED)
         } else {
             None
         };
@@ -98,7 +98,7 @@ impl DifferenceRow {
     }
 
     /// Creates the only row of a key that is skipped as a whole. It has no values.
-    pub(crate) fn for_skipped_key(reason: Reason) -> DifferenceRow {
+    pub(crate) fn for_skipped_key(reason: SkipReason) -> DifferenceRow {
         DifferenceRow {
             skipped: Some(reason),
             ..DifferenceRow::new(&[], None, None, false)
@@ -246,7 +246,7 @@ impl KeyScope<'_> {
         if field_rows.iter().all(|row| row.path.is_empty()) {
             return Ok(field_rows);
         }
-        let has_kept = |rows: &[DifferenceRow]| rows.iter().any(|row| row.skipped == Some(Reason::KEPT));
+        let has_kept = |rows: &[DifferenceRow]| rows.iter().any(|row| row.skipped == Some(SkipReason::KEPT));
         let whole_flag = |is_kept| Ok(vec![DifferenceRow::new(&[], to_json(old), to_json(new), is_kept)]);
         if self.selects_whole_key() && !has_kept(&field_rows) {
             return whole_flag(false);

@@ -15,7 +15,7 @@ use cfgstore_seal::{Keyring, SealError, is_envelope};
 use crate::error::{Error, shown};
 
 /// A stored key.
-pub struct Entry {
+pub struct KeyWithValue {
     /// The name, including the prefix.
     pub key: Bytes,
     /// The stored value, still encrypted if it is sealed.
@@ -31,7 +31,7 @@ pub struct Side {
     /// The prefix of all entries.
     pub prefix: Bytes,
     /// The keys, in ascending order.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<KeyWithValue>,
     /// Decrypts the values. Its patterns also tell which keys of the target are secrets.
     pub keyring: Option<Arc<Keyring>>,
     /// The plaintext of environments' secrets by key, if the server has revealed them.
@@ -61,7 +61,7 @@ pub(crate) fn mentions_list(value: &[u8]) -> bool {
     String::from_utf8_lossy(value).contains(PROMOTION_LIST_MEMBER)
 }
 
-impl Entry {
+impl KeyWithValue {
     /// Returns whether this key declares its folder as an environment.
     pub(crate) fn is_declaration(&self) -> bool {
         Declaration::is_entry(&self.key, &self.value)
@@ -70,13 +70,13 @@ impl Entry {
 
 impl Side {
     /// Returns an entry's key without the prefix.
-    pub(crate) fn name<'a>(&self, entry: &'a Entry) -> &'a [u8] {
+    pub(crate) fn name<'a>(&self, entry: &'a KeyWithValue) -> &'a [u8] {
         entry.key.strip_prefix(&self.prefix[..]).unwrap_or(&entry.key)
     }
 
     /// Returns whether an entry is a list of what is not promoted. The keys of the prefix and of its folders count
     /// whatever they hold, because a list in them may be damaged.
-    pub(crate) fn is_list(&self, entry: &Entry) -> bool {
+    pub(crate) fn is_list(&self, entry: &KeyWithValue) -> bool {
         let is_folder = matches!(self.name(entry), [] | [.., b'/']);
         is_folder || (!is_open_ended(&entry.key) && mentions_list(&entry.value))
     }
@@ -96,7 +96,7 @@ impl Side {
     }
 
     /// Returns the plaintext, or without a keyring the value as it is stored.
-    pub(crate) fn open(&self, Entry { key, value, .. }: &Entry) -> Result<Bytes, SealError> {
+    pub(crate) fn open(&self, KeyWithValue { key, value, .. }: &KeyWithValue) -> Result<Bytes, SealError> {
         // Only the server can decrypt a variable.
         if self.variable(key).is_some() {
             return Ok(self.revealed.get(key).unwrap_or(value).clone());

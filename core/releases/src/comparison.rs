@@ -7,7 +7,7 @@
 //! The test uses the observed share of the canary, because the responses are a sample. Ville's inequality therefore
 //! holds only approximately, and `tests/judge/responses.rs` measures the false alarms. Each step is tested alone.
 
-use crate::judge::{ENOUGH_EVIDENCE, Facts, Limits, RATIOS, TOLERATED_RATIO, log_likelihood_ratio};
+use crate::judge::{ENOUGH_EVIDENCE, Limits, Observations, RATIOS, TOLERATED_RATIO, log_likelihood_ratio};
 use crate::records::Group;
 use crate::responses::{Class, Responses, SIZES};
 use crate::wording;
@@ -148,7 +148,10 @@ pub(crate) enum Doubt<'a> {
 }
 
 /// Checks whether the responses let the running step pass. The result is `None` if the step has no groups to compare.
-pub(crate) fn check_passing<'a>(facts: &'a Facts, limits: &Limits) -> Result<Option<Coverage>, Doubt<'a>> {
+pub(crate) fn check_passing<'a>(
+    facts: &'a Observations,
+    limits: &Limits,
+) -> Result<Option<Coverage>, Doubt<'a>> {
     let Some((target, tally)) = facts.steps.last().filter(|(target, _)| target.lot().is_some()) else {
         return Ok(None);
     };

@@ -134,7 +134,7 @@ pub struct Limits {
 
 /// A host that took part in the running step, and has stopped reporting without a shutdown.
 #[derive(Clone, Debug)]
-pub struct Silent {
+pub struct SilentHost {
     /// The name, in a printable form.
     pub name: String,
     /// For how long the judge has listened for it in vain.
@@ -145,7 +145,7 @@ pub struct Silent {
 
 /// What the judge knows.
 #[derive(Clone, Debug, Default)]
-pub struct Facts {
+pub struct Observations {
     /// The id of the release.
     pub id: i64,
     /// Whether only a person ends the step, because the release is manual or paused.
@@ -160,9 +160,9 @@ pub struct Facts {
     pub users: [u64; 2],
     /// Whether requests have set their subject too late to take part.
     pub has_late_subjects: bool,
-    /// The stable part of [`Facts::counted`] at its [healthiest](Counts::healthier) in the running step.
+    /// The stable part of [`Observations::counted`] at its [healthiest](Counts::healthier) in the running step.
     pub best_stable: Counts,
-    /// The part of [`Facts::counted`] from the last [`CEILING_PERIOD`].
+    /// The part of [`Observations::counted`] from the last [`CEILING_PERIOD`].
     pub recent: Tally,
     /// The age of the running step.
     pub elapsed: Duration,
@@ -173,7 +173,7 @@ pub struct Facts {
     /// Who may have counted requests that have not arrived, such as `host web1`.
     pub missing: Option<String>,
     /// The hosts whose reports are overdue.
-    pub silent: Vec<Silent>,
+    pub silent: Vec<SilentHost>,
     /// The responses of the running step.
     pub responses: Responses,
     /// What their [`comparison`] has found.
@@ -182,7 +182,7 @@ pub struct Facts {
     pub is_last_comparison: bool,
 }
 
-impl Facts {
+impl Observations {
     /// Returns the requests of the running step, without the further failures of each subject.
     pub fn counted(&self) -> Tally {
         let successes = |all: Counts| Counts {
@@ -346,7 +346,7 @@ pub fn evidence(steps: &[(Target, Tally)], bad: fn(&Counts) -> u64) -> f64 {
 }
 
 /// Returns the verdict, and its reason as a sentence with the counts.
-pub fn judge(facts: &Facts, limits: &Limits) -> (Verdict, String) {
+pub fn judge(facts: &Observations, limits: &Limits) -> (Verdict, String) {
     // Missing data never advances a release, but a lost host that got no candidate has none to give.
     let awaited_host = facts
         .silent
@@ -376,7 +376,7 @@ pub fn judge(facts: &Facts, limits: &Limits) -> (Verdict, String) {
     (verdict, reason)
 }
 
-fn examine_step<'a>(facts: &'a Facts, limits: &Limits, missing: Option<&'a str>) -> StepFinding<'a> {
+fn examine_step<'a>(facts: &'a Observations, limits: &Limits, missing: Option<&'a str>) -> StepFinding<'a> {
     let harm = by_test(facts)
         .or_else(|| by_ceiling(facts, limits.max_errors))
         .or_else(|| by_stall(facts, limits))
@@ -420,7 +420,7 @@ fn examine_step<'a>(facts: &'a Facts, limits: &Limits, missing: Option<&'a str>)
     }
 }
 
-fn by_test(facts: &Facts) -> Option<Harm<'_>> {
+fn by_test(facts: &Observations) -> Option<Harm<'_>> {
     let tested = facts.tested();
     let symptom = if evidence(&tested, |counts| counts.failed) >= ENOUGH_EVIDENCE {
         Symptom::Failed
@@ -444,7 +444,7 @@ fn by_test(facts: &Facts) -> Option<Harm<'_>> {
 }
 
 /// Judges a step that follows few users, once those without trouble have had time to appear.
-fn by_users<'a>(facts: &Facts, limits: &Limits) -> Option<Harm<'a>> {
+fn by_users<'a>(facts: &Observations, limits: &Limits) -> Option<Harm<'a>> {
     let (target @ Target::Users(share), all) = facts.steps.last()? else {
         return None;
     };
@@ -503,7 +503,7 @@ fn is_above(counts: Counts, max_errors: Share) -> bool {
     counts.failed >= CEILING_FAILURES && counts.failed as f64 > counts.requests as f64 * max_errors.fraction()
 }
 
-fn by_ceiling(facts: &Facts, max_errors: Share) -> Option<Harm<'_>> {
+fn by_ceiling(facts: &Observations, max_errors: Share) -> Option<Harm<'_>> {
     let Tally { stable, canary } = facts.recent;
     if is_above(canary, max_errors) {
         return Some(Harm::AboveCeiling {
@@ -529,7 +529,7 @@ fn by_ceiling(facts: &Facts, max_errors: Share) -> Option<Harm<'_>> {
     None
 }
 
-fn by_stall<'a>(facts: &Facts, limits: &Limits) -> Option<Harm<'a>> {
+fn by_stall<'a>(facts: &Observations, limits: &Limits) -> Option<Harm<'a>> {
     let [stable, canary] = facts.overdue;
     let period = limits.slow * STALL_PERIODS;
     // Stable requests that hang too point to another cause.
@@ -537,7 +537,7 @@ fn by_stall<'a>(facts: &Facts, limits: &Limits) -> Option<Harm<'a>> {
     is_stalled.then_some(Harm::Stall { period })
 }
 
-fn by_responses<'a>(facts: &'a Facts, limits: &Limits) -> Option<Harm<'a>> {
+fn by_responses<'a>(facts: &'a Observations, limits: &Limits) -> Option<Harm<'a>> {
     let difference = facts.difference.as_ref()?;
     if !limits.compares_responses || !difference.is_clear {
         return None;

@@ -4,7 +4,7 @@
 //! "without it". A text that begins with a space is appended to another sentence.
 
 use crate::comparison::{Coverage, Difference, Doubt, LAST_SIZE, MIN_SAMPLE, Selection};
-use crate::judge::{Counts, Facts, Harm, LOST_AFTER, Limits, Silent, StepFinding, Symptom, Tally};
+use crate::judge::{Counts, Harm, LOST_AFTER, Limits, Observations, SilentHost, StepFinding, Symptom, Tally};
 use crate::records::Group;
 use crate::responses::bucket_start;
 use crate::steps::Share;
@@ -13,7 +13,7 @@ pub(crate) const LATE_SUBJECTS: &str = " Some requests set their subject too lat
     and get the stable values. Set it earlier, or use cfgstore.subject_cookie.";
 
 /// Returns the reason for a verdict.
-pub(crate) fn step(finding: &StepFinding<'_>, facts: &Facts, limits: &Limits) -> String {
+pub(crate) fn step(finding: &StepFinding<'_>, facts: &Observations, limits: &Limits) -> String {
     let so_far = failures_in_step(facts);
     match finding {
         StepFinding::Harmful(harm) => withdrawal(harm, facts, limits),
@@ -49,7 +49,7 @@ pub(crate) fn step(finding: &StepFinding<'_>, facts: &Facts, limits: &Limits) ->
     }
 }
 
-fn withdrawal(harm: &Harm<'_>, facts: &Facts, limits: &Limits) -> String {
+fn withdrawal(harm: &Harm<'_>, facts: &Observations, limits: &Limits) -> String {
     let max_errors = limits.max_errors;
     match *harm {
         Harm::Significant {
@@ -103,7 +103,7 @@ fn withdrawal(harm: &Harm<'_>, facts: &Facts, limits: &Limits) -> String {
     }
 }
 
-fn failures_in_step(facts: &Facts) -> String {
+fn failures_in_step(facts: &Observations) -> String {
     compared_requests(facts.running_tally(), Symptom::Failed, "failed")
 }
 
@@ -125,7 +125,7 @@ fn compared_users(share: Share, users: Tally, symptom: Symptom, what: &str) -> S
 }
 
 /// Adds why a step that follows users may be waiting.
-fn about_users(facts: &Facts) -> String {
+fn about_users(facts: &Observations) -> String {
     let follows_users = facts.steps.last().is_some_and(|(target, _)| target.is_sticky());
     if !follows_users {
         return String::new();
@@ -140,13 +140,13 @@ fn about_users(facts: &Facts) -> String {
 }
 
 /// Returns the reason for a withdrawal because a host has stayed silent.
-pub(crate) fn lost_host(host: &Silent) -> String {
+pub(crate) fn lost_host(host: &SilentHost) -> String {
     let advice = "If the host is gone for another reason, propose the change again";
     format!("{}, possibly because of the change. {advice}.", silence(host))
 }
 
 /// Adds that the release waits for a silent host.
-pub(crate) fn awaited_host(host: &Silent, facts: &Facts) -> String {
+pub(crate) fn awaited_host(host: &SilentHost, facts: &Observations) -> String {
     let lost = LOST_AFTER.as_secs();
     let outlook = if !host.has_candidates {
         format!("and the release waits up to {lost} s for it")
@@ -162,7 +162,7 @@ pub(crate) fn awaited_host(host: &Silent, facts: &Facts) -> String {
     format!(" {}, {outlook}. {advice}.", silence(host))
 }
 
-fn silence(host: &Silent) -> String {
+fn silence(host: &SilentHost) -> String {
     format!(
         "Host {} has been silent for {} s",
         host.name,

@@ -100,7 +100,7 @@ pub struct Context {
     pub(crate) role_checks: Mutex<()>,
     /// Signals a write to a change log that is filling, and that would still evict its oldest changes.
     pub(crate) history_filling: Notify,
-    pub(crate) split: std::sync::Mutex<split::Split>,
+    pub(crate) split: std::sync::Mutex<split::ClusterSplit>,
     /// The id of this member.
     pub member_id: u64,
 }

@@ -89,7 +89,7 @@ impl Server {
     async fn open(mut config: Config, listeners: Vec<Box<dyn Listener>>) -> Result<Server, StartError> {
         config.validate()?;
         data_dir::check_no_member_below(&config.data_dir)?;
-        if config.node.is_none() && cfgstore_join::Folder::of_host(&config.data_dir).has_node() {
+        if config.node.is_none() && cfgstore_join::IdentityFolder::of_host(&config.data_dir).has_node() {
             return Err(StartError::config(
                 "--data-dir",
                 "belongs to a host of a cluster, which only cfgstored can run",

@@ -1,6 +1,6 @@
 //! The input of the rules that warn about a write.
 //!
-//! A caller describes what it is about to store as a [`Write`]. A `Change` adds the key's present value, and has both
+//! A caller describes what it is about to store as a [`PlannedWrite`]. A `Change` adds the key's present value, and has both
 //! values decrypted and parsed. A rule that looks inside documents walks over the changed parts, each a `Field`.
 
 use std::collections::HashMap;
@@ -13,14 +13,14 @@ use cfgstore_client::variables::DOTENV_KEY;
 use cfgstore_documents::{Value, join_path};
 
 use crate::likely_secrets::{is_place_for_secrets, name_of_items, name_of_member};
-use crate::warning::{Kind, Warning, shown};
+use crate::warning::{Warning, WarningKind, shown};
 
 /// Fields below a longer path are not visited. Each has a copy of the path, which would take quadratic time.
 const MAX_PATH_BYTES: usize = 512;
 
 /// The write of one key.
 #[derive(Debug, Clone, Default)]
-pub struct Write {
+pub struct PlannedWrite {
     /// The full key.
     pub key: Bytes,
     /// The new value as the store gets it, which for a secret is sealed. `None` deletes the key.
@@ -37,25 +37,25 @@ pub struct Write {
     pub argument: Option<String>,
 }
 
-impl Write {
+impl PlannedWrite {
     /// Creates a write that leaves the key without a lease.
-    pub fn new(key: &[u8], value: Option<Bytes>) -> Write {
+    pub fn new(key: &[u8], value: Option<Bytes>) -> PlannedWrite {
         let key = Bytes::copy_from_slice(key);
-        Write {
+        PlannedWrite {
             key,
             value,
-            ..Write::default()
+            ..PlannedWrite::default()
         }
     }
 
     /// Returns the writes that a dry run has planned for an environment.
-    pub fn of_variables(environment: &Name, results: &[VariableResult]) -> Vec<Write> {
+    pub fn of_variables(environment: &Name, results: &[VariableResult]) -> Vec<PlannedWrite> {
         let written = results.iter().filter(|result| is_written(result));
-        let writes = written.map(|result| Write {
+        let writes = written.map(|result| PlannedWrite {
             key: environment.key(&result.name).into(),
             value: (result.kind() != ResultKind::Deleted).then(|| result.stored.clone()),
             is_variable: true,
-            ..Write::default()
+            ..PlannedWrite::default()
         });
         writes.collect()
     }
@@ -71,7 +71,7 @@ pub fn is_written(result: &VariableResult) -> bool {
 
 /// A write together with the value that it replaces.
 pub(crate) struct Change<'a> {
-    pub write: &'a Write,
+    pub write: &'a PlannedWrite,
     /// The key as text.
     pub name: String,
     /// The value before the write, as the store holds it.
@@ -91,7 +91,7 @@ pub(crate) struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    pub fn new(write: &'a Write, stored: Option<&'a Bytes>, keyring: Option<&Keyring>) -> Change<'a> {
+    pub fn new(write: &'a PlannedWrite, stored: Option<&'a Bytes>, keyring: Option<&Keyring>) -> Change<'a> {
         let stored = write.base.as_ref().or(stored);
         let values = [stored, write.value.as_ref()];
         let [before, after] = values.map(|value| plaintext(&write.key, value?, keyring));
@@ -109,7 +109,7 @@ impl<'a> Change<'a> {
     }
 
     /// Creates a warning about the written key.
-    pub fn warning(&self, kind: Kind, cause: impl AsRef<str>) -> Warning {
+    pub fn warning(&self, kind: WarningKind, cause: impl AsRef<str>) -> Warning {
         Warning::new(kind, &self.write.key, cause)
     }
 

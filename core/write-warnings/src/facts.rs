@@ -1,6 +1,6 @@
 //! Reads what the rules must know of the store before they can warn about a write.
 //!
-//! The rules themselves perform no I/O. [`Facts::read`] fetches the written keys, the related keys and the schemas for
+//! The rules themselves perform no I/O. [`StoreBeforeWrite::read`] fetches the written keys, the related keys and the schemas for
 //! them, in few requests, and leaves out whatever the writer may not read.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -16,10 +16,10 @@ use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
 use cfgstore_proto::mvccpb::KeyValue;
 use futures_util::future::try_join_all;
 
-use crate::change::Write;
+use crate::change::PlannedWrite;
 use crate::forgotten_env::environment_to_read;
 use crate::laravel;
-use crate::undone::Edit;
+use crate::undone::EarlierEdit;
 use crate::variables::document_above;
 
 /// Up to this many keys are read one by one. This is also the number of reads that run at the same time.
@@ -30,7 +30,7 @@ const MAX_OTHER_KEYS: usize = 1000;
 const MAX_DOTTED_KEYS: i64 = 100;
 
 /// The store as the writer sees it. A read that the writer may not make, or that the server lacks, gives `None`.
-pub trait Store {
+pub trait WriterStore {
     /// Why the store could not be reached.
     type Error;
 
@@ -49,7 +49,7 @@ pub trait Store {
 
 /// The store before a write.
 #[derive(Debug, Default)]
-pub struct Facts {
+pub struct StoreBeforeWrite {
     /// The written keys, and those whose names differ from them by a path.
     pub(crate) stored: BTreeMap<Bytes, KeyValue>,
     pub(crate) schemas: Vec<(Pattern, Bytes)>,
@@ -58,17 +58,21 @@ pub struct Facts {
     /// The temporary change sets whose values the writes copy, each with one such key.
     pub temporary: Vec<(i64, Bytes)>,
     /// The latest writes of each key, newest first, if the new values come from files.
-    pub edits: HashMap<Bytes, Vec<Edit>>,
+    pub edits: HashMap<Bytes, Vec<EarlierEdit>>,
     /// Whether the writes are a proposal, which somebody else reviews.
     pub is_change_set: bool,
 }
 
-impl Facts {
+impl StoreBeforeWrite {
     /// Reads the keys at a revision, or the present ones for 0.
-    pub async fn read<S: Store>(store: &S, writes: &[Write], revision: i64) -> Result<Facts, S::Error> {
+    pub async fn read<S: WriterStore>(
+        store: &S,
+        writes: &[PlannedWrite],
+        revision: i64,
+    ) -> Result<StoreBeforeWrite, S::Error> {
         // A permitted write must not leave a refusal in the audit log, so forbidden reads are not even tried.
         let identity = store.identity().await?;
-        let mut facts = Facts::default();
+        let mut facts = StoreBeforeWrite::default();
         let mut requests = Vec::new();
 
         // Puts and deletions are read apart, because the two sides of a move may lie far from each other.
@@ -115,7 +119,7 @@ impl Facts {
     }
 
     /// Schemas matter only if a stored value may become a float, or if the key may be a path in another key.
-    fn needs_schemas(&self, write: &Write) -> bool {
+    fn needs_schemas(&self, write: &PlannedWrite) -> bool {
         let may_get_float = self.stored.contains_key(&write.key)
             && write.value.as_ref().is_some_and(|value| value.contains(&b'.'));
         may_get_float || documents(&write.key).next().is_some()
@@ -138,7 +142,7 @@ impl Facts {
 }
 
 /// Reads many keys with a single request. Returns `None` if they are few, or if the range is too large or forbidden.
-async fn read_as_one_range<S: Store>(
+async fn read_as_one_range<S: WriterStore>(
     store: &S,
     identity: Option<&IdentityResponse>,
     keys: &BTreeSet<&[u8]>,
@@ -184,7 +188,7 @@ fn request_for_key(key: &[u8], revision: i64) -> RangeRequest {
 }
 
 /// If a document is written to `/a`, lists the keys such as `/a.b`, which would hide its paths from readers.
-fn request_for_dotted_keys(write: &Write, revision: i64) -> Option<RangeRequest> {
+fn request_for_dotted_keys(write: &PlannedWrite, revision: i64) -> Option<RangeRequest> {
     if !matches!(write.value.as_deref()?.trim_ascii_start(), [b'{' | b'[', ..]) {
         return None;
     }
@@ -204,7 +208,7 @@ fn end_of_dotted_keys(key: &[u8]) -> Bytes {
 
 /// Returns the reads for the rules about variables: the declarations of environments, the documents of variables
 /// above the written keys, and Laravel's related variables.
-fn requests_for_variables(writes: &[Write], revision: i64) -> Vec<RangeRequest> {
+fn requests_for_variables(writes: &[PlannedWrite], revision: i64) -> Vec<RangeRequest> {
     let environments = writes.iter().filter_map(related_environment);
     let folders = BTreeSet::from_iter(environments.map(|environment| environment.folder()));
     let documents_above = BTreeSet::from_iter(writes.iter().filter_map(document_above));
@@ -226,7 +230,7 @@ fn requests_for_variables(writes: &[Write], revision: i64) -> Vec<RangeRequest> 
 }
 
 /// Returns the environment that a key belongs to, that would supersede it, or that the user may have meant with it.
-fn related_environment(write: &Write) -> Option<Name> {
+fn related_environment(write: &PlannedWrite) -> Option<Name> {
     if let Some((environment, _)) = Name::of_key(&write.key) {
         return Some(environment);
     }

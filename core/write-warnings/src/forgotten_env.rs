@@ -7,8 +7,8 @@ use cfgstore_client::environment::{Name, check_name};
 use cfgstore_client::seal::is_envelope;
 use cfgstore_documents::Value;
 
-use crate::change::{Change, Write, document};
-use crate::facts::Facts;
+use crate::change::{Change, PlannedWrite, document};
+use crate::facts::StoreBeforeWrite;
 
 /// A write that was probably meant for a variable of an environment.
 pub(crate) struct ForgottenEnv {
@@ -37,7 +37,7 @@ struct Assignments<'a> {
 }
 
 /// If the user has named a key for a text, returns the environment that they may have meant with that key.
-fn meant_environment(write: &Write) -> Option<Name> {
+fn meant_environment(write: &PlannedWrite) -> Option<Name> {
     let is_document = matches!(write.value.as_deref()?.trim_ascii_start(), [b'{' | b'[', ..]);
     if is_document || write.argument.is_none() || write.is_from_store || write.is_variable {
         return None;
@@ -49,7 +49,7 @@ fn meant_environment(write: &Write) -> Option<Name> {
 
 /// Returns the environment whose declaration [`check`] must know. It is `None` if the value rules a warning out, so
 /// that an ordinary write needs no further read.
-pub(crate) fn environment_to_read(write: &Write) -> Option<Name> {
+pub(crate) fn environment_to_read(write: &PlannedWrite) -> Option<Name> {
     let environment = meant_environment(write)?;
     let value = write.value.as_deref()?;
     if !is_envelope(value) && assignments_in(document(value).as_ref()).is_none() {
@@ -58,7 +58,7 @@ pub(crate) fn environment_to_read(write: &Write) -> Option<Name> {
     Some(environment)
 }
 
-pub(crate) fn check(change: &Change<'_>, facts: &Facts) -> Option<ForgottenEnv> {
+pub(crate) fn check(change: &Change<'_>, facts: &StoreBeforeWrite) -> Option<ForgottenEnv> {
     let environment = meant_environment(change.write)?;
     let assignments = assignments_in(change.new.as_ref())?;
     if !facts.is_declared(&environment) && !assignments.suggest_new_environment(&change.name) {
@@ -73,7 +73,7 @@ pub(crate) fn check(change: &Change<'_>, facts: &Facts) -> Option<ForgottenEnv> 
     })
 }
 
-fn how_to_undo(change: &Change<'_>, facts: &Facts) -> Undo {
+fn how_to_undo(change: &Change<'_>, facts: &StoreBeforeWrite) -> Undo {
     if facts.is_change_set {
         return Undo::DiscardProposal;
     }

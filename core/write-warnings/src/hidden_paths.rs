@@ -9,8 +9,8 @@ use bytes::Bytes;
 use cfgstore_client::paths::json;
 use cfgstore_client::seal::Keyring;
 
-use crate::change::{Write, plaintext};
-use crate::facts::{Facts, documents};
+use crate::change::{PlannedWrite, plaintext};
+use crate::facts::{StoreBeforeWrite, documents};
 
 /// A key such as `/db.port`, which hides the path `port` in the document `/db`.
 pub(crate) struct HiddenPath {
@@ -32,7 +32,11 @@ pub(crate) enum Clash {
     KeyEscapesSchema,
 }
 
-pub(crate) fn check(writes: &[Write], facts: &Facts, keyring: Option<&Keyring>) -> Vec<HiddenPath> {
+pub(crate) fn check(
+    writes: &[PlannedWrite],
+    facts: &StoreBeforeWrite,
+    keyring: Option<&Keyring>,
+) -> Vec<HiddenPath> {
     // These are the known keys after the writes. A deleted key has `None`.
     let mut values = BTreeMap::from_iter(facts.stored.iter().map(|(key, kv)| (key, Some(&kv.value))));
     values.extend(writes.iter().map(|write| (&write.key, write.value.as_ref())));
@@ -70,7 +74,7 @@ pub(crate) fn check(writes: &[Write], facts: &Facts, keyring: Option<&Keyring>) 
     existing.filter_map(|(key, _)| path_hidden_by(key)).collect()
 }
 
-fn escapes_schema(key: &[u8], document: &[u8], facts: &Facts) -> bool {
+fn escapes_schema(key: &[u8], document: &[u8], facts: &StoreBeforeWrite) -> bool {
     facts
         .schemas
         .iter()

@@ -5,8 +5,8 @@
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_links::frameworks::laravel::{APP_KEY, APP_NAME, DERIVED_FROM_NAME, TYPICAL_VARIABLES};
 
-use crate::change::{Change, Write};
-use crate::facts::Facts;
+use crate::change::{Change, PlannedWrite};
+use crate::facts::StoreBeforeWrite;
 
 pub(crate) enum LaravelFinding {
     /// `APP_KEY` loses its value, with which the existing data was encrypted.
@@ -16,7 +16,7 @@ pub(crate) enum LaravelFinding {
 }
 
 /// Returns the other variables that [`check`] must know for a write.
-pub(crate) fn needed_keys(write: &Write) -> Vec<String> {
+pub(crate) fn needed_keys(write: &PlannedWrite) -> Vec<String> {
     match Name::of_key(&write.key) {
         Some((environment, name)) if name == APP_NAME.as_bytes() => {
             let names = TYPICAL_VARIABLES.iter().chain(&DERIVED_FROM_NAME);
@@ -27,7 +27,11 @@ pub(crate) fn needed_keys(write: &Write) -> Vec<String> {
 }
 
 /// Checks one variable. `together` has all the variables that are written with it.
-pub(crate) fn check(change: &Change<'_>, together: &[Write], facts: &Facts) -> Option<LaravelFinding> {
+pub(crate) fn check(
+    change: &Change<'_>,
+    together: &[PlannedWrite],
+    facts: &StoreBeforeWrite,
+) -> Option<LaravelFinding> {
     let (environment, name) = Name::of_key(&change.write.key)?;
     if change.stored == change.write.value.as_ref() {
         return None;
@@ -47,7 +51,11 @@ fn new_key(change: &Change<'_>) -> Option<LaravelFinding> {
     Some(LaravelFinding::NewKey)
 }
 
-fn new_name(environment: &Name, together: &[Write], facts: &Facts) -> Option<LaravelFinding> {
+fn new_name(
+    environment: &Name,
+    together: &[PlannedWrite],
+    facts: &StoreBeforeWrite,
+) -> Option<LaravelFinding> {
     let stored = |name: &str| facts.value(environment.key(name).as_bytes());
     let value_after_writes =
         |name: &str| match together.iter().find(|write| write.key == environment.key(name)) {

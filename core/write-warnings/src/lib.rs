@@ -1,6 +1,6 @@
 //! The warnings about a write. Every writing command of `cfgctl`, and the console, get theirs from [`check`].
 //!
-//! [`check`] performs no I/O. [`Facts::read`] collects what it needs from a [`Store`], with the writer's rights. Values
+//! [`check`] performs no I/O. [`StoreBeforeWrite::read`] collects what it needs from a [`WriterStore`], with the writer's rights. Values
 //! arrive as the store holds them, and only `check` decrypts them. A warning reveals nothing of a sealed value, not even
 //! the names of its fields.
 //!
@@ -38,18 +38,18 @@ use cfgstore_client::paths::prefix::{is_open_ended, promotion_names};
 use cfgstore_client::seal::Keyring;
 
 use change::Change;
-pub use change::{Write, is_written};
+pub use change::{PlannedWrite, is_written};
 pub use exposed::{SealedParts, hide_likely_secrets, is_exposed_variable};
-pub use facts::{Facts, Store, documents, may_read};
+pub use facts::{StoreBeforeWrite, WriterStore, documents, may_read};
 pub use likely_secrets::{HIDDEN, mark, without_likely_secrets};
 pub use older_readers::{is_at_least, is_recent, older_readers};
 pub use secret_variables::is_secret_variable;
 pub use secrets::unseals;
 pub use siblings::{are_siblings, carried_data, shared_data};
 pub use timeline::{over_time, utc};
-pub use typed::Typed;
-pub use undone::Edit;
-pub use warning::{Kind, Warning};
+pub use typed::TypedVariable;
+pub use undone::EarlierEdit;
+pub use warning::{Warning, WarningKind};
 pub use wording::SEALED_RULE;
 use wording::describe;
 
@@ -57,9 +57,9 @@ use wording::describe;
 const MAX_WARNINGS_PER_KIND: usize = 50;
 
 /// Returns the warnings about writes that are made together.
-pub fn check(writes: &[Write], facts: &Facts, keyring: Option<&Keyring>) -> Vec<Warning> {
+pub fn check(writes: &[PlannedWrite], facts: &StoreBeforeWrite, keyring: Option<&Keyring>) -> Vec<Warning> {
     // The server checks an environment's variables, and refuses most of what would be a warning here.
-    let is_variable = |write: &Write| {
+    let is_variable = |write: &PlannedWrite| {
         write.is_variable
             || Name::of_key(&write.key).is_some_and(|(environment, _)| facts.is_declared(&environment))
     };
@@ -112,8 +112,8 @@ fn is_misplaced_promotion_list(change: &Change<'_>) -> bool {
 }
 
 /// Returns the keys that expire with a lease now, and that the writes make permanent.
-fn keys_losing_lease<'a>(writes: &'a [Write], facts: &Facts) -> Vec<&'a Bytes> {
-    let is_leased = |write: &&Write| facts.stored.get(&write.key).is_some_and(|kv| kv.lease != 0);
+fn keys_losing_lease<'a>(writes: &'a [PlannedWrite], facts: &StoreBeforeWrite) -> Vec<&'a Bytes> {
+    let is_leased = |write: &&PlannedWrite| facts.stored.get(&write.key).is_some_and(|kv| kv.lease != 0);
     let permanent = writes
         .iter()
         .filter(|write| write.value.is_some() && !write.expires);

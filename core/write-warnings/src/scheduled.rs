@@ -7,7 +7,7 @@ use bytes::Bytes;
 use cfgstore_client::{Timeline, TimelineOutcome, TimelineStep, TimelineStepKind};
 use cfgstore_promotion::is_off;
 
-use crate::facts::Facts;
+use crate::facts::StoreBeforeWrite;
 
 pub(crate) enum ScheduleFinding<'a> {
     /// The write makes a permanent copy of a value that a change set has set for a while.
@@ -34,7 +34,7 @@ pub(crate) enum StepEffect {
     RestoresUneditedFields,
 }
 
-pub(crate) fn check(facts: &Facts) -> Vec<ScheduleFinding<'_>> {
+pub(crate) fn check(facts: &StoreBeforeWrite) -> Vec<ScheduleFinding<'_>> {
     let mut findings = Vec::new();
     for (change_set, key) in &facts.temporary {
         findings.push(ScheduleFinding::CopiesTemporaryValue {
@@ -62,7 +62,7 @@ pub(crate) fn check(facts: &Facts) -> Vec<ScheduleFinding<'_>> {
     findings
 }
 
-fn values_over_time(mut timeline: Timeline, facts: &Facts) -> ScheduleFinding<'static> {
+fn values_over_time(mut timeline: Timeline, facts: &StoreBeforeWrite) -> ScheduleFinding<'static> {
     // If the write has been made already, the timeline begins with its result. That becomes the first step instead.
     let is_made = timeline.steps[0].kind() != TimelineStepKind::Write;
     if is_made {

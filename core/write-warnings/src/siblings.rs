@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::environments::Variables;
 use cfgstore_common::listed;
-use cfgstore_promotion::{Budget, Plan, Side};
+use cfgstore_promotion::{Budget, Comparison, Side};
 
 use crate::wording;
 use places::{ADDRESSES, needed_variables, places};
@@ -59,7 +59,7 @@ type VariableChange = (String, Option<Stored>);
 
 /// Warns of the changes with which a promotion points its target to other data. A promotion copies changes from the
 /// `source`, such as staging, to the `target`, such as production.
-pub fn carried_data(plan: &Plan, source: &Side, target: &Side, budget: Budget) -> Vec<String> {
+pub fn carried_data(plan: &Comparison, source: &Side, target: &Side, budget: Budget) -> Vec<String> {
     let mut warnings = Vec::new();
     for (environment, changes) in changes_by_environment(plan, target, budget) {
         let before = variables_of(target, &environment);
@@ -83,7 +83,11 @@ pub fn carried_data(plan: &Plan, source: &Side, target: &Side, budget: Budget) -
 }
 
 /// Returns the variables that a promotion changes, for each environment of its target.
-fn changes_by_environment(plan: &Plan, target: &Side, budget: Budget) -> BTreeMap<Name, Vec<VariableChange>> {
+fn changes_by_environment(
+    plan: &Comparison,
+    target: &Side,
+    budget: Budget,
+) -> BTreeMap<Name, Vec<VariableChange>> {
     let mut changes = BTreeMap::<_, Vec<_>>::new();
     for planned in plan.changed() {
         if let Some((environment, name)) = target.variable(&planned.key)

@@ -9,7 +9,7 @@ use cfgstore_client::{Message, cause};
 use cfgstore_common::closest;
 
 /// A value that somebody has typed or pasted. No message quotes it.
-pub struct Typed<'a> {
+pub struct TypedVariable<'a> {
     /// The variable.
     pub name: &'a str,
     /// Its new value.
@@ -18,7 +18,7 @@ pub struct Typed<'a> {
     pub stored: &'a Variables,
 }
 
-impl Typed<'_> {
+impl TypedVariable<'_> {
     /// Returns whether the text is meant as a template. A generated password may contain `${` by chance.
     pub fn has_references(&self) -> bool {
         let is_meant = |target: &str| {

@@ -11,9 +11,9 @@ use cfgstore_documents::{Value, join_path};
 use serde_json::Value as Json;
 
 use crate::change::{Change, Field, members};
-use crate::facts::Facts;
+use crate::facts::StoreBeforeWrite;
 use crate::likely_secrets::is_likely_secret;
-use crate::warning::Kind;
+use crate::warning::WarningKind;
 
 const MAX_WARNINGS_PER_KEY: usize = 10;
 /// A hint does not quote a longer value.
@@ -49,7 +49,7 @@ pub(crate) enum TypeFinding {
         meant: String,
     },
     /// Stands for all findings beyond the limit. Its kind decides whether the user is asked.
-    More(Kind),
+    More(WarningKind),
 }
 
 pub(crate) struct TypeChange {
@@ -72,23 +72,23 @@ pub(crate) enum ValueType {
 }
 
 impl TypeFinding {
-    pub fn kind(&self) -> Kind {
+    pub fn kind(&self) -> WarningKind {
         match self {
-            Self::ChangedType(_) => Kind::ChangedType,
-            Self::UnquotedVariable(_) => Kind::UnquotedVariable,
-            Self::IntegerToFloat { .. } => Kind::IntegerToFloat,
-            Self::InfiniteNumber { .. } => Kind::InfiniteNumber,
+            Self::ChangedType(_) => WarningKind::ChangedType,
+            Self::UnquotedVariable(_) => WarningKind::UnquotedVariable,
+            Self::IntegerToFloat { .. } => WarningKind::IntegerToFloat,
+            Self::InfiniteNumber { .. } => WarningKind::InfiniteNumber,
             Self::DecimalComma { .. } | Self::NoLongerBoolean { .. } | Self::NoLongerNumber { .. } => {
-                Kind::MisreadVariable
+                WarningKind::MisreadVariable
             }
-            Self::MisspeltField { .. } => Kind::MisspeltField,
+            Self::MisspeltField { .. } => WarningKind::MisspeltField,
             Self::More(kind) => *kind,
         }
     }
 }
 
 /// Checks the write of an ordinary key.
-pub(crate) fn check(change: &Change<'_>, facts: &Facts) -> Vec<TypeFinding> {
+pub(crate) fn check(change: &Change<'_>, facts: &StoreBeforeWrite) -> Vec<TypeFinding> {
     // Of a feature flag, only the variants are checked. The operands of its rule change their types in ordinary edits.
     let scope = if change.is_flag() {
         join_path(&change.name, "variants")
@@ -124,7 +124,7 @@ pub(crate) fn check(change: &Change<'_>, facts: &Facts) -> Vec<TypeFinding> {
                 && !is_compatible(old, field.new)
                 && !allows_float(field)
             {
-                kind_beyond_limit = Some(Kind::ChangedType);
+                kind_beyond_limit = Some(WarningKind::ChangedType);
             }
             return;
         }
@@ -175,7 +175,7 @@ fn is_variable(change: &Change<'_>, field: &Field<'_>, old: &Value) -> bool {
     field.depth == 1 && change.has_variables() && is_scalar(old) && is_scalar(field.new)
 }
 
-fn schemas_of(key: &[u8], facts: &Facts) -> Vec<Json> {
+fn schemas_of(key: &[u8], facts: &StoreBeforeWrite) -> Vec<Json> {
     let bound = facts.schemas.iter().filter(|(pattern, _)| pattern.matches(key));
     bound
         .filter_map(|(_, schema)| serde_json::from_slice(schema).ok())

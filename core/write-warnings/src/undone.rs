@@ -17,7 +17,7 @@ const MAX_FIELDS: usize = 200;
 
 /// An earlier write of a key.
 #[derive(Debug, Clone)]
-pub struct Edit {
+pub struct EarlierEdit {
     /// Its revision.
     pub revision: i64,
     /// Who made it, as people read it.
@@ -30,7 +30,7 @@ pub struct Edit {
 
 /// An edit that the write undoes.
 pub(crate) struct UndoneEdit<'a> {
-    pub edit: &'a Edit,
+    pub edit: &'a EarlierEdit,
     pub undoing: Undoing,
 }
 
@@ -46,7 +46,7 @@ pub(crate) enum Undoing {
 /// Checks a write against the latest `edits` of its key, the newest of which comes first.
 pub(crate) fn check<'a>(
     change: &Change<'_>,
-    edits: &'a [Edit],
+    edits: &'a [EarlierEdit],
     keyring: Option<&Keyring>,
 ) -> Vec<UndoneEdit<'a>> {
     let Some(newest) = edits.first() else {
@@ -98,7 +98,7 @@ pub(crate) fn check<'a>(
 }
 
 /// If the old or the new value is missing or unreadable, there are no fields to compare, and the newest edit decides.
-fn check_whole_key<'a>(change: &Change<'_>, newest: &'a Edit) -> Option<UndoneEdit<'a>> {
+fn check_whole_key<'a>(change: &Change<'_>, newest: &'a EarlierEdit) -> Option<UndoneEdit<'a>> {
     if newest.is_own == Some(true) {
         return None;
     }

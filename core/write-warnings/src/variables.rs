@@ -10,8 +10,8 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::variables::php::{problems, successor};
 use cfgstore_documents::Value;
 
-use crate::change::{Change, Write, members};
-use crate::facts::Facts;
+use crate::change::{Change, PlannedWrite, members};
+use crate::facts::StoreBeforeWrite;
 use crate::warning::shown;
 
 /// A shorter value may occur in other values by chance, and is not taken for a copy.
@@ -118,7 +118,7 @@ fn outdated_copies(change: &Change<'_>) -> Option<VariableFinding> {
 }
 
 /// Returns `/shop/env` for a put of `/shop/env/NAME`, unless the writer means a variable of an environment.
-pub(crate) fn document_above(write: &Write) -> Option<&[u8]> {
+pub(crate) fn document_above(write: &PlannedWrite) -> Option<&[u8]> {
     let (_, name) = Name::of_key(&write.key)?;
     if write.value.is_none() || write.is_variable || name.is_empty() {
         return None;
@@ -127,7 +127,7 @@ pub(crate) fn document_above(write: &Write) -> Option<&[u8]> {
 }
 
 /// Finds a new key `/shop/env/NAME` where the path `/shop/env.NAME` was meant.
-pub(crate) fn beside_document(change: &Change<'_>, facts: &Facts) -> Option<VariableFinding> {
+pub(crate) fn beside_document(change: &Change<'_>, facts: &StoreBeforeWrite) -> Option<VariableFinding> {
     if change.stored.is_some() {
         return None;
     }
@@ -143,7 +143,7 @@ pub(crate) fn beside_document(change: &Change<'_>, facts: &Facts) -> Option<Vari
 }
 
 /// Finds a put of `/shop/env` after `/shop/env/` has become an environment.
-pub(crate) fn superseded(change: &Change<'_>, facts: &Facts) -> Option<VariableFinding> {
+pub(crate) fn superseded(change: &Change<'_>, facts: &StoreBeforeWrite) -> Option<VariableFinding> {
     let environment = successor(&change.write.key)?;
     if change.write.value.is_none() || !facts.is_declared(&environment) {
         return None;

@@ -9,7 +9,7 @@ use serde::Serialize;
 /// What a warning is about. Callers decide by this, and never by the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Kind {
+pub enum WarningKind {
     /// A typed read that accepts the old value refuses the new one.
     ChangedType,
     /// An integer becomes a float, which for a ratio is an ordinary edit.
@@ -72,12 +72,15 @@ pub enum Kind {
     ForgottenEnv,
 }
 
-impl Kind {
+impl WarningKind {
     /// Returns whether `--strict` refuses the write. A new kind must not, because released scripts use that option.
     pub fn is_strict(self) -> bool {
         !matches!(
             self,
-            Kind::LaravelIdentity | Kind::HiddenFromReview | Kind::UnquotedVariable | Kind::ForgottenEnv
+            WarningKind::LaravelIdentity
+                | WarningKind::HiddenFromReview
+                | WarningKind::UnquotedVariable
+                | WarningKind::ForgottenEnv
         )
     }
 }
@@ -87,7 +90,7 @@ impl Kind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
     /// What it is about.
-    pub kind: Kind,
+    pub kind: WarningKind,
     /// The written key, or the first of several.
     pub key: Bytes,
     /// What will happen.
@@ -97,7 +100,7 @@ pub struct Warning {
 }
 
 impl Warning {
-    pub(crate) fn new(kind: Kind, key: &Bytes, cause: impl AsRef<str>) -> Warning {
+    pub(crate) fn new(kind: WarningKind, key: &Bytes, cause: impl AsRef<str>) -> Warning {
         Warning {
             kind,
             key: key.clone(),

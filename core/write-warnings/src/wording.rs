@@ -20,9 +20,9 @@ use crate::secrets::{KeyringCoverage, SecretFinding};
 use crate::siblings::{DataKind, Overlap};
 use crate::timeline::{self, utc};
 use crate::types::{TypeChange, TypeFinding, ValueType};
-use crate::undone::{Edit, Undoing, UndoneEdit};
+use crate::undone::{EarlierEdit, Undoing, UndoneEdit};
 use crate::variables::VariableFinding;
-use crate::warning::{Kind, Warning, shown};
+use crate::warning::{Warning, WarningKind, shown};
 
 /// Replaces a warning that may quote a sealed rule or its users.
 pub const SEALED_RULE: &str = "the sealed rule may not reach the users that you expect";
@@ -56,24 +56,24 @@ impl KeyFinding for SecretFinding {
         let name = &change.name;
         let (kind, cause, hint) = match self {
             Self::HiddenFromReview { variable } => (
-                Kind::HiddenFromReview,
+                WarningKind::HiddenFromReview,
                 format!(
                     "the new value of {variable} is encrypted, so a reviewer cannot see where it would send the application"
                 ),
                 "have it proposed with --plain if it is no secret, or let somebody who may reveal it review it",
             ),
             Self::Deleted => (
-                Kind::DeletedSecret,
+                WarningKind::DeletedSecret,
                 format!("this deletes the secret {name}"),
                 "if applications still read it, bring it back with `cfgctl rollback`",
             ),
             Self::Unsealed => (
-                Kind::Unsealed,
+                WarningKind::Unsealed,
                 format!("this replaces the sealed value of {name} with plaintext"),
                 "`cfgctl keys reseal` seals it again, with a keyring whose patterns cover it",
             ),
             Self::Unverified { key_id } => (
-                Kind::UnverifiedSecret,
+                WarningKind::UnverifiedSecret,
                 format!(
                     "the new value of {name} is sealed with the key {key_id:.64}, and cannot be decrypted if it was \
                      exported from another key, or if that encryption key was dropped"
@@ -86,7 +86,7 @@ impl KeyFinding for SecretFinding {
                     _ => "the value is damaged, or was sealed for another key".to_owned(),
                 };
                 (
-                    Kind::UnreadableSecret,
+                    WarningKind::UnreadableSecret,
                     format!(
                         "the keyring cannot decrypt the new value of {name}, because {why}. Applications will fail to read it"
                     ),
@@ -94,7 +94,7 @@ impl KeyFinding for SecretFinding {
                 )
             }
             Self::InPlaintext { paths, coverage } => (
-                Kind::PlaintextSecret,
+                WarningKind::PlaintextSecret,
                 format!(
                     "this stores likely secrets in plaintext, also in the history: {}",
                     listed(paths)
@@ -102,7 +102,7 @@ impl KeyFinding for SecretFinding {
                 how_to_encrypt(coverage),
             ),
             Self::FinalLineBreak { paths } => (
-                Kind::FinalLineBreak,
+                WarningKind::FinalLineBreak,
                 format!(
                     "a final newline becomes a part of {}",
                     place(change, &listed(paths))
@@ -137,10 +137,10 @@ impl KeyFinding for FlagFinding {
                     format!(": {reason}")
                 };
                 let cause = format!("the new value of {name} is not a valid flag{why}");
-                return change.warning(Kind::InvalidFlag, cause);
+                return change.warning(WarningKind::InvalidFlag, cause);
             }
-            Self::DoubtfulRule(explanation) => (Kind::FlagRule, explanation),
-            Self::ChangedAudience(explanation) => (Kind::FlagAudience, explanation),
+            Self::DoubtfulRule(explanation) => (WarningKind::FlagRule, explanation),
+            Self::ChangedAudience(explanation) => (WarningKind::FlagAudience, explanation),
         };
 
         if change.is_secret {
@@ -168,7 +168,7 @@ impl KeyFinding for ForgottenEnv {
         };
         let undo = how_to_undo(self.undo, &change.name);
         let hint = format!("if you meant a variable, run `{command}`, and {undo}");
-        change.warning(Kind::ForgottenEnv, cause).with_hint(hint)
+        change.warning(WarningKind::ForgottenEnv, cause).with_hint(hint)
     }
 }
 
@@ -199,7 +199,9 @@ impl KeyFinding for LaravelFinding {
                 ),
             ),
         };
-        change.warning(Kind::LaravelIdentity, cause).with_hint(hint)
+        change
+            .warning(WarningKind::LaravelIdentity, cause)
+            .with_hint(hint)
     }
 }
 
@@ -260,7 +262,7 @@ impl KeyFinding for TypeFinding {
             }
             Self::More(kind) => {
                 let verdict = match kind {
-                    Kind::ChangedType => "change their type",
+                    WarningKind::ChangedType => "change their type",
                     _ => "may be mistakes",
                 };
                 warning(format!("more values in {} {verdict}", change.name))
@@ -298,7 +300,7 @@ impl KeyFinding for VariableFinding {
         match self {
             Self::DocumentDeleted => {
                 let cause = format!("if cfgstore.env lists {key}, every PHP request fails without that key");
-                change.warning(Kind::DeletedVariables, cause)
+                change.warning(WarningKind::DeletedVariables, cause)
             }
             Self::Refused {
                 fails_requests,
@@ -310,25 +312,29 @@ impl KeyFinding for VariableFinding {
                     place(change, &listed(paths))
                 );
                 let hint = "to keep JSON as text, store it as a string, as `cfgctl set --text` does, or use `cfgctl env`";
-                change.warning(Kind::SplitVariable, cause).with_hint(hint)
+                change.warning(WarningKind::SplitVariable, cause).with_hint(hint)
             }
             Self::OutdatedCopies { names } => {
                 let place = place(change, &listed(names));
                 let cause = format!("the old value of a changed variable remains in {place}");
                 let hint = "change that too, or move to `cfgctl env`, where ${NAME} follows a variable";
-                change.warning(Kind::OutdatedCopy, cause).with_hint(hint)
+                change.warning(WarningKind::OutdatedCopy, cause).with_hint(hint)
             }
             Self::BesideDocument { document, name } => {
                 let cause = format!("{key} is a key of its own, and not one of the variables in {document}");
                 let hint = format!("for a variable, use `cfgctl set {document}.{name}`");
-                change.warning(Kind::RefusedVariable, cause).with_hint(hint)
+                change
+                    .warning(WarningKind::RefusedVariable, cause)
+                    .with_hint(hint)
             }
             Self::Superseded(environment) => {
                 let cause = format!(
                     "applications that are linked to {environment} do not get their variables from {key}"
                 );
                 let hint = format!("change theirs with `cfgctl env set {environment}`");
-                change.warning(Kind::SupersededDocument, cause).with_hint(hint)
+                change
+                    .warning(WarningKind::SupersededDocument, cause)
+                    .with_hint(hint)
             }
         }
     }
@@ -342,7 +348,7 @@ fn refused_variable(change: &Change<'_>, fails_requests: bool, reason: &str) -> 
     };
     let warning = |why: &str| {
         let cause = format!("if cfgstore.env lists {}, {effect}: {why}", change.name);
-        change.warning(Kind::RefusedVariable, cause)
+        change.warning(WarningKind::RefusedVariable, cause)
     };
     if change.is_secret {
         warning("a new variable is reserved or invalid").with_hint("`sudo cfgctl doctor` names it")
@@ -362,10 +368,10 @@ impl KeyFinding for UndoneEdit<'_> {
                 (format!("overwrites {}", place(change, &listed(paths))), "changed")
             }
         };
-        let Edit { author, revision, .. } = self.edit;
+        let EarlierEdit { author, revision, .. } = self.edit;
         let cause = format!("this {what}, which {author} {verb} in revision {revision}");
         let hint = "`cfgctl apply --base` keeps what did not come from the files";
-        change.warning(Kind::UndoneEdit, cause).with_hint(hint)
+        change.warning(WarningKind::UndoneEdit, cause).with_hint(hint)
     }
 }
 
@@ -374,7 +380,7 @@ pub(crate) fn misplaced_promotion_list(change: &Change<'_>) -> Warning {
     let cause = format!("promotions ignore the list in {key}, because that key is no prefix");
     let hint = format!("store it as {key}/");
     change
-        .warning(Kind::MisplacedPromotionList, cause)
+        .warning(WarningKind::MisplacedPromotionList, cause)
         .with_hint(hint)
 }
 
@@ -383,7 +389,7 @@ pub(crate) fn dropped_leases(keys: &[&Bytes]) -> Option<Warning> {
     let first = keys.first()?;
     let names = listed(keys.iter().map(|key| shown(key)));
     let cause = format!("this makes keys with a lease permanent: {names}");
-    Some(Warning::new(Kind::DroppedLease, first, cause))
+    Some(Warning::new(WarningKind::DroppedLease, first, cause))
 }
 
 pub(crate) fn hidden_path(hidden: &HiddenPath) -> Warning {
@@ -395,7 +401,8 @@ pub(crate) fn hidden_path(hidden: &HiddenPath) -> Warning {
         Clash::WrittenDocumentHasPath => {
             let cause =
                 format!("the key {key} hides the value at {path} in {document} from readers of that path");
-            return Warning::new(Kind::HiddenPath, &hidden.document, cause).with_hint("delete that key");
+            return Warning::new(WarningKind::HiddenPath, &hidden.document, cause)
+                .with_hint("delete that key");
         }
         Clash::DocumentHasPath => "also has",
         Clash::DocumentIsSealed => "is sealed, and may have",
@@ -405,7 +412,8 @@ pub(crate) fn hidden_path(hidden: &HiddenPath) -> Warning {
         "the key {document} {has} a value at {path}. The key {key} hides it from readers of that path, but not of \
          the whole document, and escapes its schema"
     );
-    Warning::new(Kind::HiddenPath, &hidden.key, cause).with_hint("use `cfgctl set` instead of that key")
+    Warning::new(WarningKind::HiddenPath, &hidden.key, cause)
+        .with_hint("use `cfgctl set` instead of that key")
 }
 
 pub(crate) fn scheduled(finding: ScheduleFinding<'_>, keyring: Option<&Keyring>) -> Warning {
@@ -415,13 +423,13 @@ pub(crate) fn scheduled(finding: ScheduleFinding<'_>, keyring: Option<&Keyring>)
                 "this copies {} as change set {change_set} has set it for a while, and the copy has no end",
                 shown(key)
             );
-            Warning::new(Kind::Scheduled, key, cause)
+            Warning::new(WarningKind::Scheduled, key, cause)
         }
         ScheduleFinding::NextStep { key, step, effect } => next_step(key, step, effect),
         ScheduleFinding::ValuesOverTime { timeline, is_made } => {
             let first_label = if is_made { "before" } else { "now" };
             Warning {
-                kind: Kind::ValuesOverTime,
+                kind: WarningKind::ValuesOverTime,
                 cause: timeline::lines(&timeline, None, first_label, keyring, false).join("\n"),
                 key: timeline.key,
                 hint: None,
@@ -433,18 +441,22 @@ pub(crate) fn scheduled(finding: ScheduleFinding<'_>, keyring: Option<&Keyring>)
 fn next_step(key: &Bytes, step: &TimelineStep, effect: StepEffect) -> Warning {
     let (kind, verb, effect) = match effect {
         StepEffect::TurnsFlagOn => (
-            Kind::Scheduled,
+            WarningKind::Scheduled,
             "change",
             "the flag is then on again, unless you unschedule it",
         ),
-        StepEffect::FailsOnSameField => (Kind::Scheduled, "change", "it fails if you change the same field"),
+        StepEffect::FailsOnSameField => (
+            WarningKind::Scheduled,
+            "change",
+            "it fails if you change the same field",
+        ),
         StepEffect::FailsOnAnyWrite => (
-            Kind::BreaksSchedule,
+            WarningKind::BreaksSchedule,
             "change",
             "any write of that key makes it fail",
         ),
         StepEffect::RestoresUneditedFields => (
-            Kind::Scheduled,
+            WarningKind::Scheduled,
             "restore",
             "your value stays if you change the same field",
         ),

@@ -5,7 +5,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use cfgstore_local::flags::{Code, Fault, Outcome};
+use cfgstore_local::flags::{Fault, FaultCode, FlagOutcome};
 use ext_php_rs::args::Arg;
 use ext_php_rs::builders::FunctionBuilder;
 use ext_php_rs::ffi;
@@ -34,7 +34,7 @@ data_class! {
 }
 
 impl FlagDetails {
-    fn new(value: Shared, outcome: &Outcome) -> FlagDetails {
+    fn new(value: Shared, outcome: &FlagOutcome) -> FlagDetails {
         FlagDetails {
             value,
             variant: outcome.variant.map(|variant| variant.name.clone()),
@@ -148,13 +148,13 @@ extern "C" fn read<O: Origin, const HAS_DETAILS: bool>(frame: &mut ExecuteData, 
             };
             Ok(FlagDetails::new(
                 Shared::copy_of(default),
-                &Fault::new(Code::General, message).into(),
+                &Fault::new(FaultCode::General, message).into(),
             ))
         })?;
 
         if details
             .error
-            .is_some_and(|error| error != Code::FlagNotFound.name())
+            .is_some_and(|error| error != FaultCode::FlagNotFound.name())
         {
             stats::count_flag_error();
         }

@@ -1,8 +1,8 @@
 //! Builds [immutable PHP values](../../c/value.c) in one block of memory.
 //!
 //! PHP counts no references to an immutable string or array, so such a value can outlive a request, and processes can
-//! share it. A [`Plan`] first lists the parts of a value and adds up their size. The caller then chooses the memory, and
-//! [`Plan::place`] fills it.
+//! share it. A [`ValueLayout`] first lists the parts of a value and adds up their size. The caller then chooses the memory, and
+//! [`ValueLayout::place`] fills it.
 
 use std::fmt;
 use std::hash::BuildHasher;
@@ -33,7 +33,7 @@ enum Part {
 }
 
 /// A value that is ready to be placed.
-pub struct Plan {
+pub struct ValueLayout {
     parts: Vec<Part>,
     text: Vec<u8>,
     /// Where each recent string is in `text`, by its hash.
@@ -42,9 +42,9 @@ pub struct Plan {
     size_bytes: usize,
 }
 
-impl Plan {
-    fn new(is_utf8: bool) -> Plan {
-        Plan {
+impl ValueLayout {
+    fn new(is_utf8: bool) -> ValueLayout {
+        ValueLayout {
             parts: Vec::new(),
             text: Vec::new(),
             recent: [const { None }; RECENT_STRINGS],
@@ -56,9 +56,9 @@ impl Plan {
     /// Plans what `json_decode($bytes, true)` returns, without the engine's allocation for each string and table.
     ///
     /// Returns `None` for invalid JSON, and for the little that PHP reads differently, such as `TRUE`, `-0` and deep nesting.
-    pub fn of_json(bytes: &[u8]) -> Option<Plan> {
+    pub fn of_json(bytes: &[u8]) -> Option<ValueLayout> {
         let mut reader = serde_json::Deserializer::from_str(str::from_utf8(bytes).ok()?);
-        let mut plan = Plan::new(true);
+        let mut plan = ValueLayout::new(true);
         // Growing these vectors step by step would copy and fault in much more memory.
         plan.parts.reserve(bytes.len() / 6);
         plan.text.reserve(bytes.len());
@@ -67,8 +67,8 @@ impl Plan {
     }
 
     /// Plans a copy of plain data. The copy points to the parts that are immutable already, so they must outlive it.
-    pub fn of_value(value: &Zval) -> Plan {
-        let mut plan = Plan::new(false);
+    pub fn of_value(value: &Zval) -> ValueLayout {
+        let mut plan = ValueLayout::new(false);
         plan.add_value(value);
         plan
     }
@@ -80,7 +80,7 @@ impl Plan {
     /// Builds the value.
     ///
     /// # Safety
-    /// `memory` must have [`Plan::size_bytes`] writable bytes, aligned to 8, for as long as the result is used.
+    /// `memory` must have [`ValueLayout::size_bytes`] writable bytes, aligned to 8, for as long as the result is used.
     pub unsafe fn place(&self, memory: *mut u8) -> Zval {
         let mut placer = Placer {
             parts: self.parts.iter(),
@@ -121,7 +121,7 @@ impl Plan {
     fn add_table<E>(
         &mut self,
         is_list: bool,
-        mut add_element: impl FnMut(&mut Plan) -> Result<bool, E>,
+        mut add_element: impl FnMut(&mut ValueLayout) -> Result<bool, E>,
     ) -> Result<(), E> {
         // The number of elements is known only at the end, so an empty array holds the place until then.
         let position = self.parts.len();
@@ -166,7 +166,7 @@ impl Plan {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for &mut Plan {
+impl<'de> DeserializeSeed<'de> for &mut ValueLayout {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<(), D::Error> {
@@ -174,7 +174,7 @@ impl<'de> DeserializeSeed<'de> for &mut Plan {
     }
 }
 
-impl<'de> Visitor<'de> for &mut Plan {
+impl<'de> Visitor<'de> for &mut ValueLayout {
     type Value = ();
 
     fn expecting(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
@@ -243,7 +243,7 @@ impl Placer<'_> {
     }
 
     /// # Safety
-    /// See [`Plan::place`].
+    /// See [`ValueLayout::place`].
     #[inline(always)]
     unsafe fn place_next(&mut self, value: &mut Zval) {
         match *self.parts.next().expect("a table has all its elements") {
@@ -266,7 +266,7 @@ impl Placer<'_> {
     }
 
     /// # Safety
-    /// See [`Plan::place`].
+    /// See [`ValueLayout::place`].
     unsafe fn place_table(&mut self, value: &mut Zval, elements: u32, is_list: bool) {
         let table = self.take(sys::cfg_table_size(elements, is_list));
         let [mut key, mut element] = [const { zval::simple(ffi::IS_UNDEF) }; 2];

@@ -15,7 +15,7 @@ use ext_php_rs::ffi;
 use ext_php_rs::types::ZendHashTable;
 use foldhash::fast::RandomState;
 
-use crate::engine::immutable::Plan;
+use crate::engine::immutable::ValueLayout;
 use crate::engine::protect;
 use crate::failure::{Failure, Result};
 use crate::module::globals;
@@ -128,7 +128,7 @@ impl Converted {
 pub fn value_of(texts: &impl serde::Serialize) -> Result<Value> {
     let plan = serde_json::to_vec(texts)
         .ok()
-        .and_then(|json| Plan::of_json(&json))
+        .and_then(|json| ValueLayout::of_json(&json))
         .ok_or_else(|| Failure::internal("the variables are not JSON"))?;
     Ok(Value::of_plan(&plan))
 }

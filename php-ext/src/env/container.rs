@@ -7,7 +7,7 @@
 use std::fs;
 
 use cfgstore_link_usage::container::{Notes, announce_from_php};
-use cfgstore_link_usage::notes::Fact;
+use cfgstore_link_usage::notes::ContainerFact;
 use cfgstore_os::lineage;
 
 use super::expanded;
@@ -50,7 +50,7 @@ pub fn startup() {
     // Only news is written, so that an ordinary start waits for no lock.
     let mut news = Vec::new();
     if notes.was_last_php_a_server() != Some(is_server) {
-        news.push(Fact::PhpStarted { is_server });
+        news.push(ContainerFact::PhpStarted { is_server });
     }
 
     // Below `cfgctl env run --watch` nothing stays old, because that starts its program again with new values.
@@ -58,7 +58,7 @@ pub fn startup() {
         super::user_ini::startup();
         let names = expanded::names().into_iter().take(MAX_NAMES);
         for name in names.filter(|name| !notes.expanded().any(|known| known == name)) {
-            news.push(Fact::Expanded { name });
+            news.push(ContainerFact::Expanded { name });
         }
     }
 

@@ -15,8 +15,8 @@ use std::sync::atomic::Ordering;
 
 use cfgstore_client::Error;
 use cfgstore_client::environment::Name;
-use cfgstore_link_fallback::SavedCopy;
-use cfgstore_link_usage::{Tag, Values};
+use cfgstore_link_fallback::SavedEnvironment;
+use cfgstore_link_usage::{Tag, ValuesId};
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::frameworks::laravel::CONFIG_CACHE_VARIABLE;
 use cfgstore_links::process::{PARENT_LINK, TOOL_SITE};
@@ -71,7 +71,7 @@ pub struct Variant {
     /// A number that changes with the stored values and with the host's overrides.
     pub digest: u64,
     /// What a process with these variables records for `cfgctl env status`.
-    pub recorded: Values,
+    pub recorded: ValuesId,
     /// Whether the variables come from the host's saved copy.
     pub is_saved: bool,
     /// The variables as an immutable PHP array.
@@ -126,7 +126,7 @@ impl StoredVersion {
         })
     }
 
-    fn of_saved(saved: &SavedCopy) -> StoredVersion {
+    fn of_saved(saved: &SavedEnvironment) -> StoredVersion {
         StoredVersion {
             mirror_id: 0,
             withdrawal: 0,
@@ -261,7 +261,12 @@ impl CachedEnvironment {
 
     /// Returns the variables from the host's saved copy. That has no canaries, and so only one variant.
     #[cold]
-    fn of_saved(&self, saved: &Rc<SavedCopy>, link: &Link, purpose: &Purpose<'_>) -> Result<Rc<Variant>> {
+    fn of_saved(
+        &self,
+        saved: &Rc<SavedEnvironment>,
+        link: &Link,
+        purpose: &Purpose<'_>,
+    ) -> Result<Rc<Variant>> {
         if let Some(only) = self.variants.borrow().front() {
             return Ok(only.clone());
         }
@@ -308,7 +313,7 @@ impl CachedEnvironment {
             view: Cell::default(),
             version,
             digest: version.digest ^ overrides.digest(),
-            recorded: Values {
+            recorded: ValuesId {
                 tag: Tag::of(&self.name),
                 fingerprint,
             },

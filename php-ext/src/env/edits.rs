@@ -43,7 +43,7 @@ static FOPEN: Original<Handler> = Original::new();
 #[derive(Default)]
 pub struct Edits(RefCell<Vec<(PathBuf, Lines)>>);
 
-type Lines = std::collections::BTreeMap<String, dotenv::Line>;
+type Lines = std::collections::BTreeMap<String, dotenv::DotenvLine>;
 
 /// Installs the wrappers.
 ///

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 
 use cfgstore_links::frameworks::test_runners;
 use cfgstore_links::process::own_ancestors;
-use cfgstore_links::{Command, Decision, Facts, Links, Process, Program, Request, SWITCH, decide};
+use cfgstore_links::{Command, Decision, Links, Process, Program, ProgramFacts, Request, SWITCH, decide};
 
 use super::sys;
 use crate::engine::sapi_name;
@@ -51,8 +51,8 @@ pub fn is_in_test_run() -> bool {
 
 /// Returns the facts about a program. `has_documents` is always false, because a request with `cfgstore.env` never asks
 /// for a decision.
-pub fn of<'a>(program: Program<'a>, links: &'a Links) -> Facts<'a> {
-    Facts {
+pub fn of<'a>(program: Program<'a>, links: &'a Links) -> ProgramFacts<'a> {
+    ProgramFacts {
         program,
         process: &AT_START,
         ancestors: &own_ancestors,

@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use cfgstore_client::environment::Name;
-use cfgstore_link_fallback::{SavedCopy, SealedOverrides};
+use cfgstore_link_fallback::{SavedEnvironment, SealedOverrides};
 use cfgstore_links::file::CHECK_EVERY_MS;
 use cfgstore_links::log_line;
 use cfgstore_local::is_outage;
@@ -22,7 +22,7 @@ use crate::read::{Store, now_ms};
 pub struct HostFiles {
     next_check_ms: Cell<u64>,
     /// It is `None` while the mirror serves the environment.
-    pub saved: RefCell<Option<Rc<SavedCopy>>>,
+    pub saved: RefCell<Option<Rc<SavedEnvironment>>>,
     pub overrides: RefCell<SealedOverrides>,
 }
 
@@ -52,7 +52,7 @@ impl HostFiles {
     }
 
     /// Returns the saved copy if requests must use it instead of the mirror.
-    fn needed_copy(&self, store: &Store, name: &Name) -> Result<Option<SavedCopy>> {
+    fn needed_copy(&self, store: &Store, name: &Name) -> Result<Option<SavedEnvironment>> {
         if refuses_stale() {
             return Ok(None);
         }
@@ -100,7 +100,7 @@ impl HostFiles {
     }
 
     /// Serves a saved copy from now on, or the mirror for `None`. Returns whether that is a change.
-    fn switch_to(&self, saved: Option<SavedCopy>, store: &Store, name: &Name) -> Result<bool> {
+    fn switch_to(&self, saved: Option<SavedEnvironment>, store: &Store, name: &Name) -> Result<bool> {
         if let Some(copy) = &saved {
             let mut cause = format!(
                 "using this host's saved copy of {name}, of revision {}",

@@ -12,7 +12,8 @@ use cfgstore_client::container;
 use cfgstore_links::frameworks::{self, laravel, symfony};
 use cfgstore_links::process::TOOL_SITE;
 use cfgstore_links::{
-    Command, Decision, NO_CHILDREN, Outcome, Place, Program, Reason, SWITCH, decide, dotenv, log_line, mark,
+    Command, Decision, LinkOutcome, NO_CHILDREN, Place, Program, Reason, SWITCH, decide, dotenv, log_line,
+    mark,
 };
 use ext_php_rs::types::ZendHashTable;
 
@@ -30,7 +31,7 @@ impl Environment {
         }
         let script = facts::script();
         let decision = facts::decide_for_request(script, &self.links.known.borrow());
-        if decision.place.is_some() || decision.outcome() == Outcome::Stopped {
+        if decision.place.is_some() || decision.outcome() == LinkOutcome::Stopped {
             self.follow(decision);
         }
     }
@@ -46,7 +47,7 @@ impl Environment {
 
     /// Keeps a decision for the rest of the request. The first script that is compiled then applies it.
     pub(super) fn follow(&self, decision: Decision) {
-        if decision.outcome() != Outcome::Untouched || decision.reason.is_logged() {
+        if decision.outcome() != LinkOutcome::Untouched || decision.reason.is_logged() {
             self.is_pending.set(true);
             hooks::install();
         }
@@ -158,8 +159,8 @@ impl Environment {
             left_out::log_hourly(&[decision.log_line()])?;
         }
         match decision.outcome() {
-            Outcome::Stopped => left_out::stop(decision.log_line()).map(|()| ptr::null_mut()),
-            Outcome::Withheld => {
+            LinkOutcome::Stopped => left_out::stop(decision.log_line()).map(|()| ptr::null_mut()),
+            LinkOutcome::Withheld => {
                 // Laravel's cache on disk may hold the real values, so the script is sent to another path.
                 let mut variables =
                     BTreeMap::from([(laravel::CONFIG_CACHE_VARIABLE.into(), config_cache::PATH.into())]);
@@ -168,7 +169,7 @@ impl Environment {
                 variables.extend(env::var(SWITCH).map(|value| (SWITCH.into(), value)));
                 cache::array_of(&cache::value_of(&variables)?)
             }
-            Outcome::Untouched | Outcome::Variables => Ok(ptr::null_mut()),
+            LinkOutcome::Untouched | LinkOutcome::Variables => Ok(ptr::null_mut()),
         }
     }
 }

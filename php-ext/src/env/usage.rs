@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::sync::Once;
 
-use cfgstore_link_usage::{Fingerprint, Record, Values, kept_cache};
+use cfgstore_link_usage::{Fingerprint, Record, ValuesId, kept_cache};
 use cfgstore_links::deployment::is_same;
 use cfgstore_links::frameworks::{self, laravel};
 use cfgstore_links::{Command, KEEP_CONFIG_CACHE, Place, Role};
@@ -79,7 +79,7 @@ impl Usage {
 
     /// Records the values of a command, and returns its role.
     #[cold]
-    pub fn begin_command(&self, place: &Place, command: &Command, values: Values) -> Result<Role> {
+    pub fn begin_command(&self, place: &Place, command: &Command, values: ValuesId) -> Result<Role> {
         let plain_role = Role::of(command, &AT_START);
         let effective = values_in_effect(place, values);
 
@@ -126,7 +126,7 @@ impl Usage {
     /// Records that a command has no values, because it asks for another `APP_ENV`. Without a record, it would look
     /// like a command from before the link.
     #[cold]
-    pub fn decline(&self, values: Values) -> Result {
+    pub fn decline(&self, values: ValuesId) -> Result {
         self.keep_record(
             &globals().registry.default_scope()?.store,
             values.with(Fingerprint::NONE),
@@ -137,7 +137,7 @@ impl Usage {
 
     /// Keeps a record of these values until the request or command ends.
     #[cold]
-    fn keep_record(&self, store: &Rc<Store>, values: Values, role: Role) {
+    fn keep_record(&self, store: &Rc<Store>, values: ValuesId, role: Role) {
         let record = Record::new(&store.source().socket_dir(), values, role);
         // An older server has no file for records. The slot serves instead, which the server reads after its upgrade.
         if record.is_err() {
@@ -207,7 +207,7 @@ fn kept_cache_of(place: &Place) -> Option<PathBuf> {
 }
 
 /// Says that the kept cache has these values now, if it is the file that this process has written.
-pub fn note_if_kept_cache(place: &Place, written: &Path, values: Values) {
+pub fn note_if_kept_cache(place: &Place, written: &Path, values: ValuesId) {
     if let Some(cache) = kept_cache_of(place)
         && is_same(&cache, written)
         && let Ok(Some(version)) = kept_cache::version(&cache)
@@ -219,7 +219,7 @@ pub fn note_if_kept_cache(place: &Place, written: &Path, values: Values) {
 
 /// Returns the values with which the application really runs. A cache that its link keeps outranks the variables.
 #[cold]
-fn values_in_effect(place: &Place, values: Values) -> Values {
+fn values_in_effect(place: &Place, values: ValuesId) -> ValuesId {
     let cached = kept_cache_of(place).and_then(|cache| kept_cache::values(&cache).ok()?);
     cached.map_or(values, |fingerprint| values.with(fingerprint))
 }

@@ -10,7 +10,7 @@ use std::{env, slice};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_link_usage::container::announce_from_php;
-use cfgstore_link_usage::notes::Fact;
+use cfgstore_link_usage::notes::ContainerFact;
 use ext_php_rs::alloc::estrdup;
 
 use super::facts::AT_START;
@@ -71,7 +71,9 @@ fn expand(name: &[u8]) -> Option<&'static CStr> {
     let (&name, value) = remember_given().get_key_value(str::from_utf8(name).ok()?)?;
 
     let mut announced = ANNOUNCED.lock().ignore_poison();
-    if !announced.contains(&name) && announce_from_php(vec![Fact::Expanded { name: name.into() }]).is_ok() {
+    if !announced.contains(&name)
+        && announce_from_php(vec![ContainerFact::Expanded { name: name.into() }]).is_ok()
+    {
         announced.push(name);
     }
     Some(value)

@@ -28,7 +28,7 @@ const MIN_PAUSE_MS: u64 = 1_000;
 /// The pause grows with the number of values, so that sweeps take a small and constant share of the time.
 const ITEMS_PER_PAUSE_MS: u64 = 10;
 /// Beyond both limits, a sweep also drops what was not read since the one before.
-const MAX_IDLE: Load = Load {
+const MAX_IDLE: CacheLoad = CacheLoad {
     items: 1024,
     bytes: 32 << 20,
 };
@@ -103,7 +103,7 @@ impl Drop for Kept {
 
 /// An amount of cached things, and the memory of their content.
 #[derive(Clone, Copy, Default)]
-pub struct Load {
+pub struct CacheLoad {
     pub items: usize,
     pub bytes: usize,
 }
@@ -186,15 +186,15 @@ impl Cache {
         let mut load = self.retain(|decoded| decoded.is_stored(snapshot));
         registry.each_scope_of(store, |scope| scope.prune(0, &mut load));
         if load.items > MAX_IDLE.items && load.bytes + load.items * ITEM_BYTES > MAX_IDLE.bytes {
-            registry.each_scope_of(store, |scope| scope.prune(last_view, &mut Load::default()));
+            registry.each_scope_of(store, |scope| scope.prune(last_view, &mut CacheLoad::default()));
             self.drop_unused();
         }
         load.items
     }
 
     /// Keeps the values that `keep` accepts, and returns their load.
-    fn retain(&self, keep: impl Fn(&Rc<Decoded>) -> bool) -> Load {
-        let mut load = Load::default();
+    fn retain(&self, keep: impl Fn(&Rc<Decoded>) -> bool) -> CacheLoad {
+        let mut load = CacheLoad::default();
         self.values.borrow_mut().retain(|_, versions| {
             versions.retain(|kept| keep(&kept.0));
             load.items += versions.len();

@@ -3,7 +3,7 @@
 //! A [`CompiledFlag`] keeps each of a flag's possible results (its variants) as a ready PHP value. [`Attribute`] lets the
 //! flag's rules read the context that the script has passed, without converting it first.
 
-use cfgstore_local::flags::{Context, Fault, Flag, Kind, MAX_CONTEXT_BYTES, Outcome, Shape};
+use cfgstore_local::flags::{Context, Fault, Flag, FlagOutcome, MAX_CONTEXT_BYTES, Shape, VariantKind};
 use ext_php_rs::ffi;
 use ext_php_rs::types::Zval;
 
@@ -60,7 +60,7 @@ impl CompiledFlag {
         default: &Zval,
         context: &'a Zval,
         string_of: impl Fn(&Zval) -> Option<&'a [u8]> + Copy,
-    ) -> Outcome<'_> {
+    ) -> FlagOutcome<'_> {
         match &self.flag {
             Ok(flag) => flag.evaluate(
                 kind(default),
@@ -76,12 +76,12 @@ impl CompiledFlag {
 
     /// Writes the value of one of its outcomes into `result`, without releasing the old content.
     #[inline]
-    pub fn deliver(&self, outcome: &Outcome, default: &Zval, result: &mut Zval) {
+    pub fn deliver(&self, outcome: &FlagOutcome, default: &Zval, result: &mut Zval) {
         let value = outcome
             .variant
             .map_or(default, |variant| &self.variants[variant.index].zval);
         zval::copy(result, value);
-        if let (Kind::Float, Some(integer)) = (kind(default), value.long()) {
+        if let (VariantKind::Float, Some(integer)) = (kind(default), value.long()) {
             result.value.dval = integer as f64;
             result.u1.type_info = ffi::IS_DOUBLE;
         }
@@ -89,14 +89,14 @@ impl CompiledFlag {
 }
 
 #[inline(always)]
-fn kind(value: &Zval) -> Kind {
+fn kind(value: &Zval) -> VariantKind {
     match zval::type_of(value) {
-        ffi::IS_FALSE | ffi::IS_TRUE => Kind::Bool,
-        ffi::IS_NULL => Kind::Null,
-        ffi::IS_LONG => Kind::Int,
-        ffi::IS_DOUBLE => Kind::Float,
-        ffi::IS_STRING => Kind::Text,
-        _ => Kind::Structure,
+        ffi::IS_FALSE | ffi::IS_TRUE => VariantKind::Bool,
+        ffi::IS_NULL => VariantKind::Null,
+        ffi::IS_LONG => VariantKind::Int,
+        ffi::IS_DOUBLE => VariantKind::Float,
+        ffi::IS_STRING => VariantKind::Text,
+        _ => VariantKind::Structure,
     }
 }
 

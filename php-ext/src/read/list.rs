@@ -19,7 +19,7 @@ use ext_php_rs::types::{ZendHashTable, Zval};
 use foldhash::fast::FixedState;
 
 use super::Reader;
-use super::cache::{Decoded, Load};
+use super::cache::{CacheLoad, Decoded};
 use super::reader::ViewContent;
 use super::scope::denied;
 use super::value::Value;
@@ -61,7 +61,7 @@ pub struct Listing {
 
 impl Listing {
     /// See [`Scope::prune`](super::Scope::prune).
-    pub(super) fn stays(&self, oldest_view: u64, load: &mut Load) -> bool {
+    pub(super) fn stays(&self, oldest_view: u64, load: &mut CacheLoad) -> bool {
         let stays = self.view >= oldest_view && !self.values.iter().any(|value| value.is_dropped());
         if stays {
             load.items += self.values.len();

@@ -21,7 +21,7 @@ use zeroize::Zeroizing;
 use super::cache::{Decoded, ValueSource, is_stored};
 use super::lottery::Choice;
 use super::scope::{check_key, denied, describe};
-use super::segment::{MIN_TEXT_BYTES, Place};
+use super::segment::{MIN_TEXT_BYTES, SharedPlace};
 use super::slots::{Slot, Slots};
 use super::store::NO_VIEW;
 use super::value::Value;
@@ -376,7 +376,7 @@ impl Reader {
             None => {
                 let version = Version::new(snapshot, entries);
                 let place = if is_shareable(entries) {
-                    Place::of(&version.name(snapshot, entries))
+                    SharedPlace::of(&version.name(snapshot, entries))
                 } else {
                     None
                 };
@@ -401,7 +401,13 @@ impl Reader {
         Ok(decoded)
     }
 
-    fn decode(&self, key: &[u8], entries: &[Entry], place: Option<Place>, is_kept: bool) -> Result<Value> {
+    fn decode(
+        &self,
+        key: &[u8],
+        entries: &[Entry],
+        place: Option<SharedPlace>,
+        is_kept: bool,
+    ) -> Result<Value> {
         self.scope.store.stats.count_decode();
         if let [entry] = entries {
             return self.with_plaintext(entry, |bytes| {

@@ -10,7 +10,7 @@ use cfgstore_local::releases::OnHost;
 use ext_php_rs::types::ZendStr;
 
 use super::Store;
-use super::cache::Load;
+use super::cache::CacheLoad;
 use super::list::Listing;
 use super::slots::{Slot, Slots};
 use super::value::Value;
@@ -126,7 +126,7 @@ impl Scope {
 
     /// Lets go of the values that the cache has dropped, and of those that were last read before a view. Adds the
     /// rest to `load`.
-    pub(super) fn prune(&self, oldest_view: u64, load: &mut Load) {
+    pub(super) fn prune(&self, oldest_view: u64, load: &mut CacheLoad) {
         self.slots.borrow_mut().prune(oldest_view);
         load.items += self.slots.borrow().len();
         (self.listings.borrow_mut()).retain(|listing| listing.stays(oldest_view, load));

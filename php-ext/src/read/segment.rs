@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64};
 use ext_php_rs::types::Zval;
 
 use super::now_ns;
-use crate::engine::immutable::Plan;
+use crate::engine::immutable::ValueLayout;
 
 /// A smaller text is not worth a segment.
 pub const MIN_TEXT_BYTES: usize = 8 << 10;
@@ -86,7 +86,7 @@ impl Drop for Segment {
 }
 
 /// Where the value with a name is shared.
-pub struct Place {
+pub struct SharedPlace {
     table: &'static [AtomicU64],
     hint: &'static AtomicU64,
     tag: u64,
@@ -96,9 +96,9 @@ pub struct Place {
     label: Vec<u8>,
 }
 
-impl Place {
+impl SharedPlace {
     /// `name` must identify the value, and the rights with which it was read. Returns `None` if it cannot be shared.
-    pub fn of(name: &[u8]) -> Option<Place> {
+    pub fn of(name: &[u8]) -> Option<SharedPlace> {
         let startup = STARTUP.load(Relaxed);
         if startup == 0 || MASTER.load(Relaxed) == std::process::id() {
             return None;
@@ -118,7 +118,7 @@ impl Place {
             hint == 0 || status(id_in(hint)).is_none()
         };
         let hint = group.iter().find(is_own).or_else(|| group.iter().find(is_free))?;
-        Some(Place {
+        Some(SharedPlace {
             table,
             hint,
             tag,
@@ -167,7 +167,7 @@ impl Place {
     }
 
     /// Builds the value for all workers.
-    pub fn publish(&mut self, plan: &Plan) -> Option<(Zval, Rc<Segment>)> {
+    pub fn publish(&mut self, plan: &ValueLayout) -> Option<(Zval, Rc<Segment>)> {
         let value_at = (LABEL_AT + size_of::<usize>() + self.label.len()).next_multiple_of(8);
         let (hint, segment) = self.create(value_at + plan.size_bytes())?;
         let start = segment.start;

@@ -12,9 +12,9 @@ use std::rc::Rc;
 
 use ext_php_rs::types::Zval;
 
-use super::segment::{Place, Segment};
+use super::segment::{Segment, SharedPlace};
 use super::{CompiledFlag, now_ms};
-use crate::engine::immutable::Plan;
+use crate::engine::immutable::ValueLayout;
 use crate::engine::zval::{self, Shared};
 use crate::engine::{json, protect, sys};
 use crate::failure::{Failure, Result};
@@ -79,7 +79,7 @@ impl Value {
     }
 
     /// Builds an immutable value, whatever `cfgstore.value_mode` says.
-    pub fn of_plan(plan: &Plan) -> Value {
+    pub fn of_plan(plan: &ValueLayout) -> Value {
         let mut words = Box::<[u64]>::new_uninit_slice(plan.size_bytes().div_ceil(8));
         // SAFETY: the block has the size, and is retired only when the value is dropped.
         let zval = unsafe { plan.place(words.as_mut_ptr().cast()) };
@@ -94,13 +94,13 @@ impl Value {
     /// Keeps an array of other values, which must outlive the result.
     pub fn of_array(array: &Zval, outlives_request: bool) -> Value {
         if may_be_immutable(outlives_request) {
-            return Value::of_plan(&Plan::of_value(array));
+            return Value::of_plan(&ValueLayout::of_value(array));
         }
         Value::new(Shared::copy_of(array), None, 0)
     }
 
     /// Decodes JSON, or keeps other bytes as a string. With a `place`, other workers may use the same copy.
-    pub fn decode(bytes: &[u8], outlives_request: bool, mut place: Option<Place>) -> Result<Value> {
+    pub fn decode(bytes: &[u8], outlives_request: bool, mut place: Option<SharedPlace>) -> Result<Value> {
         let decode = || {
             Result::Ok(Shared::new(
                 protect(|| json::decode(bytes))?.ok_or(Failure::Pending)?,
@@ -112,13 +112,13 @@ impl Value {
             let size_bytes = sys::zend_memory_usage(false).saturating_sub(used_bytes);
             return Ok(Value::new(zval, None, size_bytes));
         }
-        if let Some(shared) = place.as_mut().and_then(Place::find) {
+        if let Some(shared) = place.as_mut().and_then(SharedPlace::find) {
             return Ok(Value::of_segment(shared));
         }
-        let plan = match Plan::of_json(bytes) {
+        let plan = match ValueLayout::of_json(bytes) {
             Some(plan) => plan,
             // The only immutable parts that the engine's decoder uses are those that the master process has made.
-            None => Plan::of_value(&*decode()?),
+            None => ValueLayout::of_value(&*decode()?),
         };
         let shared = place.and_then(|mut place| place.publish(&plan));
         Ok(shared.map_or_else(|| Value::of_plan(&plan), Value::of_segment))

@@ -17,11 +17,11 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use cfgstore_backup::{Backup, Overview, default_dir, list, open_file};
-use cfgstore_backup::{Jump, Restore, first_member, own_master_keys, read_recovery_key};
+use cfgstore_backup::{Restore, RevisionJump, first_member, own_master_keys, read_recovery_key};
 use cfgstore_client::{Address, Client, cause, container, host::HostPaths};
 
 use cfgstore_join::HOST_USER_PREFIX;
-use cfgstore_link_fallback::Folder;
+use cfgstore_link_fallback::SavedFolder;
 use cfgstore_os::Machine;
 use cfgstore_os::data_dir::{self, Replace, Stage};
 use cfgstore_replica::MemberConfig;
@@ -170,7 +170,7 @@ fn reverted_variables(present: &Overview, backup: &State) -> Vec<String> {
 /// Adds the environments that only this host's saved copies have. If the store is down or lost, only those copies know
 /// what the sites run on.
 fn add_saved_copies(present: &mut Overview) {
-    for folder in Folder::all(&HostPaths::new(&present.data_dir)) {
+    for folder in SavedFolder::all(&HostPaths::new(&present.data_dir)) {
         for name in folder.environments() {
             if !present.environments.contains(&name.to_string())
                 && let Ok(Some(copy)) = folder.read(&name)
@@ -234,7 +234,10 @@ async fn restore(
     let auth = loaded.store.state().auth().clone();
     let cluster_id = loaded.source.cluster_id;
     let mut restored = Restore::new(loaded, recovery_key, own_master_keys(&present.data_dir))?;
-    restored.write(Jump::Beyond(present.revision), &MemberConfig::new(&staged))?;
+    restored.write(
+        RevisionJump::Beyond(present.revision),
+        &MemberConfig::new(&staged),
+    )?;
     let revision = restored.loaded.store.revision();
 
     // If the result is a cluster, this host becomes its first member.
@@ -309,7 +312,7 @@ fn warn_of_effects(
         }
         warn_of_lost_links(restored, output);
     }
-    if let Ok(first_member) = cfgstore_join::Folder::of_host(staged).node() {
+    if let Ok(first_member) = cfgstore_join::IdentityFolder::of_host(staged).node() {
         warn_of_unheard(restored, &first_member, output);
     }
 }

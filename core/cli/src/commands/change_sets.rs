@@ -108,7 +108,7 @@ pub async fn run(
             strict,
         } => {
             // An amendment is meant to change the keys of a running change set, so that deserves no warning.
-            let check = check::Check {
+            let check = check::WriteCheck {
                 is_amendment: true,
                 ..proposal::check(client, &client.change_set(with).await?, strict)
             };

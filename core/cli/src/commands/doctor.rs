@@ -25,7 +25,7 @@ use cfgstore_client::Options;
 use cfgstore_site::access::{Launcher, thread_with_result};
 use cfgstore_site::link::mark_other_pools;
 use cfgstore_site::php::probe::{ask_all, launcher};
-use cfgstore_site::php::{HostPhp, Program, Scope};
+use cfgstore_site::php::{HostPhp, PhpScope, StoreProgram};
 
 use crate::arguments::{Connection, DoctorCommand};
 use crate::failure::Failure;
@@ -86,7 +86,7 @@ fn examine(connection: &Connection, options: Option<Result<Options, String>>) ->
 /// Finds the host's PHP programs, and adds Python to them if it has the module. It also reports their versions.
 fn find_programs(timeout: Duration, report: &mut Report) -> HostPhp {
     let launcher = Launcher::new(timeout);
-    let everything = Scope {
+    let everything = PhpScope {
         command_line: true,
         servers: true,
     };
@@ -123,12 +123,12 @@ fn start_own_probe(
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| format!("cannot be started: {error}"))?;
-        Ok(runtime.block_on(probe::examine(Program::cfgctl(), &connection, options, true)))
+        Ok(runtime.block_on(probe::examine(StoreProgram::cfgctl(), &connection, options, true)))
     });
     (receiver, report)
 }
 
-fn run_probes(programs: &[Program], timeout: Duration) -> Vec<Report> {
+fn run_probes(programs: &[StoreProgram], timeout: Duration) -> Vec<Report> {
     let mut reports = Vec::new();
     for (program, answer) in programs.iter().zip(ask_all(programs, timeout)) {
         let mut report = answer.unwrap_or_else(|why| failed_probe(&program.name, &why.to_string()));

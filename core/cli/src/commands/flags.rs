@@ -12,7 +12,7 @@ use std::process::ExitCode;
 
 use cfgstore_client::{Client, KeyValue, ProtectionRule, Range, cause};
 use cfgstore_common::printable;
-use cfgstore_flags::{FOLDER, Flag, Invalid, Reason, parse_context, set_attribute, summary, typed_value};
+use cfgstore_flags::{FOLDER, Flag, InvalidFlag, Reason, parse_context, set_attribute, summary, typed_value};
 use serde_json::{Value, json};
 
 use crate::arguments::FlagCommand;
@@ -120,7 +120,7 @@ fn masked(warning: String, is_secret: bool) -> String {
 }
 
 /// Says why a flag is invalid. For a sealed flag it gives neither the place nor the cause, which may quote the definition.
-fn problem(invalid: &Invalid, is_secret: bool) -> String {
+fn problem(invalid: &InvalidFlag, is_secret: bool) -> String {
     if is_secret {
         "the flag or its change is invalid; the details are hidden, because the flag is sealed".to_owned()
     } else {
@@ -128,7 +128,7 @@ fn problem(invalid: &Invalid, is_secret: bool) -> String {
     }
 }
 
-fn refusal(key: &str, invalid: &Invalid, is_secret: bool) -> Failure {
+fn refusal(key: &str, invalid: &InvalidFlag, is_secret: bool) -> Failure {
     Failure::invalid(cause!(
         "{}: {}",
         printable(key),

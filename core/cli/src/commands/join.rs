@@ -12,7 +12,7 @@ use std::time::Duration;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Address, Client};
 use cfgstore_join::local::{self, Role};
-use cfgstore_join::{Folder, Kind, pb};
+use cfgstore_join::{IdentityFolder, Kind, pb};
 use cfgstore_links::Link;
 use cfgstore_links::file::readable_links;
 use cfgstore_mirror::{Publisher, PublisherOptions};
@@ -96,8 +96,11 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
     };
     let token = request.checked_token()?;
     if let Some((paths, _)) = expected_place(&clients::options(connection, false)?) {
-        cfgstore_join::enroll::repair_trust(&cfgstore_join::Folder::of_host(paths.data_dir()), &token)
-            .await?;
+        cfgstore_join::enroll::repair_trust(
+            &cfgstore_join::IdentityFolder::of_host(paths.data_dir()),
+            &token,
+        )
+        .await?;
     }
     if token.kind == Kind::Member {
         backup_folder::prepare(host_paths(connection)?.data_dir());
@@ -166,7 +169,7 @@ async fn warn_of_own_environments(client: &Client, host: &str, output: &mut Outp
     let Some((paths, _)) = expected_place(client.options()) else {
         return;
     };
-    let folder = cfgstore_link_fallback::Folder::own(&paths);
+    let folder = cfgstore_link_fallback::SavedFolder::own(&paths);
     for name in folder.environments() {
         let is_served_from_copy = matches!(folder.read(&name), Ok(Some(copy)) if copy.stands_in.is_some());
         if is_served_from_copy && client.environment(&name).await.is_err() {
@@ -201,7 +204,7 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
             } else if !force {
                 return Err(failure.with_hint("if the server cannot start, add --force"));
             }
-            let node = Folder::of_host(paths.data_dir()).node()?;
+            let node = IdentityFolder::of_host(paths.data_dir()).node()?;
             let _lock = lock_stopped(&paths)?;
             (LeavingServer::Stopped { paths, _lock }, Some(node))
         }

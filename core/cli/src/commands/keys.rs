@@ -10,29 +10,29 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use cfgstore_client::{Client, DeleteOptions, PutOptions, Range, Txn, Watch, WatchOptions};
-use cfgstore_write_warnings::Kind;
+use cfgstore_write_warnings::WarningKind;
 
 use crate::arguments::{Intent, KeysCommand, ValueFormat, Wait};
 use crate::clients::seals;
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
-use crate::steps::check::{Check, refuse_if};
+use crate::steps::check::{WriteCheck, refuse_if};
 use crate::steps::paths::{self, ValueShape};
 use crate::steps::wait::{Waiter, report_written};
 use crate::steps::{hints, proposal};
 use crate::time::seconds;
 
 /// Returns the warnings about which `put`, `set` and `unset` ask at a terminal.
-fn questions(yes: bool, output: &Output) -> &'static [Kind] {
+fn questions(yes: bool, output: &Output) -> &'static [WarningKind] {
     if yes || output.is_json() {
         return &[];
     }
     &[
-        Kind::ChangedType,
-        Kind::InvalidFlag,
-        Kind::RefusedVariable,
-        Kind::BreaksSchedule,
+        WarningKind::ChangedType,
+        WarningKind::InvalidFlag,
+        WarningKind::RefusedVariable,
+        WarningKind::BreaksSchedule,
     ]
 }
 
@@ -209,7 +209,7 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
     };
 
     let txn = conditional(&key, if_revision).put(&key, value.clone());
-    let mut check = Check::of_txn(client, &txn, intent.strict)?.named(&key);
+    let mut check = WriteCheck::of_txn(client, &txn, intent.strict)?.named(&key);
     if intent.proposes {
         let code = proposal::propose(check, &txn, &intent.comment, output).await?;
         warn_of_input(output);
@@ -239,7 +239,7 @@ async fn delete(
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     let txn = conditional(key, if_revision).delete(key);
-    let check = Check::of_txn(client, &txn, intent.strict)?.named(key);
+    let check = WriteCheck::of_txn(client, &txn, intent.strict)?.named(key);
     if intent.proposes {
         return proposal::propose(check, &txn, &intent.comment, output).await;
     }

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use cfgstore_join::{Folder, Node, check_name, enroll};
+use cfgstore_join::{IdentityFolder, Node, check_name, enroll};
 use serde_json::json;
 
 use crate::arguments::ContextCommand;
@@ -16,7 +16,7 @@ pub async fn login(token: &str, name: &str, output: &mut Output) -> Result<(), F
     check_name(name)?;
     let token = crate::input::token(token)?;
     let root = root()?;
-    let folder = Folder(root.join(name));
+    let folder = IdentityFolder(root.join(name));
     // A file with this name marks the context that came from this token.
     let mark = format!(".token-{}", digest(&token)?);
     let cluster = enroll::discover(&token).await?;
@@ -31,7 +31,7 @@ pub async fn login(token: &str, name: &str, output: &mut Output) -> Result<(), F
     // The token may work only once, so a repeated command merely renews the login that it has made.
     let is_logged_in = folder.0.join(&mark).exists() && enroll::renew(&folder).await.is_ok();
     if !is_logged_in {
-        let staged = Folder(root.join(&mark));
+        let staged = IdentityFolder(root.join(&mark));
         if let Err(error) = join(&cluster, &staged, false).await {
             // Unless the cluster has refused, the new key stays for a repetition, because it may have used up the token.
             if !enroll::is_transient(&error) {
@@ -114,7 +114,7 @@ fn set_current(name: &str) -> Result<(), Failure> {
 }
 
 /// Removes a context's folder. Its `node.json` goes first, so that a half-removed folder is no context.
-fn discard(folder: &Folder) -> std::io::Result<()> {
+fn discard(folder: &IdentityFolder) -> std::io::Result<()> {
     let _ = fs::remove_file(folder.0.join("node.json"));
     fs::remove_dir_all(&folder.0)
 }

@@ -15,20 +15,20 @@ use cfgstore_client::{
 };
 use cfgstore_common::listed;
 use cfgstore_common::namespace::CANARY_PREFIX;
-use cfgstore_promotion::{Budget, Plan, Reason, Request, is_same, undo};
+use cfgstore_promotion::{Budget, Comparison, ComparisonRequest, SkipReason, is_same, undo};
 use cfgstore_releases::Candidate;
 use cfgstore_write_warnings::carried_data;
 
 use crate::arguments::{Connection, Environments, Promote, PromoteCommand};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::steps::check::{self, Check};
+use crate::steps::check::{self, WriteCheck};
 use crate::steps::proposal;
 use crate::value::to_line;
 use sides::{Side, Sides};
 
-const NOT_PRUNED: Reason = Reason("not_pruned", "is only in the target; --prune deletes it");
-const EXISTS: Reason = Reason("exists", "exists, and --missing only adds");
+const NOT_PRUNED: SkipReason = SkipReason("not_pruned", "is only in the target; --prune deletes it");
+const EXISTS: SkipReason = SkipReason("exists", "exists, and --missing only adds");
 const UNLIMITED: Budget = &|_| Ok(());
 
 pub async fn run(
@@ -44,7 +44,7 @@ pub async fn run(
 
     let sides = Sides::read(connection, environments).await?;
     let target = &sides.target;
-    let mut plan = Plan::new(&Request {
+    let mut plan = Comparison::new(&ComparisonRequest {
         source: &sides.source.content,
         target: &target.content,
         outer: &target.read_outer().await?,
@@ -94,7 +94,7 @@ async fn use_source_context(connection: &Connection, environments: &mut Environm
 }
 
 /// Skips deletions unless --prune is given, and with --missing all that exists in the target.
-fn skip_unrequested(plan: &mut Plan, arguments: &Promote) {
+fn skip_unrequested(plan: &mut Comparison, arguments: &Promote) {
     for row in plan.keys.iter_mut().flat_map(|key| &mut key.rows) {
         row.skipped = row.skipped.or(match (&row.before, &row.after) {
             (_, None) if !arguments.prune => Some(NOT_PRUNED),
@@ -105,7 +105,11 @@ fn skip_unrequested(plan: &mut Plan, arguments: &Promote) {
 }
 
 /// Checks the plan's writes, and proposes them. Returns `None` for a dry run, or if nothing differs.
-async fn propose(plan: &Plan, sides: &Sides, arguments: &Promote) -> Result<Option<ChangeSet>, Failure> {
+async fn propose(
+    plan: &Comparison,
+    sides: &Sides,
+    arguments: &Promote,
+) -> Result<Option<ChangeSet>, Failure> {
     let Sides { source, target } = sides;
     let txn = txn(plan, target).await?;
     refuse_frozen(target, plan).await?;
@@ -115,7 +119,7 @@ async fn propose(plan: &Plan, sides: &Sides, arguments: &Promote) -> Result<Opti
         keyring: target.keyring.clone(),
         ..target.client.options().clone()
     })?;
-    let mut check = Check::of_txn(&client, &txn, arguments.strict)?;
+    let mut check = WriteCheck::of_txn(&client, &txn, arguments.strict)?;
     check::print(&carried_data(plan, &source.content, &target.content, UNLIMITED));
     let is_copied = |change: &KeyDifference| {
         let name = change.key.strip_prefix(source.prefix.as_bytes());
@@ -159,7 +163,7 @@ async fn warn_of_ends(Sides { source, target, .. }: &Sides, output: &mut Output)
 }
 
 /// Returns the writes, on the condition that their keys, and the lists of what is not promoted, are still as they were read.
-async fn txn(plan: &Plan, target: &Side) -> Result<Txn, Failure> {
+async fn txn(plan: &Comparison, target: &Side) -> Result<Txn, Failure> {
     let mut txn = Txn::new();
     for (key, revision) in &plan.lists {
         txn = txn.if_revision(key, *revision);
@@ -197,7 +201,7 @@ fn description(arguments: &Promote, sides: &Sides, temporary: &[(i64, Bytes)]) -
 
 /// Fails if a gradual release is changing one of the keys. Such a change set could be proposed, but the release would hold it
 /// up and then outdate it. A release keeps its new value for a key, the candidate, below `CANARY_PREFIX`.
-async fn refuse_frozen(target: &Side, plan: &Plan) -> Result<(), Failure> {
+async fn refuse_frozen(target: &Side, plan: &Comparison) -> Result<(), Failure> {
     let range = Range::prefix([CANARY_PREFIX, target.prefix.as_bytes()].concat());
     let candidates = match target.client.range(&range).await {
         // Whoever may read a key may read its candidate, from the store's first release on.
@@ -234,7 +238,7 @@ fn explain(error: Error) -> Failure {
 /// Prints the differences and the new change set. Nothing is printed before the proposal, because a closed output ends the
 /// command successfully.
 async fn report_proposed(
-    plan: &Plan,
+    plan: &Comparison,
     sides: &Sides,
     set: &ChangeSet,
     output: &mut Output,

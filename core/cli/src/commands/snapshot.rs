@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 
-use cfgstore_backup::{Jump, read_recovery_key};
+use cfgstore_backup::{RevisionJump, read_recovery_key};
 use cfgstore_client::{Client, cause};
 use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_os::StagedFile;
@@ -133,7 +133,7 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
     drop(progress);
     let mut restored = cfgstore_backup::Restore::new(loaded, recovery_key, Default::default())?;
     let progress = Progress::spinner(output, "Writing the data directory");
-    let member = restored.write(Jump::By(restore.bump_revision), &config)?;
+    let member = restored.write(RevisionJump::By(restore.bump_revision), &config)?;
     drop(progress);
     warn_of_keys(&restored, output);
     warn_of_users(&restored, output);

@@ -45,7 +45,7 @@ pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
 /// Returns the names of the other members that use TLS, by URL.
 async fn other_members(client: &Client, status: &Status) -> BTreeMap<String, String> {
     // Members that have joined with a token renew their certificates by themselves, so they need no check.
-    if crate::joined::Joined::of(client).await.is_some() {
+    if crate::joined::JoinedHost::of(client).await.is_some() {
         return BTreeMap::new();
     }
     let is_tls = |url: &String| url.starts_with("https://");

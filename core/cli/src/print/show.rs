@@ -22,14 +22,14 @@ const MAX_SHOWN: usize = 120;
 const CONTEXT: usize = 40;
 
 /// Output style. Colours are used only on a terminal.
-pub struct Style {
+pub struct DifferenceStyle {
     colours: bool,
     is_unabridged: bool,
 }
 
-impl Style {
-    pub fn of_stdout() -> Style {
-        Style {
+impl DifferenceStyle {
+    pub fn of_stdout() -> DifferenceStyle {
+        DifferenceStyle {
             is_unabridged: false,
             colours: io::stdout().is_terminal()
                 && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty()),
@@ -37,8 +37,8 @@ impl Style {
     }
 
     /// Returns a style that truncates no value, and does not hide one that merely looks sealed.
-    pub fn unabridged(self) -> Style {
-        Style {
+    pub fn unabridged(self) -> DifferenceStyle {
+        DifferenceStyle {
             is_unabridged: true,
             ..self
         }
@@ -115,7 +115,7 @@ impl Style {
         self.change_below(output, b"", difference)
     }
 
-    /// Like [`Style::change`], for a key that is named without its prefix. The change of a feature flag is described in
+    /// Like [`DifferenceStyle::change`], for a key that is named without its prefix. The change of a feature flag is described in
     /// words, and its values follow only if the words leave something out.
     pub fn change_below(
         &self,

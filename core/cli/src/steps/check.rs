@@ -11,7 +11,9 @@ use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, Error, ErrorKind, KeyDifference, Range, Timeline, Txn};
 use cfgstore_proto::cfgstore::v1::IdentityResponse;
 use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
-use cfgstore_write_warnings::{Edit, Facts, Kind, Store, Warning, Write, check};
+use cfgstore_write_warnings::{
+    EarlierEdit, PlannedWrite, StoreBeforeWrite, Warning, WarningKind, WriterStore, check,
+};
 
 use crate::clients::keyring_of;
 use crate::failure::is_outage;
@@ -19,13 +21,13 @@ pub use crate::print::warnings as print;
 use crate::question::{confirm_warning, is_typed_at_shell};
 
 /// The writes of one command, and how their warnings are treated.
-pub struct Check<'a> {
+pub struct WriteCheck<'a> {
     pub client: &'a Client,
-    pub writes: Vec<Write>,
+    pub writes: Vec<PlannedWrite>,
     /// Whether --strict was given, so that a warning prevents the write.
     pub is_strict: bool,
     /// The kinds of warnings that the user of a terminal must confirm. A released command must not gain a question.
-    pub asks_about: &'a [Kind],
+    pub asks_about: &'a [WarningKind],
     /// Whether the writes are proposed as a change set. The server then reports the keys' scheduled changes itself.
     pub is_change_set: bool,
     /// Whether the writes are meant to change a scheduled key, so that its schedule deserves no warning.
@@ -33,12 +35,12 @@ pub struct Check<'a> {
     /// The ids of the temporary change sets whose values the writes copy, each with one such key.
     pub temporary: Vec<(i64, Bytes)>,
     /// The latest writes of each key, newest first, if the new values come from files that may undo them.
-    pub edits: HashMap<Bytes, Vec<Edit>>,
+    pub edits: HashMap<Bytes, Vec<EarlierEdit>>,
 }
 
-impl<'a> Check<'a> {
-    pub fn new(client: &'a Client, writes: Vec<Write>, is_strict: bool) -> Check<'a> {
-        Check {
+impl<'a> WriteCheck<'a> {
+    pub fn new(client: &'a Client, writes: Vec<PlannedWrite>, is_strict: bool) -> WriteCheck<'a> {
+        WriteCheck {
             client,
             writes,
             is_strict,
@@ -51,7 +53,7 @@ impl<'a> Check<'a> {
     }
 
     /// Checks the writes of a transaction, sealed as the client will seal them.
-    pub fn of_txn(client: &'a Client, txn: &Txn, is_strict: bool) -> Result<Check<'a>, Error> {
+    pub fn of_txn(client: &'a Client, txn: &Txn, is_strict: bool) -> Result<WriteCheck<'a>, Error> {
         let writes = txn.values().map(|(key, value, expires)| {
             let keyring = client.options().keyring.as_ref();
             let sealed = match (keyring, value) {
@@ -59,12 +61,12 @@ impl<'a> Check<'a> {
                 _ => None,
             };
             let value = sealed.map(Bytes::from).or(value.cloned());
-            Ok(Write {
+            Ok(PlannedWrite {
                 expires,
-                ..Write::new(key, value)
+                ..PlannedWrite::new(key, value)
             })
         });
-        Ok(Check::new(
+        Ok(WriteCheck::new(
             client,
             writes.collect::<Result<_, Error>>()?,
             is_strict,
@@ -76,17 +78,17 @@ impl<'a> Check<'a> {
         client: &'a Client,
         changes: impl IntoIterator<Item = &'d KeyDifference>,
         is_strict: bool,
-    ) -> Check<'a> {
-        let write = |change: &KeyDifference| Write {
+    ) -> WriteCheck<'a> {
+        let write = |change: &KeyDifference| PlannedWrite {
             is_from_store: true,
             base: change.before.clone(),
-            ..Write::new(&change.key, change.after.clone())
+            ..PlannedWrite::new(&change.key, change.after.clone())
         };
-        Check::new(client, changes.into_iter().map(write).collect(), is_strict)
+        WriteCheck::new(client, changes.into_iter().map(write).collect(), is_strict)
     }
 
     /// Notes the key or path that the user has named.
-    pub fn named(mut self, argument: &str) -> Check<'a> {
+    pub fn named(mut self, argument: &str) -> WriteCheck<'a> {
         for write in &mut self.writes {
             write.argument = Some(argument.to_owned());
         }
@@ -115,7 +117,7 @@ impl<'a> Check<'a> {
         write.await
     }
 
-    /// Like [`Check::write`], for a write that must neither wait for a read nor fail with it, such as a script's put or
+    /// Like [`WriteCheck::write`], for a write that must neither wait for a read nor fail with it, such as a script's put or
     /// a kill switch. Unless a warning could stop it, it is checked afterwards, against the revision before its own.
     pub async fn write_at_once(&self, write: impl Future<Output = Result<i64, Error>>) -> Result<i64, Error> {
         if self.may_stop() {
@@ -131,7 +133,7 @@ impl<'a> Check<'a> {
         self.is_strict || (!self.asks_about.is_empty() && is_typed_at_shell())
     }
 
-    /// Ends like [`Check::write`], for a dry run or a caller that asks its own question.
+    /// Ends like [`WriteCheck::write`], for a dry run or a caller that asks its own question.
     pub async fn report(&self) -> Result<(), Error> {
         self.write(async { Ok(()) }).await
     }
@@ -143,7 +145,7 @@ impl<'a> Check<'a> {
         }
 
         let (mut facts, timelines) = tokio::try_join!(
-            Facts::read(self, &self.writes, revision),
+            StoreBeforeWrite::read(self, &self.writes, revision),
             self.timelines(revision)
         )?;
         facts.timelines = timelines.unwrap_or_default();
@@ -153,7 +155,7 @@ impl<'a> Check<'a> {
 
         // Loading a keyring may run a program that supplies it. A rollback of plain values must not wait for that.
         let may_be_secret =
-            |write: &Write| !write.is_from_store || write.value.as_deref().is_some_and(is_envelope);
+            |write: &PlannedWrite| !write.is_from_store || write.value.as_deref().is_some_and(is_envelope);
         let needs_keyring = self.writes.iter().any(may_be_secret) || !facts.timelines.is_empty();
         let keyring = if needs_keyring {
             keyring_of(self.client)
@@ -183,7 +185,7 @@ impl<'a> Check<'a> {
     }
 }
 
-impl Store for Check<'_> {
+impl WriterStore for WriteCheck<'_> {
     type Error = Error;
 
     async fn range(&self, request: RangeRequest) -> Result<Option<RangeResponse>, Error> {

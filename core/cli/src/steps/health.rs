@@ -11,7 +11,7 @@ use cfgstore_join::pb::{ClusterStatus, ClusterStatusRequest};
 use cfgstore_os::Machine;
 use serde_json::{Value, json};
 
-use crate::joined::{Joined, ON_A_MEMBER};
+use crate::joined::{JoinedHost, ON_A_MEMBER};
 
 const ASK_EACH: &str = "run `cfgctl endpoint health --cluster`";
 /// The shortest timeout for a verdict. The member that gives it waits two seconds for the others.
@@ -30,7 +30,7 @@ pub async fn ask_members(client: &Client) -> Result<ClusterStatus> {
 /// Returns the best verdict that is available. For etcd, older servers and callers without permission, it rests on one
 /// server's status and lists no members.
 pub async fn find(client: &Client) -> Result<ClusterStatus> {
-    let joined = Joined::of(client).await;
+    let joined = JoinedHost::of(client).await;
     let mut partial = ClusterStatus::default();
     let findings = &mut partial.findings;
 

@@ -14,7 +14,7 @@ use cfgstore_client::{Client, Error, ErrorKind, Watch, WatchOptions, cause};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::restart::{Environment, supervise};
+use super::restart::{ProcessVariables, supervise};
 use crate::arguments::Running;
 use crate::failure::Failure;
 use crate::login::TOKEN_VARIABLE;
@@ -27,7 +27,7 @@ const GATHER_TIME: Duration = Duration::from_millis(250);
 /// The pause after a problem. Some end without a write, such as an outage or an outdated keyring.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
-pub struct Program<'a> {
+pub struct ProgramWithVariables<'a> {
     pub client: &'a Client,
     /// The command line, which is not empty, and the options for restarts.
     pub running: &'a Running,
@@ -38,18 +38,18 @@ pub struct Program<'a> {
     /// The keys whose changes may change the variables.
     pub watched: Vec<WatchOptions>,
     /// This function is called before each start.
-    pub starting: &'a dyn Fn(&Environment),
+    pub starting: &'a dyn Fn(&ProcessVariables),
 }
 
-impl Program<'_> {
+impl ProgramWithVariables<'_> {
     /// Replaces this process with the program. With --watch, it runs the program as a child instead, calls `read` after each
     /// change, and restarts the program if its variables differ. An error means that nothing was started.
     pub async fn run(
         &self,
-        first: Environment,
-        read: impl AsyncFn() -> Result<Environment, Failure>,
+        first: ProcessVariables,
+        read: impl AsyncFn() -> Result<ProcessVariables, Failure>,
     ) -> io::Result<ExitCode> {
-        let command = |environment: &Environment| {
+        let command = |environment: &ProcessVariables| {
             (self.starting)(environment);
             let mut command = Command::new(&self.running.command[0]);
             for name in &self.withheld {
@@ -95,9 +95,9 @@ pub fn report_start(program: &OsStr, error: &io::Error, output: &Output) -> Exit
 
 /// Sends each new valid environment, and reports each problem once.
 async fn follow(
-    program: &Program<'_>,
-    read: impl AsyncFn() -> Result<Environment, Failure>,
-    sender: &watch::Sender<Environment>,
+    program: &ProgramWithVariables<'_>,
+    read: impl AsyncFn() -> Result<ProcessVariables, Failure>,
+    sender: &watch::Sender<ProcessVariables>,
 ) -> Infallible {
     let mut reported = String::new();
     loop {
@@ -117,9 +117,9 @@ async fn follow(
 /// Watches the keys, and sends the variables after each change. A successful read clears the `reported` problem.
 /// Returns `Ok` if the watches must merely be opened again.
 async fn follow_until_problem(
-    program: &Program<'_>,
-    read: &impl AsyncFn() -> Result<Environment, Failure>,
-    sender: &watch::Sender<Environment>,
+    program: &ProgramWithVariables<'_>,
+    read: &impl AsyncFn() -> Result<ProcessVariables, Failure>,
+    sender: &watch::Sender<ProcessVariables>,
     reported: &mut String,
 ) -> Result<(), Failure> {
     // The watches are opened before the first read, so no change is lost between them.

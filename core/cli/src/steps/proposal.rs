@@ -6,14 +6,14 @@ use std::process::ExitCode;
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::{ChangeSet, ChangeSetState, Client, Error, ErrorCode, ErrorKind, Txn};
-use cfgstore_write_warnings::Kind;
+use cfgstore_write_warnings::WarningKind;
 
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::change_set::json::ChangeSetDetails;
 use crate::print::change_set::text;
 use crate::stderr;
-use crate::steps::check::Check;
+use crate::steps::check::WriteCheck;
 
 /// The states of a change set that may still be published.
 pub const UNDECIDED: &[ChangeSetState] = &[ChangeSetState::Open, ChangeSetState::Releasing];
@@ -23,7 +23,7 @@ const RECENT_SETS: usize = 100;
 
 /// Checks a transaction, and stores it as a change set instead of writing it.
 pub async fn propose(
-    mut check: Check<'_>,
+    mut check: WriteCheck<'_>,
     txn: &Txn,
     description: &str,
     output: &mut Output,
@@ -58,16 +58,16 @@ pub async fn report_proposed(
 }
 
 /// Returns the check of a stored change set, whose values must not be decrypted.
-pub fn check<'a>(client: &'a Client, set: &ChangeSet, is_strict: bool) -> Check<'a> {
+pub fn check<'a>(client: &'a Client, set: &ChangeSet, is_strict: bool) -> WriteCheck<'a> {
     // The values of a decided change set will not be written any more.
     let pending = if UNDECIDED.contains(&set.state) {
         &set.differences[..]
     } else {
         &[]
     };
-    Check {
+    WriteCheck {
         is_change_set: true,
-        ..Check::of_stored(client, pending.iter().map(|proposed| &proposed.change), is_strict)
+        ..WriteCheck::of_stored(client, pending.iter().map(|proposed| &proposed.change), is_strict)
     }
 }
 
@@ -76,7 +76,7 @@ pub async fn warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
     let warnings = check(client, set, false).warnings(0).await.unwrap_or_default();
     let warnings = warnings
         .iter()
-        .filter(|warning| warning.kind != Kind::UnverifiedSecret);
+        .filter(|warning| warning.kind != WarningKind::UnverifiedSecret);
     let mut warnings = Vec::from_iter(warnings.map(ToString::to_string));
 
     let has_variables =

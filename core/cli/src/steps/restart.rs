@@ -20,13 +20,13 @@ const STOP_SIGNALS: [c_int; 3] = [SIGINT, SIGQUIT, SIGTERM];
 /// These signals are passed on to the program.
 const FORWARDED_SIGNALS: [c_int; 4] = [SIGHUP, SIGUSR1, SIGUSR2, SIGWINCH];
 
-pub type Environment = BTreeMap<String, Vec<u8>>;
+pub type ProcessVariables = BTreeMap<String, Vec<u8>>;
 
 /// Runs the program, and restarts it whenever `wanted` has other variables. Returns the program's status once it has
 /// ended by itself, or after a signal to this process.
 pub async fn supervise(
-    command: impl Fn(&Environment) -> Command,
-    mut wanted: Receiver<Environment>,
+    command: impl Fn(&ProcessVariables) -> Command,
+    mut wanted: Receiver<ProcessVariables>,
     stop_timeout: Duration,
 ) -> io::Result<ExitStatus> {
     let listen = |numbers: &[c_int]| {
@@ -41,7 +41,7 @@ pub async fn supervise(
     let mut stops = listen(&STOP_SIGNALS)?;
     let mut forwarded = listen(&FORWARDED_SIGNALS)?;
 
-    let start = |environment: &Environment| {
+    let start = |environment: &ProcessVariables| {
         let mut command = command(environment);
         sys::terminate_with_parent(&mut command);
         sys::start_in_new_session(&mut command);

@@ -20,7 +20,9 @@ use cfgstore_client::paths::prefix::is_open_ended;
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::{LiveKeyring, MAX_KEY_BYTES};
 use cfgstore_gateway::response;
-use cfgstore_promotion::{Budget, Entry, Error, Plan, Reason, Request, Side, check_prefixes, outer_keys};
+use cfgstore_promotion::{
+    Budget, Comparison, ComparisonRequest, Error, KeyWithValue, Side, SkipReason, check_prefixes, outer_keys,
+};
 use cfgstore_write_warnings::carried_data;
 use hyper::{Response, StatusCode};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -153,8 +155,8 @@ fn closed_prefix(Base64(prefix): Base64) -> Result<Bytes, Error> {
     }
 }
 
-fn entry(StoredKey(Base64(key), Base64(value), is_leased): StoredKey) -> Entry {
-    Entry {
+fn entry(StoredKey(Base64(key), Base64(value), is_leased): StoredKey) -> KeyWithValue {
+    KeyWithValue {
         key,
         value,
         revision: 0,
@@ -185,19 +187,19 @@ fn new_budget() -> impl Fn(usize) -> Result<(), Error> {
 /// Compares the `sides`, which are the prefix and the keys of the source, and then those of the target.
 /// If any keys are `named`, without their prefix, the plan has only those.
 fn plan(
-    sides: [(Bytes, Vec<Entry>); 2],
-    outer: &[(Bytes, Option<Entry>)],
+    sides: [(Bytes, Vec<KeyWithValue>); 2],
+    outer: &[(Bytes, Option<KeyWithValue>)],
     named: &HashSet<Bytes>,
     keyring: Option<Arc<Keyring>>,
     budget: Budget,
-) -> Result<Plan, Error> {
+) -> Result<Comparison, Error> {
     let [source, target] = &sides.map(|(prefix, entries)| Side {
         prefix,
         entries,
         keyring: keyring.clone(),
         revealed: Default::default(),
     });
-    let mut plan = Plan::new(&Request {
+    let mut plan = Comparison::new(&ComparisonRequest {
         source,
         target,
         outer,
@@ -212,7 +214,7 @@ fn plan(
             .retain(|compared| named.contains(&compared.key[target.prefix.len()..]));
         // As with `cfgctl promote --only`, a named variable is promoted even if the target has its own value.
         for row in plan.keys.iter_mut().flat_map(|compared| &mut compared.rows) {
-            row.skipped.take_if(|reason| *reason == Reason::VARIABLE);
+            row.skipped.take_if(|reason| *reason == SkipReason::VARIABLE);
         }
     }
 
@@ -252,7 +254,7 @@ fn answer(question: Question, keyring: Option<Arc<Keyring>>) -> Result<Answer, E
 
 /// Merges the `selected` rows into the target's values.
 fn writes(
-    mut plan: Plan,
+    mut plan: Comparison,
     target: &[u8],
     selected: &HashSet<(Base64, Base64)>,
     budget: Budget,
@@ -272,7 +274,7 @@ fn writes(
     Ok(Answer::Writes { writes })
 }
 
-fn rows(plan: Plan, target: &[u8]) -> Answer {
+fn rows(plan: Comparison, target: &[u8]) -> Answer {
     let mut rows = Vec::new();
     for compared in plan.keys {
         rows.extend(compared.rows.into_iter().map(|row| RowJson {

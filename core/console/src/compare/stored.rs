@@ -15,10 +15,12 @@ use cfgstore_client::seal::is_managed;
 use cfgstore_common::namespace::RESERVED_PREFIX;
 use cfgstore_common::{prefix_range_end, quoted_key};
 use cfgstore_gateway::response;
-use cfgstore_promotion::{ComparedKey, DifferenceRow, Entry, Error, Plan, Reason, outer_keys, value_at};
+use cfgstore_promotion::{
+    ComparedKey, Comparison, DifferenceRow, Error, KeyWithValue, SkipReason, outer_keys, value_at,
+};
 use cfgstore_proto::etcdserverpb::RangeRequest;
 use cfgstore_proto::mvccpb::KeyValue;
-use cfgstore_write_warnings::{SealedParts, Store, hide_likely_secrets, mark, may_read};
+use cfgstore_write_warnings::{SealedParts, WriterStore, hide_likely_secrets, mark, may_read};
 use hyper::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -154,7 +156,7 @@ async fn read_prefix(store: &UserStore<'_>, prefix: &Bytes) -> Result<PrefixCont
 async fn read_outer_keys(
     store: &UserStore<'_>,
     target: &Bytes,
-) -> Result<Vec<(Bytes, Option<Entry>)>, Status> {
+) -> Result<Vec<(Bytes, Option<KeyWithValue>)>, Status> {
     let identity = store.identity().await?;
     let reads = outer_keys(target).map(|key| RangeRequest {
         key: target.slice_ref(key),
@@ -168,8 +170,8 @@ async fn read_outer_keys(
     Ok(keys.into_iter().zip(entries).collect())
 }
 
-fn entry(kv: &KeyValue) -> Entry {
-    Entry {
+fn entry(kv: &KeyValue) -> KeyWithValue {
+    KeyWithValue {
         key: kv.key.clone(),
         value: kv.value.clone(),
         revision: kv.mod_revision,
@@ -205,7 +207,12 @@ impl ComparedPrefixes {
     }
 
     /// Returns the answer with the rows. Their values are masked, unless `sealed` is `None`.
-    fn rows(&self, plan: &Plan, revision: i64, mut sealed: Option<SealedByKey>) -> Result<Value, Error> {
+    fn rows(
+        &self,
+        plan: &Comparison,
+        revision: i64,
+        mut sealed: Option<SealedByKey>,
+    ) -> Result<Value, Error> {
         let budget = new_budget();
         let mut rows = Vec::new();
         for compared in &plan.keys {
@@ -234,7 +241,7 @@ impl ComparedPrefixes {
                         masked.map_or(part.clone(), |masked| masked.to_json().into()),
                     ))
                 };
-                let skipped = row.skipped.map(|Reason(name, _)| match name {
+                let skipped = row.skipped.map(|SkipReason(name, _)| match name {
                     "sealed" => reason_if_sealed,
                     other => other,
                 });
@@ -259,7 +266,7 @@ impl ComparedPrefixes {
     }
 
     /// Returns the answer with the writes that promote the `selected` rows.
-    fn writes(&self, mut plan: Plan, mut selected: HashSet<String>) -> Result<Value, Error> {
+    fn writes(&self, mut plan: Comparison, mut selected: HashSet<String>) -> Result<Value, Error> {
         for compared in &mut plan.keys {
             let mut rows = std::mem::take(&mut compared.rows);
             rows.retain(|row| row.skipped.is_none() && selected.remove(&self.row_id(compared, row)));

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use cfgstore_backup::{Backup, Manifest, VARIABLES, file_name, list, open_file, pack};
 use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX};
 use cfgstore_etcd_snapshot::EtcdSnapshot;
-use cfgstore_join::Folder;
+use cfgstore_join::IdentityFolder;
 use cfgstore_os::{StagedFile, now_unix_ms};
 use cfgstore_server::{Context, permanent_records, snapshot_source};
 use cfgstore_store::{Record, State};
@@ -79,7 +79,7 @@ impl BackupFiles {
         };
 
         if let Some(node) = &config.node {
-            let keychain = Folder::of_host(&config.data_dir).keychain();
+            let keychain = IdentityFolder::of_host(&config.data_dir).keychain();
             let keychain = keychain.map_err(io::Error::other)?;
             let (mut members, ids) = permanent_records(state);
             // This member comes first.

@@ -11,7 +11,7 @@ use cfgstore_client::container::EXPORTED_FROM_VARIABLE;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::join_token::{self, VARIABLE as TOKEN_VARIABLE};
 use cfgstore_client::{Error, ErrorKind, Result, Secret};
-use cfgstore_join::{Folder, Kind, Node, Token, enroll, is_half_over, local};
+use cfgstore_join::{IdentityFolder, Kind, Node, Token, enroll, is_half_over, local};
 use cfgstore_mirror::Snapshot;
 use cfgstore_os::data_dir;
 use cfgstore_replica::{Member, MemberConfig};
@@ -146,7 +146,8 @@ pub(super) async fn check_at_start(host: &Host) -> ServeResult<()> {
 
     // Release 0.3.0 did not record that `cfgctl join` had overruled the token, but it set that cluster's identity aside.
     let folder = host.folder();
-    if folder.lacks_environment_token() && Folder::former(&host.data_dir).any(|former| former.trusts(&token))
+    if folder.lacks_environment_token()
+        && IdentityFolder::former(&host.data_dir).any(|former| former.trusts(&token))
     {
         tracing::warn!(target: LOG, "{TOKEN_VARIABLE} is for a cluster that this host has left, and is ignored");
         host.lock()?;
@@ -158,7 +159,7 @@ pub(super) async fn check_at_start(host: &Host) -> ServeResult<()> {
 
     // Programs must find the old cluster's values neither in the mirrors nor in the saved copies.
     withdraw_mirrors(host)?;
-    for copies in cfgstore_link_fallback::Folder::all(&HostPaths::new(&host.data_dir)) {
+    for copies in cfgstore_link_fallback::SavedFolder::all(&HostPaths::new(&host.data_dir)) {
         copies.remove_all()?;
     }
     Err(StartRefusal::ForeignToken {
@@ -382,7 +383,7 @@ fn has_lost_members(agent: &Agent, renewed: &Node) -> bool {
 
 /// Takes the cluster's data from a host that the cluster has removed. A restored cluster has not removed a host that it
 /// never knew, so that host keeps its values.
-async fn withdraw_if_removed(folder: &Folder, agent: &Agent, error: &Error) {
+async fn withdraw_if_removed(folder: &IdentityFolder, agent: &Agent, error: &Error) {
     if let Ok(node) = folder.node()
         && is_denied(&enroll::check_as_of(folder, &node.endpoints(), node.cluster_id, 0).await)
     {
@@ -391,7 +392,7 @@ async fn withdraw_if_removed(folder: &Folder, agent: &Agent, error: &Error) {
 }
 
 /// Waits for `delay`, and then for the rest of [`REPORT_PERIOD`] as long as all is well.
-async fn until_next_renewal(folder: &Folder, agent: &Agent, delay: Duration) {
+async fn until_next_renewal(folder: &IdentityFolder, agent: &Agent, delay: Duration) {
     let due = Instant::now() + REPORT_PERIOD;
     sleep(delay).await;
     // The timer stands still while a machine is suspended, so the certificate is compared with the clock.

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use cfgstore_client::Result;
-use cfgstore_join::{Folder, Keychain, enroll, local};
+use cfgstore_join::{IdentityFolder, Keychain, enroll, local};
 use cfgstore_os::data_dir::{self, Replace, Stage};
 use cfgstore_server::{Context, LocalCall, host_name, status_of};
 use serde::de::DeserializeOwned;
@@ -143,7 +143,7 @@ async fn create(host: &Host, running: &Running, request: local::Create) -> Resul
 
     // Create the new identity beside the present files, and make sure that the server could start with it.
     let staged = data_dir::stage(&host.data_dir, Stage::New)?;
-    let folder = Folder::of_host(&staged);
+    let folder = IdentityFolder::of_host(&staged);
     let name = request.name.unwrap_or_else(host_name);
     folder.found(
         &name,
@@ -168,7 +168,7 @@ async fn restore(host: &Host, running: &Running) -> Result<()> {
             "flags choose this host's cluster; use `cfgctl snapshot restore`",
         ));
     }
-    let restored = Folder::of_host(&staged).node().ok();
+    let restored = IdentityFolder::of_host(&staged).node().ok();
     host.settings(restored.as_ref()).map_err(refused)?;
 
     // The wanted ports can be tried only if the running member does not hold them itself.

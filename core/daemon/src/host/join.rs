@@ -16,7 +16,7 @@ use cfgstore_common::listed;
 use cfgstore_common::namespace::{CHANGE_PREFIX, JOBS, is_reserved};
 use cfgstore_join::enroll::{self, Cluster};
 use cfgstore_join::local::{Changed, Join, close_console};
-use cfgstore_join::{Address, Folder, Kind, Node, Token, check_name, dial, pb};
+use cfgstore_join::{Address, IdentityFolder, Kind, Node, Token, check_name, dial, pb};
 use cfgstore_os::data_dir::{self, Replace, Stage};
 use cfgstore_server::{Context, host_name, needs_of_programs};
 use cfgstore_store::{Range, Record, State};
@@ -80,7 +80,11 @@ impl ClusterRelation {
     }
 }
 
-pub(super) async fn relation(folder: &Folder, node: &Node, cluster: &Cluster) -> Result<ClusterRelation> {
+pub(super) async fn relation(
+    folder: &IdentityFolder,
+    node: &Node,
+    cluster: &Cluster,
+) -> Result<ClusterRelation> {
     if !cluster.has_issued(folder).await? {
         return Ok(ClusterRelation {
             is_foreign: true,
@@ -317,7 +321,7 @@ impl Joining<'_> {
         };
         let staged = data_dir::stage(&self.host.data_dir, Stage::Join)?;
         self.cluster
-            .join(&Folder::of_host(&staged), wish, checks_ports, &present)
+            .join(&IdentityFolder::of_host(&staged), wish, checks_ports, &present)
             .await?;
 
         let paths_of_single_host = single_host.map(|ctx| ctx.config.paths());
@@ -328,7 +332,7 @@ impl Joining<'_> {
             // The sites of a single host keep their saved values until the cluster has their environments.
             for folder in paths_of_single_host
                 .iter()
-                .flat_map(cfgstore_link_fallback::Folder::all)
+                .flat_map(cfgstore_link_fallback::SavedFolder::all)
             {
                 folder.bring_along().map_err(|error| {
                     refused(format!("cannot keep the values of the linked sites: {error}"))
@@ -426,7 +430,7 @@ impl Joining<'_> {
         // keychain.
         if !keeps_role || !enrolled.keychain.is_empty() {
             let staged = data_dir::stage(&self.host.data_dir, Stage::New)?;
-            let staged_folder = Folder::of_host(&staged);
+            let staged_folder = IdentityFolder::of_host(&staged);
             folder.copy_as_agent(node, &staged_folder)?;
             staged_folder.save_enrolled(enrolled, wish)?;
             let dir = self.host.data_dir.clone();

@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use cfgstore_join::{Folder, Node, enroll};
+use cfgstore_join::{IdentityFolder, Node, enroll};
 use cfgstore_os::data_dir::KNOWN_CLUSTERS;
 
 use super::Host;
@@ -48,7 +48,7 @@ pub(super) async fn maintain(host: &Host) -> Infallible {
 
 /// Returns the certificates of the cluster's CAs. A member has them in its keychain, and any other host asks the
 /// members.
-async fn all_authorities(folder: &Folder, node: &Node) -> Option<Vec<String>> {
+async fn all_authorities(folder: &IdentityFolder, node: &Node) -> Option<Vec<String>> {
     match folder.keychain() {
         Ok(keychain) => Some(keychain.authorities.certificates().map(str::to_owned).collect()),
         Err(_) => enroll::authorities(folder, &node.endpoints()).await.ok(),
@@ -89,7 +89,8 @@ fn wanted_lines(
     accepted_token: Option<String>,
 ) -> Vec<String> {
     // Release 0.3.0 changed clusters without this file, so the CAs of the identities that it has set aside count too.
-    let former_identities = Folder::former(&host.data_dir).filter(Folder::lacks_environment_token);
+    let former_identities =
+        IdentityFolder::former(&host.data_dir).filter(IdentityFolder::lacks_environment_token);
     let former_authorities = Vec::from_iter(former_identities.flat_map(|former| former.trusted()));
     let certificates = authorities.iter().chain(&former_authorities);
 

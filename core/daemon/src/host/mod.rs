@@ -23,7 +23,7 @@ use std::sync::{Arc, LazyLock};
 
 use cfgstore_client::ErrorKind;
 use cfgstore_client::host::HostPaths;
-use cfgstore_join::{Folder, Kind, Node};
+use cfgstore_join::{IdentityFolder, Kind, Node};
 use cfgstore_os::data_dir::{self, Replace, Stage};
 use cfgstore_process::{Termination, TerminationSignals};
 use cfgstore_server::{LocalCall, Supervisor};
@@ -147,7 +147,7 @@ async fn refuse_calls(calls: &mut mpsc::Receiver<LocalCall>) {
 }
 
 /// Fails if the host's private key is lost. Nothing else proves who a host is, so no member can replace that file.
-fn check_key(folder: &Folder, node: &Node) -> ServeResult<()> {
+fn check_key(folder: &IdentityFolder, node: &Node) -> ServeResult<()> {
     let Err(error) = folder.key() else {
         return Ok(());
     };
@@ -170,8 +170,8 @@ fn check_key(folder: &Folder, node: &Node) -> ServeResult<()> {
 
 impl Host {
     /// Returns the folder with the host's key, certificate and role.
-    fn folder(&self) -> Folder {
-        Folder::of_host(&self.data_dir)
+    fn folder(&self) -> IdentityFolder {
+        IdentityFolder::of_host(&self.data_dir)
     }
 
     /// Returns the host's identity in its cluster. It has none as a single host, and if flags choose the cluster.
@@ -275,7 +275,8 @@ impl Host {
     fn become_agent(&self, node: Node) -> ServeResult<()> {
         tracing::warn!(target: LOG, "this member was removed, or has lost its data; `cfgctl join` adds it again");
         let staged = data_dir::stage(&self.data_dir, Stage::New)?;
-        self.folder().copy_as_agent(node, &Folder::of_host(&staged))?;
+        self.folder()
+            .copy_as_agent(node, &IdentityFolder::of_host(&staged))?;
         Ok(data_dir::commit(&staged, Replace::Store)?)
     }
 

@@ -3,7 +3,7 @@
 //! A host that has joined a cluster with a token has a [`Node`] in its data directory. That decides its role, its
 //! addresses and its certificates. Without one, the flags alone decide.
 
-use cfgstore_join::{Address, Folder, Kind, MEMBER_HOST, Node};
+use cfgstore_join::{Address, IdentityFolder, Kind, MEMBER_HOST, Node};
 use cfgstore_os::data_dir::{IDENTITY, LAST_COPY, LEFT, NETWORKED};
 use cfgstore_replica::{Bootstrap, InitialMember};
 use cfgstore_server::{Agent, AgentConfig, Config, ListenAddress, Listener, Server, StartError};
@@ -124,7 +124,7 @@ impl Host {
 }
 
 /// Sets what the flags would have to say for a member of a cluster with tokens.
-fn make_member(config: &mut Config, node: &Node, address: &Address, folder: &Folder) {
+fn make_member(config: &mut Config, node: &Node, address: &Address, folder: &IdentityFolder) {
     config.name = node.name.clone();
     config.node = Some(node.clone());
     config.secure = true;

@@ -1,13 +1,13 @@
 //! The `.env` files of CodeIgniter and CakePHP. The values are those that versions 4.7 and 5.1 gave.
 
 use cfgstore_documents::Dialect::{Cakephp, Codeigniter};
-use cfgstore_documents::{IfEmpty, Piece, env_entries, env_line};
+use cfgstore_documents::{IfEmpty, ValuePiece, env_entries, env_line};
 
-fn shown(piece: &Piece) -> String {
+fn shown(piece: &ValuePiece) -> String {
     match piece {
-        Piece::Text(text) => text.clone(),
-        Piece::Reference(name, _) => format!("<{name}>"),
-        Piece::Command => unreachable!(),
+        ValuePiece::Text(text) => text.clone(),
+        ValuePiece::Reference(name, _) => format!("<{name}>"),
+        ValuePiece::Command => unreachable!(),
     }
 }
 
@@ -67,8 +67,8 @@ fn a_refusal_has_its_line_and_no_value() {
 
 #[test]
 fn a_line_is_written_only_if_it_is_read_back() {
-    let text = |text: &str| Piece::Text(text.to_owned());
-    let reference = Piece::Reference("B".to_owned(), IfEmpty::Nothing);
+    let text = |text: &str| ValuePiece::Text(text.to_owned());
+    let reference = ValuePiece::Reference("B".to_owned(), IfEmpty::Nothing);
     for (dialect, piece, line) in [
         (Codeigniter, text(r"it's \"), Some(r"A='it\'s \\'")),
         (Codeigniter, text("${B}"), None),

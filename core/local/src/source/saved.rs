@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Error, ErrorKind, Result, trust};
-use cfgstore_link_fallback::{Folder, SavedCopy, SealedOverrides};
+use cfgstore_link_fallback::{SavedEnvironment, SavedFolder, SealedOverrides};
 use cfgstore_mirror::{ReadError, Reader, Snapshot};
 
 use super::outage::is_outage;
@@ -52,18 +52,18 @@ impl Source {
     }
 
     /// Returns this process's copy, whether or not it is needed.
-    pub fn saved_copy(&self, environment: &Name) -> Result<Option<SavedCopy>> {
+    pub fn saved_copy(&self, environment: &Name) -> Result<Option<SavedEnvironment>> {
         // A copy belongs to a unix user, so a process that logs in has none. It also belongs to the store that the host
         // has had so far, so a host that is about to join a cluster has none either.
         if self.options.credentials.is_some() || self.awaits_join() {
             return Ok(None);
         }
-        Folder::own(&self.host_paths()).read(environment)
+        SavedFolder::own(&self.host_paths()).read(environment)
     }
 
     /// Returns the copy if this source has never had a mirror, and a short attempt to start or reach the server brings
     /// none. It comes before [`Source::advance`], which would wait for the whole timeout.
-    pub fn saved_without_mirror(&mut self, environment: &Name) -> Result<Option<SavedCopy>> {
+    pub fn saved_without_mirror(&mut self, environment: &Name) -> Result<Option<SavedEnvironment>> {
         if self.view != 0 || self.options.credentials.is_some() || self.awaits_join() {
             return Ok(None);
         }
@@ -110,7 +110,7 @@ impl Source {
     }
 
     /// Returns the copy if [`Source::advance`] has failed because the mirror is gone, and otherwise that error.
-    pub fn saved_after(&self, error: Error, environment: &Name) -> Result<SavedCopy> {
+    pub fn saved_after(&self, error: Error, environment: &Name) -> Result<SavedEnvironment> {
         if is_outage(&error) || (error.kind == ErrorKind::Denied && self.distrust().is_some()) {
             self.saved_copy(environment)?.ok_or(error)
         } else {
@@ -154,7 +154,7 @@ impl Source {
     /// The server lets a copy stand in until its mirror has the environment. So if this returns `None` for a snapshot
     /// that lacks the environment, the caller must not fail at once. It calls [`Source::expect_successor`], and looks at
     /// the newest snapshot.
-    pub fn saved_in_place_of(&self, snapshot: &Snapshot, environment: &Name) -> Option<SavedCopy> {
+    pub fn saved_in_place_of(&self, snapshot: &Snapshot, environment: &Name) -> Option<SavedEnvironment> {
         let copy = self.saved_copy(environment).ok()??;
         let lacks_keyring = || !matches!(self.environment_keyring(environment), Ok(Some(_)));
 

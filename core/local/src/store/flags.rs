@@ -6,7 +6,7 @@ use std::sync::{Arc, RwLock};
 use bytes::Bytes;
 use cfgstore_client::Error;
 use cfgstore_client::seal::is_envelope;
-use cfgstore_flags::{Code, FOLDER, Fault, Flag, MAX_DEFINITION_BYTES};
+use cfgstore_flags::{FOLDER, Fault, FaultCode, Flag, MAX_DEFINITION_BYTES};
 
 use super::{ReadGuard, Store};
 
@@ -64,17 +64,18 @@ impl Store {
     /// Returns the flag from the first layer that has it. A merge would combine two rules into one that is invalid.
     pub fn flag(&self, guard: &ReadGuard, name: &[u8]) -> Compiled {
         if name.is_empty() {
-            return Err(Fault::new(Code::General, "the name of the flag is empty"));
+            return Err(Fault::new(FaultCode::General, "the name of the flag is empty"));
         }
         match self.get_unmerged(guard, &[FOLDER.as_bytes(), name].concat()) {
-            Ok(Some(kv)) if is_envelope(&kv.value) => {
-                Err(Fault::new(Code::General, Error::needs_keyring(&kv.key).message))
-            }
+            Ok(Some(kv)) if is_envelope(&kv.value) => Err(Fault::new(
+                FaultCode::General,
+                Error::needs_keyring(&kv.key).message,
+            )),
             Ok(Some(kv)) => self.shared.flags.compile(kv.key, kv.value),
             Ok(None) => Err(Fault::not_found(
                 &[self.shared.first_layer.bytes(), FOLDER.as_bytes(), name].concat(),
             )),
-            Err(error) => Err(Fault::new(Code::General, error.message)),
+            Err(error) => Err(Fault::new(FaultCode::General, error.message)),
         }
     }
 }

@@ -5,7 +5,7 @@ mod responses;
 use std::time::Duration;
 
 use cfgstore_releases::judge::{
-    Counts, ENOUGH_EVIDENCE, Facts, Limits, Silent, Tally, Verdict, evidence, judge,
+    Counts, ENOUGH_EVIDENCE, Limits, Observations, SilentHost, Tally, Verdict, evidence, judge,
 };
 use cfgstore_releases::subjects::{Marks, Subject, Trouble};
 use cfgstore_releases::{Group, OnHost, Share, Target};
@@ -86,7 +86,7 @@ fn a_harmful_change_is_found_after_few_requests() {
 fn sticky_release(seed: u64, canary_rate: f64, counts_once: bool) -> bool {
     let mut random = SmallRng::seed_from_u64(seed);
     let hashes = Vec::from_iter((0..3_000).map(|_| random.random::<u32>()));
-    let mut facts = Facts::default();
+    let mut facts = Observations::default();
     for share in [10_000, 100_000, 500_000].map(Share) {
         let step = OnHost {
             id: 1,
@@ -156,11 +156,11 @@ fn the_failures_of_few_users_hold_a_step_that_follows_users_and_those_of_many_wi
         (19, Verdict::WaitingForTraffic),
         (40, Verdict::Failed),
     ] {
-        let facts = Facts {
+        let facts = Observations {
             steps: vec![(Target::Users(Share::ALL), tally([[1_140, 570, 0], [0; 3]]))],
             subjects: tally([[users, users, 0], [0; 3]]),
             elapsed: LIMITS.wait,
-            ..Facts::default()
+            ..Observations::default()
         };
         assert_eq!(judge(&facts, &LIMITS).0, verdict);
     }
@@ -200,12 +200,12 @@ fn each_verdict_has_a_sentence_with_its_counts() {
         (&tenth, [[u64::MAX; 3], [u64::MAX, 0, 0]], 1, None, Failed, "with the change failed"),
     ];
     for (target, counts, secs, missing, verdict, text) in cases {
-        let facts = Facts {
+        let facts = Observations {
             steps: vec![(target.clone(), tally(counts))],
             recent: tally(counts),
             elapsed: Duration::from_secs(secs),
             missing: missing.map(str::to_owned),
-            ..Facts::default()
+            ..Observations::default()
         };
         let (found, reason) = judge(&facts, &LIMITS);
         assert!(
@@ -238,17 +238,17 @@ fn the_wait_for_a_silent_host_ends_once_it_is_lost() {
         (300, true, 100, 299, false, WaitingForTime, remedy),
         (999, true, 100, 999, true, WaitingForHosts, remedy),
     ] {
-        let facts = Facts {
+        let facts = Observations {
             id: 7,
             is_held,
             steps: vec![(Target::Requests(TENTH), tally([[requests, 0, 0], [900, 0, 0]]))],
             elapsed: Duration::from_secs(elapsed),
-            silent: vec![Silent {
+            silent: vec![SilentHost {
                 name: "web2".into(),
                 silence: Duration::from_secs(secs),
                 has_candidates,
             }],
-            ..Facts::default()
+            ..Observations::default()
         };
         let (found, reason) = judge(&facts, &LIMITS);
         assert!(found == verdict && reason.contains(text), "{found:?}: {reason}");
@@ -257,10 +257,10 @@ fn the_wait_for_a_silent_host_ends_once_it_is_lost() {
 
 #[test]
 fn failures_that_are_spread_over_a_long_step_withdraw_too() {
-    let facts = Facts {
+    let facts = Observations {
         steps: vec![(Target::Requests(Share::ALL), tally([[100, 20, 0], [0, 0, 0]]))],
         elapsed: LIMITS.wait,
-        ..Facts::default()
+        ..Observations::default()
     };
     assert_eq!(judge(&facts, &LIMITS).0, Verdict::Failed);
 }
@@ -273,10 +273,10 @@ fn a_stall_needs_three_canary_requests_that_hang_alone_and_for_long() {
         ([0, 3], 4, false),
         ([2, 3], 99, false),
     ] {
-        let facts = Facts {
+        let facts = Observations {
             overdue,
             stalled: Duration::from_secs(secs),
-            ..Facts::default()
+            ..Observations::default()
         };
         assert_eq!(
             judge(&facts, &LIMITS).0 == Verdict::Failed,
@@ -291,9 +291,9 @@ fn evidence_carries_over_to_the_next_step() {
     let step = |share| (Target::Requests(Share(share)), tally([[100, 2, 0], [900, 0, 0]]));
     let verdict = |steps| {
         judge(
-            &Facts {
+            &Observations {
                 steps,
-                ..Facts::default()
+                ..Observations::default()
             },
             &LIMITS,
         )
@@ -317,12 +317,12 @@ fn a_repair_goes_on_but_failures_that_begin_during_the_release_end_it() {
         ([[100, 0, 0], [900, 90, 0]], 800, Failed),
     ] {
         let before = tally([[0; 3], [successes, 0, 0]]);
-        let mut facts = Facts {
+        let mut facts = Observations {
             steps: vec![(Target::Requests(TENTH), tally(counts))],
             recent: tally(counts),
             best_stable: before.stable,
             elapsed: LIMITS.wait,
-            ..Facts::default()
+            ..Observations::default()
         };
         assert_eq!(judge(&facts, &LIMITS).0, verdict, "{counts:?}");
         facts.best_stable = Counts::default();
@@ -348,13 +348,13 @@ fn small_release(share: Share, groups: &[Group], mut request: impl FnMut(u32, Gr
             counts.slow += u64::from(trouble == Trouble::Slow);
             marks.add((Subject::new(user, *group), trouble));
         }
-        let facts = Facts {
+        let facts = Observations {
             steps: vec![(Target::Users(share), all)],
             subjects: marks.tally(),
             listed: marks.tally(),
             users: marks.users(),
             elapsed: LIMITS.wait,
-            ..Facts::default()
+            ..Observations::default()
         };
         judge(&facts, &LIMITS).0 == Verdict::Failed
     })

@@ -30,20 +30,20 @@ fn site(random: &mut SmallRng, changed: [Page; 2], count: usize) -> Vec<[Page; 2
     pages
 }
 
-fn facts_of(target: &Target, hosts: &[Responses], canary_requests: u64) -> Facts {
+fn facts_of(target: &Target, hosts: &[Responses], canary_requests: u64) -> Observations {
     let mut responses = Responses::default();
     let mut tally = Tally::default();
     for ([stable, canary], users) in hosts.iter().map(Responses::report) {
         responses.add_report([&stable, &canary], &users);
     }
     tally.canary.requests = canary_requests;
-    Facts {
+    Observations {
         steps: vec![(target.clone(), tally)],
         elapsed: LIMITS.wait,
         difference: compare(&responses, target.is_sticky()),
         responses,
         is_last_comparison: target.share() == Some(Share(500_000)),
-        ..Facts::default()
+        ..Observations::default()
     }
 }
 

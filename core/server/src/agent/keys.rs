@@ -18,7 +18,7 @@ use super::backlog::Backlog;
 use crate::host::mirrors::Mirrors;
 use crate::secrets::MAX_KEY_WAIT;
 
-pub(super) struct Keys {
+pub(super) struct GrantedKeys {
     path: PathBuf,
     held: HostKeys,
     /// Whether the file has the `held` keys.
@@ -27,16 +27,16 @@ pub(super) struct Keys {
     waiting_since: Option<Instant>,
 }
 
-impl Keys {
+impl GrantedKeys {
     /// Offers the keys in the file. If there is none, the mirrors keep their keys until a member responds.
-    pub fn load(path: PathBuf, mirrors: &mut Mirrors) -> Keys {
+    pub fn load(path: PathBuf, mirrors: &mut Mirrors) -> GrantedKeys {
         let saved = std::fs::read(&path)
             .ok()
             .and_then(|bytes| HostKeys::decode(&bytes[..]).ok());
         if let Some(saved) = &saved {
             mirrors.offer_saved_keys(saved);
         }
-        Keys {
+        GrantedKeys {
             path,
             held: saved.unwrap_or_default(),
             is_saved: true,

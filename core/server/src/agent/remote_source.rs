@@ -36,7 +36,7 @@ use tokio::time::{Instant, sleep_until};
 use super::AgentConfig;
 use super::backlog::{Backlog, publish_changes, publish_copy};
 use super::change_lag::ChangeLag;
-use super::keys::Keys;
+use super::keys::GrantedKeys;
 use super::load::{Loaded, load};
 use super::lock_keys::LockKeys;
 use super::members::MemberList;
@@ -44,13 +44,13 @@ use super::monitor::Upstream;
 use super::reporter::{Reporter, Reporting};
 use super::rights::{self, Standing};
 use super::stored_copy::StoredCopies;
-use crate::host::layout::Layout;
+use crate::host::layout::MirrorLayout;
 use crate::host::mirror::{MirrorThread, Source};
 use crate::host::mirror_writer::{MirrorProgress, MirrorWriter};
 use crate::host::mirrors::{Mirrors, Rights};
 use crate::host::report::HostIdentity;
 use crate::host::rules::Rules;
-use crate::host::saved::Authority;
+use crate::host::saved::SourceOfRights;
 use crate::start_error::StartError;
 
 /// Bounds of the exponential backoff between loads.
@@ -114,7 +114,7 @@ pub(super) async fn start(
     rules: &Rules,
     shared: Shared,
 ) -> Result<(MirrorThread, Reporting), StartError> {
-    let layout = Layout::new(config, rules);
+    let layout = MirrorLayout::new(config, rules);
     let stored = StoredCopies::new(config.paths().last_copy(), config.seed.clone());
     let rights_path = config.paths().last_rights();
     let (rules, service_role) = (rules.clone(), config.services.role.clone());
@@ -141,7 +141,7 @@ pub(super) async fn start(
                 .is_some_and(|it| Some(it.cluster_id()) == joined);
         let rights = saved.unwrap_or_else(rights::before_first_contact);
         let (keys, (key_reports, reported_keys)) = (
-            Keys::load(keys_path, mirrors),
+            GrantedKeys::load(keys_path, mirrors),
             watch::channel(HostKeys::default()),
         );
         if !was_member {
@@ -232,7 +232,7 @@ struct RemoteSource {
     /// The rights that the mirrors reflect.
     rights: Arc<Rights>,
     rights_path: PathBuf,
-    keys: Keys,
+    keys: GrantedKeys,
     reported_keys: watch::Receiver<HostKeys>,
     /// Set while the rights are unconfirmed or empty. The phase then makes no progress.
     is_paused: bool,
@@ -516,9 +516,9 @@ impl RemoteSource {
 
     fn set_rights(&mut self, rights: Arc<Rights>, mirrors: &mut Mirrors) {
         mirrors.saved.authority = if rights.readable.is_empty() {
-            Authority::Refusal
+            SourceOfRights::Refusal
         } else {
-            Authority::Members
+            SourceOfRights::Members
         };
         mirrors.saved.restore.clone_from(&rights.restore);
         mirrors.set_rights(&rights, true);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use cfgstore_client::fleet::{REPORT_INTERVAL, ReportStream};
 use cfgstore_client::{Client, ErrorKind};
-use cfgstore_link_usage::{Values, container};
+use cfgstore_link_usage::{ValuesId, container};
 use cfgstore_proto::cfgstore::v1::HostReport;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
@@ -91,8 +91,8 @@ impl Reporter {
         let notes = container::Notes::read();
         let last = || HostReport {
             stopped: true,
-            failed_worker: notes.failed_worker().map_or(0, Values::word),
-            left_worker: notes.left_worker().map_or(0, Values::word),
+            failed_worker: notes.failed_worker().map_or(0, ValuesId::word),
+            left_worker: notes.left_worker().map_or(0, ValuesId::word),
             pools: Vec::new(),
             ..self.report()
         };

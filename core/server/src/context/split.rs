@@ -31,7 +31,7 @@ pub(crate) struct Successor {
 
 /// What this member has noticed of another cluster with the same origin.
 #[derive(Default)]
-pub(crate) struct Split {
+pub(crate) struct ClusterSplit {
     /// The successor that this member has seen itself. It is kept here too, because storing it takes a majority.
     pub successor: Option<Successor>,
     /// If this member was restored, these are the addresses of the former members that still run.

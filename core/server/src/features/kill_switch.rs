@@ -18,11 +18,11 @@ use cfgstore_store::{Caller, Command, Consent, Intent, KeyRange, Publication, Re
 use tonic::{Code, Response, Status};
 
 use super::change_sets::forecast::Forecast;
-use super::change_sets::proposal::Draft;
+use super::change_sets::proposal::ChangeSetDraft;
 use super::change_sets::room::Author;
 use super::change_sets::steps::{self, EXCERPT_CHARS};
-use super::change_sets::view::View;
-use super::change_sets::{ChangeSets, Plan, records};
+use super::change_sets::view::ChangeSetView;
+use super::change_sets::{ChangeSets, PlannedStep, records};
 use super::hosts::Hosts;
 use super::releases::{fleet::Fleet, steps::ReleasePlanner};
 use crate::context::Context;
@@ -78,7 +78,7 @@ impl KillSwitch {
     }
 
     /// Plans the command that turns a flag off. The `warnings` of the plan's change set say what else it does.
-    fn plan(&self, state: &State, caller: &Caller, key: &Bytes, reason: &str) -> Result<Plan, Status> {
+    fn plan(&self, state: &State, caller: &Caller, key: &Bytes, reason: &str) -> Result<PlannedStep, Status> {
         check_caller(state, caller, key)?;
         steps::check_comment(reason)?;
 
@@ -94,7 +94,7 @@ impl KillSwitch {
 
         // A repetition stores nothing, which bounds what a full store has to take.
         if difference.base == difference.proposed && !is_candidate_on && stopped_ids.is_empty() {
-            return Ok(Plan::unchanged(pb::ChangeSet {
+            return Ok(PlannedStep::unchanged(pb::ChangeSet {
                 revision: state.revision(),
                 ..pb::ChangeSet::default()
             }));
@@ -112,12 +112,12 @@ impl KillSwitch {
                 candidate_record.map_or(0, Record::mod_revision),
             ),
         ];
-        let Draft {
+        let ChangeSetDraft {
             mut set,
             mut txn,
             differences,
             ..
-        } = Draft::by(
+        } = ChangeSetDraft::by(
             Author::KillSwitch,
             &*self.ctx,
             state,
@@ -140,7 +140,7 @@ impl KillSwitch {
         }
         txn.success.push(records::put_state(set.clone()));
 
-        Ok(Plan {
+        Ok(PlannedStep {
             comment: Some(history_comment(set.id, reason)),
             command: Some(emergency_command(txn)),
             cost_bytes: 0,
@@ -163,9 +163,9 @@ impl KillSwitch {
         // The server finds the release with its own rights, because the caller need not be able to read those keys.
         let server = Caller::internal();
         let cluster_id = self.ctx.cluster_id();
-        let view = &View {
+        let view = &ChangeSetView {
             caller,
-            ..View::find(state, &server, id)?
+            ..ChangeSetView::find(state, &server, id)?
         };
 
         let fleet = &Fleet::of(&self.hosts, view, cluster_id);

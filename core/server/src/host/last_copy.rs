@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::ChangeBatch;
-use cfgstore_mirror::{KeyRanges, PublishError, SavedCopy, Snapshot};
+use cfgstore_mirror::{AppendableCopy, KeyRanges, PublishError, Snapshot};
 
 use super::mirror_writer::is_mirrored;
 use super::mirrors::Rights;
@@ -32,7 +32,7 @@ const MAX_CHANGED_BYTES: usize = 8 << 20;
 pub(crate) struct LastCopy {
     path: PathBuf,
     /// What this process has saved. `None` during a save, and after a failed one.
-    saved: Option<SavedCopy>,
+    saved: Option<AppendableCopy>,
     /// The keys that have changed since the last save began, or `None` if any key may have.
     changed: Option<BTreeSet<Vec<u8>>>,
     changed_bytes: usize,
@@ -48,16 +48,20 @@ pub(crate) struct LastCopy {
 
 /// The result of a save.
 struct Attempt {
-    result: Result<SavedCopy, PublishError>,
+    result: Result<AppendableCopy, PublishError>,
     took: Duration,
 }
 
 impl Attempt {
-    fn run(snapshot: &Snapshot, path: &Path, extended: Option<(SavedCopy, BTreeSet<Vec<u8>>)>) -> Attempt {
+    fn run(
+        snapshot: &Snapshot,
+        path: &Path,
+        extended: Option<(AppendableCopy, BTreeSet<Vec<u8>>)>,
+    ) -> Attempt {
         let began = Instant::now();
         let appended =
             extended.and_then(|(saved, keys)| saved.append(snapshot, keys.iter().map(Vec::as_slice)));
-        let result = appended.map_or_else(|| SavedCopy::create(snapshot, path), Ok);
+        let result = appended.map_or_else(|| AppendableCopy::create(snapshot, path), Ok);
         Attempt {
             result,
             took: began.elapsed(),
@@ -121,7 +125,7 @@ impl LastCopy {
             return;
         };
         // With members that do not report redactions, no replaced value may stay.
-        let is_clean = |saved: &SavedCopy| {
+        let is_clean = |saved: &AppendableCopy| {
             rights.is_etcd || (1..=saved.base_revision()).contains(&rights.redacted_before)
         };
         let may_append = self.saved.as_ref().is_some_and(is_clean)
@@ -157,7 +161,7 @@ impl LastCopy {
         self.note_full_copy();
         let covered = Snapshot::open_file(&self.path).map(|saved| saved.ranges());
         if covered.is_ok_and(|covered| covered.intersection(readable) != covered) {
-            if let Err(error) = SavedCopy::remove(&self.path) {
+            if let Err(error) = AppendableCopy::remove(&self.path) {
                 tracing::error!(%error, "the last copy has keys that are no longer readable and cannot be removed");
             }
             (self.saved, self.pause) = (None, Duration::ZERO);
@@ -211,7 +215,7 @@ mod tests {
             restored: false,
         };
         publisher.publish_full(origin, []).unwrap();
-        let saved = || SavedCopy::create(publisher.current().unwrap(), &dir.path().join("copy"));
+        let saved = || AppendableCopy::create(publisher.current().unwrap(), &dir.path().join("copy"));
         let mut copy = LastCopy::new("copy".into());
         let mut pause_after = |result, took| {
             copy.record(Attempt { result, took });

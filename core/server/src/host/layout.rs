@@ -44,7 +44,7 @@ impl GroupAccess {
 }
 
 /// The settings of a host's mirrors, and the channels on which each one reports its state.
-pub(crate) struct Layout {
+pub(crate) struct MirrorLayout {
     pub(super) paths: HostPaths,
     options: PublisherOptions,
     /// The data directory's lock file. Once it is displaced, this server must leave the directory alone.
@@ -80,8 +80,8 @@ pub(crate) struct Layout {
     pub usage: Usage,
 }
 
-impl Layout {
-    pub fn new(config: &HostConfig, rules: &Rules) -> Layout {
+impl MirrorLayout {
+    pub fn new(config: &HostConfig, rules: &Rules) -> MirrorLayout {
         let paths = config.paths();
         let mirror_dir = config.mirror_dir.as_deref();
         let mut options = mirror_writer::publisher_options(&paths, mirror_dir);
@@ -89,7 +89,7 @@ impl Layout {
             options.file_mode = 0o644;
         }
 
-        Layout {
+        MirrorLayout {
             host: Host::new(
                 &host_name(),
                 &data_dir_name(paths.data_dir()),
@@ -135,7 +135,7 @@ impl Layout {
             .chain([self.main.clone()])
     }
 
-    /// Asks the user database for [`Layout::local_readers`]. This blocks.
+    /// Asks the user database for [`MirrorLayout::local_readers`]. This blocks.
     pub fn look_up_accounts(&self) {
         let admitted_without_rule = if !self.group.is_admitted() {
             None

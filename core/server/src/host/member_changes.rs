@@ -147,7 +147,7 @@ mod tests {
     use cfgstore_store::{Caller, Command, Put, Store};
 
     use super::*;
-    use crate::host::layout::Layout;
+    use crate::host::layout::MirrorLayout;
     use crate::host::rules::Rules;
 
     fn store_with(keys: &[&'static str]) -> Store {
@@ -184,7 +184,7 @@ mod tests {
         let paths = HostPaths::new(dir.path());
         let mut config = crate::config::HostConfig::new(paths.data_dir());
         config.mirror_dir = Some(paths.mirror_link());
-        let layout = Arc::new(Layout::new(&config, &Rules::load(&config).unwrap()));
+        let layout = Arc::new(MirrorLayout::new(&config, &Rules::load(&config).unwrap()));
         let mut mirrors = Mirrors::open(&layout).unwrap();
         let old = store_with(&["old"]);
         let new = store_with(&["new", "newer"]);

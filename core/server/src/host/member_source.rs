@@ -15,17 +15,17 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
-use super::layout::Layout;
+use super::layout::MirrorLayout;
 use super::member_changes::publish;
 use super::mirror::{MirrorThread, Source};
 use super::mirror_writer::MirrorWriter;
 use super::mirrors::{Mirrors, Rights};
 use super::rules::Rules;
-use super::saved::{Authority, last_restore};
+use super::saved::{SourceOfRights, last_restore};
 use super::shortcut::{SettledRights, Shortcut};
 use crate::config::{Config, MirrorUse};
 use crate::secrets::grants::{group_may_read, member_decrypts};
-use crate::secrets::{MAX_KEY_WAIT, Secrets, Seen};
+use crate::secrets::{MAX_KEY_WAIT, Secrets, SeenKeys};
 use crate::start_error::StartError;
 
 /// Starts the mirror thread of a member. Returns after the first publish, unless the mirror is kept on
@@ -42,7 +42,7 @@ pub(crate) async fn start(
         && config.mirror_dir.is_none()
         && rules.with_sites().is_empty()
         && paths.mirror_link().symlink_metadata().is_err();
-    let layout = Layout::new(config, rules);
+    let layout = MirrorLayout::new(config, rules);
     let (rules, node) = (rules.clone(), config.node.clone());
 
     let settled = SettledRights::default();
@@ -77,7 +77,7 @@ struct MemberSource {
     settled: SettledRights,
     secrets: Arc<Secrets>,
     key_changes: watch::Receiver<()>,
-    seen_keys: Seen,
+    seen_keys: SeenKeys,
     rules: Rules,
     /// Since when the state has data keys whose new master key this member has not fetched.
     awaits_master_since: Option<Instant>,
@@ -176,11 +176,11 @@ impl MemberSource {
             node,
             auth: None,
             key_changes: secrets.changes.subscribe(),
-            seen_keys: Seen::default(),
+            seen_keys: SeenKeys::default(),
             secrets,
             member,
         };
-        mirrors.saved.authority = Authority::OwnState;
+        mirrors.saved.authority = SourceOfRights::OwnState;
         // Always start with a full copy. If the data directory was restored from a backup, its revision
         // numbers refer to a different history than those of the existing mirror.
         source.publish(mirrors, true);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use cfgstore_mirror::boot_ms;
 
-use super::layout::Layout;
+use super::layout::MirrorLayout;
 use crate::metrics::{Collector, Durations, Page, Samples, catalog};
 
 /// See the [`catalog`] for the meaning of the counters.
@@ -48,7 +48,7 @@ impl HostMetrics {
     }
 }
 
-impl Collector for Layout {
+impl Collector for MirrorLayout {
     fn collect(&self, samples: &mut Samples) {
         let host = &self.metrics;
         samples.add(&catalog::LOCKS_HELD, &[], host.locks_held.load(Relaxed));

@@ -21,7 +21,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::Status;
 
-use super::layout::Layout;
+use super::layout::MirrorLayout;
 use super::lender::Lender;
 use super::member_changes::has_same_keys_since;
 use super::metrics::HostMetrics;
@@ -71,7 +71,7 @@ pub(crate) trait Source {
 #[derive(Clone)]
 pub(crate) struct Mirror {
     progress: watch::Receiver<MirrorProgress>,
-    layout: Arc<Layout>,
+    layout: Arc<MirrorLayout>,
     open_requests: mpsc::Sender<OpenRequest>,
 }
 
@@ -335,7 +335,7 @@ impl MirrorThread {
     ///
     /// A lack of space for the mirror is not an error here, because publishing is retried.
     pub async fn start<S: Source>(
-        layout: Layout,
+        layout: MirrorLayout,
         on_demand: bool,
         new_source: impl FnOnce(&mut Mirrors) -> S + Send + 'static,
     ) -> Result<MirrorThread, StartError> {

@@ -18,12 +18,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_link_fallback::Folder;
+use cfgstore_link_fallback::SavedFolder;
 use cfgstore_mirror::releases::HostSteps;
 use cfgstore_mirror::{Change, Entry, KeyRanges, Origin, PublishError, Publisher, boot_ms};
 use cfgstore_proto::cfgstore::v1::{EnvironmentKeys, HostKeys, ReadableRange, Restore};
 
-use super::layout::Layout;
+use super::layout::MirrorLayout;
 use super::metrics::HostMetrics;
 use super::mirror_writer::{MirrorWriter, Reports};
 use super::rule::Rule;
@@ -90,7 +90,7 @@ pub(crate) struct Mirrors {
     /// Whether the rights or keys have changed since the last [`Mirrors::save`].
     pub has_unsaved_rights: bool,
     rules: Vec<RuleMirror>,
-    layout: Arc<Layout>,
+    layout: Arc<MirrorLayout>,
     /// Why the mirror of a site's user is missing.
     site_error: Option<String>,
     /// Whether the store lets an admitted group read. `None` until the rights are known.
@@ -112,7 +112,7 @@ struct RuleMirror {
 }
 
 impl RuleMirror {
-    fn open(layout: &Layout, rule: Arc<Rule>, main: &MirrorWriter) -> Result<RuleMirror, PublishError> {
+    fn open(layout: &MirrorLayout, rule: Arc<Rule>, main: &MirrorWriter) -> Result<RuleMirror, PublishError> {
         let options = layout.rule_options(layout.link_of(&rule), Some(&rule));
         let writer = MirrorWriter::open(options, layout.lock.clone(), Reports::default())?;
         let both = writer.current().zip(main.current());
@@ -151,7 +151,7 @@ impl RuleMirror {
 
 impl Mirrors {
     /// Opens all mirrors, and removes those of rules that no longer exist.
-    pub fn open(layout: &Arc<Layout>) -> Result<Mirrors, PublishError> {
+    pub fn open(layout: &Arc<MirrorLayout>) -> Result<Mirrors, PublishError> {
         let main = MirrorWriter::open(layout.main_options(), layout.lock.clone(), layout.main.clone())?;
         let rules = layout
             .rules
@@ -422,19 +422,19 @@ impl Mirrors {
         self.has_unsaved_rights = false;
         // A container's mirror relies on a closed folder around it, which its volume lacks.
         if self.layout.group.admits_all_users {
-            let private = (Folder::private(&self.layout.paths), Some(&self.main));
+            let private = (SavedFolder::private(&self.layout.paths), Some(&self.main));
             return self.saved.follow([private].into_iter(), is_current);
         }
 
         let of_rules = self.layout.rules.with_sites().into_iter().map(|rule| {
             let open = self.rules.iter().find(|it| it.rule == rule);
             (
-                Folder::of_mirror(&self.layout.link_of(&rule)),
+                SavedFolder::of_mirror(&self.layout.link_of(&rule)),
                 open.map(|it| &it.writer),
             )
         });
         let main = (
-            Folder::of_mirror(&self.layout.paths.mirror_link()),
+            SavedFolder::of_mirror(&self.layout.paths.mirror_link()),
             Some(&self.main),
         );
         self.saved.follow(of_rules.chain([main]), is_current);
@@ -447,7 +447,7 @@ impl Mirrors {
             let dir = writer.reports().directory.borrow().clone()?;
             Some((dir, writer.current()?.clone()))
         };
-        let shown = usage_scan::Shown {
+        let shown = usage_scan::MirrorSnapshots {
             main: self.main.current().cloned(),
             all: writers.filter_map(place_and_content).collect(),
         };

@@ -22,7 +22,7 @@ use cfgstore_releases::subjects::{Mark, Marks};
 use cfgstore_releases::{Group, MAX_RELEASES};
 use tokio::sync::watch;
 
-use super::layout::Layout;
+use super::layout::MirrorLayout;
 
 /// The time between two scans of the pages. Like the pauses below, it adds to the time until a withdrawal.
 const SCAN_INTERVAL: Duration = Duration::from_millis(100);
@@ -114,7 +114,7 @@ pub(crate) fn counts_to_wire(counts: Counts) -> RequestCounts {
 }
 
 /// Adds the requests that were slow and still running at the last scan.
-fn add_overdue(layout: &Layout, releases: &mut [ReleaseCounts]) {
+fn add_overdue(layout: &MirrorLayout, releases: &mut [ReleaseCounts]) {
     for mirror in layout.mirrors() {
         let page = mirror.releases.page.lock().ignore_poison();
         let Some(page) = &*page else { continue };
@@ -217,7 +217,7 @@ impl Totals {
 }
 
 /// Keeps the counts of the host current, and announces when they should be reported.
-pub(super) async fn count_requests(layout: Arc<Layout>) {
+pub(super) async fn count_requests(layout: Arc<MirrorLayout>) {
     let mut main = layout.main.releases.shown.subscribe();
     let mut totals = Totals::default();
     let mut last_report = Instant::now();

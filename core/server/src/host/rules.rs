@@ -10,7 +10,7 @@ use cfgstore_mirror::acl::{self, Grantee};
 use cfgstore_os::effective_user_id;
 
 use super::rule::Rule;
-use super::site_users::Sites;
+use super::site_users::SiteAccess;
 use crate::config::HostConfig;
 use crate::start_error::StartError;
 
@@ -38,7 +38,7 @@ pub(crate) enum LocalAccess {
 #[derive(Clone, Debug)]
 pub(crate) struct Rules {
     fixed: Arc<[Arc<Rule>]>,
-    pub sites: Arc<Sites>,
+    pub sites: Arc<SiteAccess>,
 }
 
 impl Rules {
@@ -87,7 +87,7 @@ impl Rules {
             rules.push(Arc::new(rule));
         }
         let fixed: Arc<[_]> = rules.into();
-        let sites = Arc::new(Sites::load(config, fixed.clone()));
+        let sites = Arc::new(SiteAccess::load(config, fixed.clone()));
         Ok(Rules { fixed, sites })
     }
 

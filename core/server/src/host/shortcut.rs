@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep_until};
 use super::lender::Lender;
 use super::member_changes::{few_changes, publish_records};
 use super::mirrors::Mirrors;
-use crate::secrets::Seen;
+use crate::secrets::SeenKeys;
 
 /// How long the mirror may lack a revision that changes none of its keys.
 const MAX_DELAY: Duration = Duration::from_millis(5);
@@ -38,7 +38,7 @@ pub(super) struct SettledRights(Arc<Mutex<Option<Rights>>>);
 
 struct Rights {
     auth: Arc<Auth>,
-    keys: Seen,
+    keys: SeenKeys,
 }
 
 impl SettledRights {
@@ -46,7 +46,7 @@ impl SettledRights {
     pub fn set(&self, state: &State) {
         *self.0.lock().ignore_poison() = Some(Rights {
             auth: state.auth().clone(),
-            keys: Seen::of(state),
+            keys: SeenKeys::of(state),
         });
     }
 

@@ -29,7 +29,7 @@ use crate::config::HostConfig;
 const CONNECT: u16 = acl::READ | acl::WRITE;
 
 #[derive(Debug)]
-pub(crate) struct Sites {
+pub(crate) struct SiteAccess {
     paths: HostPaths,
     socket: PathBuf,
     admits_all_users: bool,
@@ -56,11 +56,11 @@ struct State {
     acl_error: Option<String>,
 }
 
-impl Sites {
-    pub fn load(config: &HostConfig, access_rules: Arc<[Arc<Rule>]>) -> Sites {
+impl SiteAccess {
+    pub fn load(config: &HostConfig, access_rules: Arc<[Arc<Rule>]>) -> SiteAccess {
         let paths = config.paths();
         let admitted = paths.site_links().into_iter().map(|(uid, _)| uid).collect();
-        let sites = Sites {
+        let sites = SiteAccess {
             socket: config.socket_path(),
             admits_all_users: config.admits_all_users,
             state: Mutex::new(State {

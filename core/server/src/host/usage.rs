@@ -94,7 +94,7 @@ impl Usage {
         }
     }
 
-    /// Takes the result of a scan, and returns whether its [`Gist`] is new.
+    /// Takes the result of a scan, and returns whether its [`UsageGist`] is new.
     pub fn replace(&self, began: Instant, scan: ScanResult) -> bool {
         let counts = count_processes(&scan.environments);
 
@@ -144,7 +144,7 @@ fn count_processes(environments: &[ScannedEnvironment]) -> Vec<ProcessCount> {
 
 /// The part of a report whose change the members should learn before the next regular report. It has no counts of
 /// processes, which change all the time.
-pub(crate) type Gist = Vec<EnvironmentGist>;
+pub(crate) type UsageGist = Vec<EnvironmentGist>;
 
 #[derive(PartialEq)]
 pub(crate) struct EnvironmentGist {
@@ -154,7 +154,7 @@ pub(crate) struct EnvironmentGist {
     causes_and_kinds: Vec<i32>,
 }
 
-pub(crate) fn gist(usage: &HostUsage) -> Gist {
+pub(crate) fn gist(usage: &HostUsage) -> UsageGist {
     let of_environment = |environment: &EnvironmentUsage| {
         let causes = environment.laggards.iter().map(|laggard| laggard.cause);
         let kinds = environment.remarks.iter().map(|remark| -remark.kind);

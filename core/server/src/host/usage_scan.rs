@@ -15,7 +15,7 @@ use cfgstore_client::seal::is_managed;
 use cfgstore_common::IgnorePoison;
 use cfgstore_link_fallback::{SealedOverrides, digest};
 use cfgstore_link_usage::notes::Note;
-use cfgstore_link_usage::{Cause, Evidence, Fingerprint, Laggard, Records, Survey, Tag, Values, laggard};
+use cfgstore_link_usage::{Cause, Evidence, Fingerprint, Laggard, Records, Survey, Tag, ValuesId, laggard};
 use cfgstore_links::Link;
 use cfgstore_links::file::{self, CHECK_EVERY_MS};
 use cfgstore_mirror::Snapshot;
@@ -23,7 +23,7 @@ use cfgstore_os::service_links::is_set_by_service;
 use cfgstore_proto::cfgstore::v1::EnvironmentUsage;
 use cfgstore_releases::canary_key;
 
-use super::layout::Layout;
+use super::layout::MirrorLayout;
 use super::pools;
 use super::usage::{ScanResult, ScannedEnvironment};
 
@@ -58,14 +58,14 @@ struct HostValues {
 }
 
 /// What the mirrors show at the start of a scan.
-pub(super) struct Shown {
+pub(super) struct MirrorSnapshots {
     pub main: Option<Arc<Snapshot>>,
     /// The directory and the snapshot of each mirror, including the main one.
     pub all: Vec<(PathBuf, Arc<Snapshot>)>,
 }
 
 /// Starts a scan in the background, unless the last one still runs.
-pub(super) fn start(scanner: Arc<Mutex<Scanner>>, layout: Arc<Layout>, shown: Shown) {
+pub(super) fn start(scanner: Arc<Mutex<Scanner>>, layout: Arc<MirrorLayout>, shown: MirrorSnapshots) {
     let began = Instant::now();
     tokio::task::spawn_blocking(move || {
         let Ok(mut scanner) = scanner.try_lock() else {
@@ -81,7 +81,7 @@ pub(super) fn start(scanner: Arc<Mutex<Scanner>>, layout: Arc<Layout>, shown: Sh
 
 impl Scanner {
     /// Examines each environment that the host uses. This blocks.
-    fn scan(&mut self, layout: &Layout, shown: Shown) -> ScanResult {
+    fn scan(&mut self, layout: &MirrorLayout, shown: MirrorSnapshots) -> ScanResult {
         let began = Instant::now();
         let links_text = file::read(&layout.links_file);
         let all_links = file::parse(links_text.as_deref().unwrap_or_default());
@@ -138,7 +138,7 @@ impl Scanner {
     /// Reads the used environments from the main mirror. Those that cannot be read are left out.
     fn read_values(
         &mut self,
-        layout: &Layout,
+        layout: &MirrorLayout,
         mirror: Option<&Snapshot>,
         used: &BTreeMap<Tag, Option<Name>>,
     ) {
@@ -152,7 +152,7 @@ impl Scanner {
 
 /// What one scan has seen of the host's sites and processes.
 struct Observations<'a> {
-    layout: &'a Layout,
+    layout: &'a MirrorLayout,
     began: Instant,
     /// Each link with the environment that it names.
     links: Vec<(Name, &'a Link)>,
@@ -165,7 +165,7 @@ impl Observations<'_> {
     /// Compares the processes that use an environment with the values that a new one would get.
     fn usage_of(&self, tag: Tag, name: &Name, values: &HostValues) -> EnvironmentUsage {
         let survey = &self.survey;
-        let wanted = Values {
+        let wanted = ValuesId {
             tag,
             fingerprint: values.stored.overridden(values.overrides),
         };
@@ -203,7 +203,7 @@ impl Observations<'_> {
     }
 }
 
-impl Shown {
+impl MirrorSnapshots {
     fn notes(&self) -> Vec<Note> {
         let mut notes = Vec::new();
         for (dir, snapshot) in &self.all {
@@ -214,7 +214,7 @@ impl Shown {
 }
 
 /// Reads what the host's commands and PHP's workers have recorded about their values.
-fn survey_processes(layout: &Layout) -> Survey {
+fn survey_processes(layout: &MirrorLayout) -> Survey {
     let mut survey = Survey::of(&layout.group.socket_dir);
     if survey.is_incomplete {
         // The disk may have been too full for the records at the start. If this fails again, the report shows it.
@@ -230,7 +230,7 @@ fn survey_processes(layout: &Layout) -> Survey {
 /// Returns the environments that a link names or a process uses, by the hashes of their names. A process records only
 /// that hash, so a name may be unknown.
 fn used_environments<'a>(
-    layout: &Layout,
+    layout: &MirrorLayout,
     linked: impl Iterator<Item = &'a Name>,
     survey: &Survey,
 ) -> BTreeMap<Tag, Option<Name>> {
@@ -260,7 +260,7 @@ fn used_environments<'a>(
     used
 }
 
-fn lacks_keys(layout: &Layout, name: &Name) -> bool {
+fn lacks_keys(layout: &MirrorLayout, name: &Name) -> bool {
     let decryption = layout.decryption.lock().ignore_poison();
     decryption
         .offered
@@ -271,7 +271,7 @@ fn lacks_keys(layout: &Layout, name: &Name) -> bool {
 impl HostValues {
     /// Returns `None` unless the mirror has the whole environment. If nothing has changed, the result is `last`.
     fn read(
-        layout: &Layout,
+        layout: &MirrorLayout,
         snapshot: &Snapshot,
         name: &Name,
         last: Option<&HostValues>,
@@ -308,7 +308,7 @@ impl HostValues {
     }
 
     /// Returns why a process that starts after `now` could lack the stored values.
-    fn laggards(&self, layout: &Layout, name: &Name, is_linked: bool, now: Instant) -> Vec<Laggard> {
+    fn laggards(&self, layout: &MirrorLayout, name: &Name, is_linked: bool, now: Instant) -> Vec<Laggard> {
         let mut laggards = Vec::new();
         if self.overrides != 0 {
             let overrides = layout.overrides.lock().ignore_poison();
@@ -335,7 +335,7 @@ impl HostValues {
     }
 
     /// Returns whether a reboot during an outage would bring back these values, and no older ones.
-    fn is_saved(&self, layout: &Layout, name: &Name, is_linked: bool) -> bool {
+    fn is_saved(&self, layout: &MirrorLayout, name: &Name, is_linked: bool) -> bool {
         match layout.usage.saved.lock().ignore_poison().get(name) {
             Some(digests) => *digests == BTreeSet::from([self.digest]),
             // A container has only its agent's copy of the whole mirror.

@@ -9,7 +9,7 @@ use tonic::codegen::http::{Response, StatusCode};
 
 use super::response::{text, with_type};
 use crate::context::Context;
-use crate::metrics::health::{Check, Kind};
+use crate::metrics::health::{HealthCheck, HealthEndpoint};
 use crate::role::AgentRole;
 
 /// The name of etcd's alarm for diverged members.
@@ -21,23 +21,25 @@ pub(super) enum Probe {
     /// `/health`.
     Health,
     /// `/livez` or `/readyz`, with the selected checks.
-    Checks(Kind, &'static [Check]),
+    Checks(HealthEndpoint, &'static [HealthCheck]),
 }
 
-async fn run(check: Check, ctx: &Context) -> Result<(), String> {
+async fn run(check: HealthCheck, ctx: &Context) -> Result<(), String> {
     match check {
-        Check::DataCorruption if alarms(ctx).contains(&CORRUPT) => Err(format!("alarm activated: {CORRUPT}")),
-        Check::LinearizableRead => match ctx.member.check_progress() {
+        HealthCheck::DataCorruption if alarms(ctx).contains(&CORRUPT) => {
+            Err(format!("alarm activated: {CORRUPT}"))
+        }
+        HealthCheck::LinearizableRead => match ctx.member.check_progress() {
             Some(stall) => Err(format!("the member is stalled: {stall}")),
             None => ctx
                 .linearizable()
                 .await
                 .map_err(|status| status.message().to_owned()),
         },
-        Check::NonLearner if ctx.is_passive_learner() => Err("not supported for learner".to_owned()),
-        Check::NonLearner => ctx.membership_finding().map_or(Ok(()), |it| Err(it.message)),
+        HealthCheck::NonLearner if ctx.is_passive_learner() => Err("not supported for learner".to_owned()),
+        HealthCheck::NonLearner => ctx.membership_finding().map_or(Ok(()), |it| Err(it.message)),
         // A running member can always read its local state.
-        Check::SerializableRead | Check::DataCorruption => Ok(()),
+        HealthCheck::SerializableRead | HealthCheck::DataCorruption => Ok(()),
     }
 }
 
@@ -51,7 +53,7 @@ impl Probe {
             Some((name, check)) => (name, Some(check)),
             None => (path.strip_prefix('/')?, None),
         };
-        let kind = Kind::ALL.into_iter().find(|kind| kind.name() == name)?;
+        let kind = HealthEndpoint::ALL.into_iter().find(|kind| kind.name() == name)?;
         let checks = kind.checks();
         match check {
             None => Some(Probe::Checks(kind, checks)),
@@ -67,11 +69,11 @@ impl Probe {
     pub fn respond_for_agent(self, agent: &dyn AgentRole) -> Response<Body> {
         match self {
             Probe::Health => health_response(agent.fault()),
-            Probe::Checks(Kind::Readyz, _) if agent.config().require_membership => text(
+            Probe::Checks(HealthEndpoint::Readyz, _) if agent.config().require_membership => text(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "[-]membership failed: this server is an agent; run `cfgctl join` with a member's token\n\n",
             ),
-            Probe::Checks(Kind::Readyz, _) if !agent.has_copy() => text(
+            Probe::Checks(HealthEndpoint::Readyz, _) if !agent.has_copy() => text(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "[-]mirror failed: it has no data\n\n",
             ),
@@ -87,7 +89,7 @@ impl Probe {
                 let serializable = values(query, "serializable").next() == Some("true");
                 health(ctx, &excluded, serializable).await
             }
-            Probe::Checks(Kind::Readyz, _)
+            Probe::Checks(HealthEndpoint::Readyz, _)
                 if values(query, "reachable").any(|it| it != "false") && !ctx.was_reached.load(Relaxed) =>
             {
                 ctx.reachability_wanted.notify_one();
@@ -139,8 +141,8 @@ fn health_response(fault: Option<&str>) -> Response<Body> {
 
 async fn run_checks(
     ctx: &Context,
-    kind: Kind,
-    checks: &[Check],
+    kind: HealthEndpoint,
+    checks: &[HealthCheck],
     excluded: &HashSet<&str>,
     verbose: bool,
 ) -> Response<Body> {
@@ -201,11 +203,17 @@ mod tests {
         assert_eq!(Probe::of("/health"), Some(Probe::Health));
         assert_eq!(
             Probe::of("/livez"),
-            Some(Probe::Checks(Kind::Livez, Kind::Livez.checks()))
+            Some(Probe::Checks(
+                HealthEndpoint::Livez,
+                HealthEndpoint::Livez.checks()
+            ))
         );
         assert_eq!(
             Probe::of("/readyz/linearizable_read"),
-            Some(Probe::Checks(Kind::Readyz, &[Check::LinearizableRead]))
+            Some(Probe::Checks(
+                HealthEndpoint::Readyz,
+                &[HealthCheck::LinearizableRead]
+            ))
         );
         for path in [
             "/livez/linearizable_read",

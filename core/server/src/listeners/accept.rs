@@ -30,7 +30,7 @@ use crate::http::{self, HttpService};
 use crate::net::LINGER;
 use crate::net::authority::Protocol;
 use crate::net::connection::Connection;
-use crate::net::dropped::{Cause, Dropped};
+use crate::net::dropped::{DropCause, DroppedConnections};
 use crate::net::http2;
 use crate::net::per_address::AddressLimits;
 use crate::net::port::Port;
@@ -149,7 +149,7 @@ async fn dispatch(
         let (mut connection, protocol) = opened.ok()??;
         // Over HTTP/1, the path of each request determines whether it needs a client slot.
         if protocol == Protocol::Http2 && !slot.wait_for_client_slot().await {
-            entrance.dropped.record(Cause::ConnectionLimit, from);
+            entrance.dropped.record(DropCause::ConnectionLimit, from);
             refuse_http2(&mut connection).await;
             return None;
         }
@@ -197,7 +197,7 @@ async fn open(
     http2: bool,
     handshake_timeout: Duration,
     head_timeout: Duration,
-) -> Result<Option<(Connection, Protocol)>, Cause> {
+) -> Result<Option<(Connection, Protocol)>, DropCause> {
     let config = entrance.endpoint.role.config();
     connection.limit_header_time(config.header_timeout);
     if let Some(tls) = &entrance.tls {
@@ -210,14 +210,14 @@ async fn open(
                 connection = connection
                     .start_tls(tls, alpn, config.client_tls.cert_auth)
                     .await
-                    .map_err(|_| Cause::Tls)?;
+                    .map_err(|_| DropCause::Tls)?;
                 connection.limit_header_time(config.header_timeout);
             }
             Ok(Some(connection))
         };
         match timeout(handshake_timeout, handshake)
             .await
-            .map_err(|_| Cause::Timeout)??
+            .map_err(|_| DropCause::Timeout)??
         {
             Some(secured) => connection = secured,
             None => return Ok(None),
@@ -225,13 +225,13 @@ async fn open(
     }
     let protocol = timeout(head_timeout, detect(&mut connection))
         .await
-        .map_err(|_| Cause::Timeout)??;
+        .map_err(|_| DropCause::Timeout)??;
     Ok(protocol.map(|protocol| (connection, protocol)))
 }
 
-async fn detect(connection: &mut Connection) -> Result<Option<Protocol>, Cause> {
+async fn detect(connection: &mut Connection) -> Result<Option<Protocol>, DropCause> {
     match connection.protocol().await {
-        Err(error) if error.kind() == ErrorKind::TimedOut => Err(Cause::Timeout),
+        Err(error) if error.kind() == ErrorKind::TimedOut => Err(DropCause::Timeout),
         detected => Ok(detected.ok().flatten()),
     }
 }
@@ -247,7 +247,7 @@ async fn serve_http1(
     service: HttpService,
     head_timeout: Duration,
     role: &Role,
-    dropped: &Dropped,
+    dropped: &DroppedConnections,
 ) {
     let connection = connection.with_write_timeout(role.config().unread_response_timeout);
     let (slot, server) = (connection.slot().clone(), role.clone());
@@ -264,7 +264,7 @@ async fn serve_http1(
                     () = server.stop().stopped() => false,
                 };
                 if !has_slot {
-                    dropped.record(Cause::ConnectionLimit, from);
+                    dropped.record(DropCause::ConnectionLimit, from);
                     return Ok(http::too_many_connections());
                 }
             }

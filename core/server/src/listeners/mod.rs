@@ -21,7 +21,7 @@ use crate::discovery::HostServices;
 use crate::host::handover::Handover;
 use crate::host::mirror::Mirror;
 use crate::host::rules::Rules;
-use crate::net::dropped::Dropped;
+use crate::net::dropped::DroppedConnections;
 use crate::net::listen::UnixSocket;
 use crate::net::open_files;
 use crate::net::per_address::AddressLimits;
@@ -198,7 +198,7 @@ pub(crate) struct Serving {
     tasks: JoinSet<()>,
     pub background: JoinSet<()>,
     files: Vec<UnixSocket>,
-    dropped: Arc<Dropped>,
+    dropped: Arc<DroppedConnections>,
     handover: Arc<Handover>,
 }
 

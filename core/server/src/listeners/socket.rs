@@ -27,7 +27,7 @@ use crate::host::rules::Rules;
 use crate::http;
 use crate::metrics::Registry;
 use crate::net::connection::Connection;
-use crate::net::dropped::{Cause, Dropped};
+use crate::net::dropped::{DropCause, DroppedConnections};
 use crate::net::listen::Acceptor;
 use crate::net::open_files;
 use crate::net::per_address::AddressLimits;
@@ -129,7 +129,7 @@ pub(crate) struct Entrance {
     /// Limits the number of open connections.
     pub slots: Arc<ConnectionSlots>,
     pub addresses: Arc<AddressLimits>,
-    pub dropped: Arc<Dropped>,
+    pub dropped: Arc<DroppedConnections>,
     /// `None` if the socket does not serve TLS.
     pub tls: Option<ServerTls>,
     pub serves_plain_text: bool,
@@ -190,7 +190,7 @@ impl Socket {
             let from = connection.ip();
             match connection.admit(&entrance.addresses, entrance.is_loopback) {
                 Some(connection) => drop(open.spawn(dispatch(connection, entrance.clone()))),
-                None => entrance.dropped.record(Cause::AddressLimit, from),
+                None => entrance.dropped.record(DropCause::AddressLimit, from),
             }
         };
 
@@ -217,10 +217,10 @@ impl Socket {
 
 impl Entrance {
     /// Waits for a slot, and makes the TLS handshake if the socket has TLS.
-    async fn open(&self, mut connection: Connection) -> Result<Connection, Cause> {
+    async fn open(&self, mut connection: Connection) -> Result<Connection, DropCause> {
         let config = self.endpoint.role.config();
         if !connection.slot().clone().wait_for_client_slot().await {
-            return Err(Cause::ConnectionLimit);
+            return Err(DropCause::ConnectionLimit);
         }
         if let Some(tls) = &self.tls {
             // A browser presents its certificate for any page, so it must not name a user.
@@ -228,8 +228,8 @@ impl Entrance {
                 config.handshake_timeout,
                 connection.start_tls_after(&[], tls, false),
             );
-            let handshake = secured.await.map_err(|_| Cause::Timeout)?;
-            (connection, _) = handshake.map_err(|_| Cause::Tls)?;
+            let handshake = secured.await.map_err(|_| DropCause::Timeout)?;
+            (connection, _) = handshake.map_err(|_| DropCause::Tls)?;
         }
         Ok(connection.with_write_timeout(config.unread_response_timeout))
     }

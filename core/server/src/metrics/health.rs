@@ -7,62 +7,62 @@ use super::Page;
 
 /// A check that `/livez` or `/readyz` performs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Check {
+pub(crate) enum HealthCheck {
     DataCorruption,
     SerializableRead,
     LinearizableRead,
     NonLearner,
 }
 
-const LIVEZ: &[Check] = &[Check::SerializableRead];
-const READYZ: &[Check] = &[
-    Check::DataCorruption,
-    Check::SerializableRead,
-    Check::LinearizableRead,
-    Check::NonLearner,
+const LIVEZ: &[HealthCheck] = &[HealthCheck::SerializableRead];
+const READYZ: &[HealthCheck] = &[
+    HealthCheck::DataCorruption,
+    HealthCheck::SerializableRead,
+    HealthCheck::LinearizableRead,
+    HealthCheck::NonLearner,
 ];
 
 /// The two lists of checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum HealthEndpoint {
     Livez,
     Readyz,
 }
 
-impl Check {
+impl HealthCheck {
     /// Every check, in the order of their discriminants.
-    pub const ALL: [Check; 4] = [
-        Check::DataCorruption,
-        Check::SerializableRead,
-        Check::LinearizableRead,
-        Check::NonLearner,
+    pub const ALL: [HealthCheck; 4] = [
+        HealthCheck::DataCorruption,
+        HealthCheck::SerializableRead,
+        HealthCheck::LinearizableRead,
+        HealthCheck::NonLearner,
     ];
 
     pub fn name(self) -> &'static str {
         match self {
-            Check::DataCorruption => "data_corruption",
-            Check::SerializableRead => "serializable_read",
-            Check::LinearizableRead => "linearizable_read",
-            Check::NonLearner => "non_learner",
+            HealthCheck::DataCorruption => "data_corruption",
+            HealthCheck::SerializableRead => "serializable_read",
+            HealthCheck::LinearizableRead => "linearizable_read",
+            HealthCheck::NonLearner => "non_learner",
         }
     }
 }
 
-impl Kind {
+impl HealthEndpoint {
     /// Every kind, in the order of their discriminants.
-    pub const ALL: [Kind; 2] = [Kind::Livez, Kind::Readyz];
+    pub const ALL: [HealthEndpoint; 2] = [HealthEndpoint::Livez, HealthEndpoint::Readyz];
 
     pub fn name(self) -> &'static str {
         match self {
-            Kind::Livez => "livez",
-            Kind::Readyz => "readyz",
+            HealthEndpoint::Livez => "livez",
+            HealthEndpoint::Readyz => "readyz",
         }
     }
 
-    pub fn checks(self) -> &'static [Check] {
+    pub fn checks(self) -> &'static [HealthCheck] {
         match self {
-            Kind::Livez => LIVEZ,
-            Kind::Readyz => READYZ,
+            HealthEndpoint::Livez => LIVEZ,
+            HealthEndpoint::Readyz => READYZ,
         }
     }
 }
@@ -72,7 +72,7 @@ impl Kind {
 pub(crate) struct Health {
     successes: AtomicU64,
     failures: AtomicU64,
-    checks: [[CheckCounts; Check::ALL.len()]; Kind::ALL.len()],
+    checks: [[CheckCounts; HealthCheck::ALL.len()]; HealthEndpoint::ALL.len()],
 }
 
 #[derive(Debug, Default)]
@@ -91,7 +91,7 @@ impl Health {
     }
 
     /// Counts one check of `/livez` or `/readyz`.
-    pub fn count_check(&self, kind: Kind, check: Check, healthy: bool) {
+    pub fn count_check(&self, kind: HealthEndpoint, check: HealthCheck, healthy: bool) {
         let counts = &self.checks[kind as usize][check as usize];
         let counter = if healthy {
             &counts.successes
@@ -115,11 +115,11 @@ impl Health {
         );
 
         let checks = || {
-            Kind::ALL
+            HealthEndpoint::ALL
                 .into_iter()
                 .flat_map(|kind| kind.checks().iter().map(move |check| (kind, *check)))
         };
-        let counts = |kind: Kind, check: Check| &self.checks[kind as usize][check as usize];
+        let counts = |kind: HealthEndpoint, check: HealthCheck| &self.checks[kind as usize][check as usize];
         let name = "etcd_server_healthcheck";
         page.family(name, "gauge", "Whether the last run of a health check succeeded.");
         for (kind, check) in checks() {

@@ -13,48 +13,48 @@ use crate::net::per_address::LOG_INTERVAL;
 
 /// Why a connection was not served.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Cause {
+pub(crate) enum DropCause {
     Timeout,
     Tls,
     AddressLimit,
     ConnectionLimit,
 }
 
-impl Cause {
-    const ALL: [Cause; 4] = [
-        Cause::Timeout,
-        Cause::Tls,
-        Cause::AddressLimit,
-        Cause::ConnectionLimit,
+impl DropCause {
+    const ALL: [DropCause; 4] = [
+        DropCause::Timeout,
+        DropCause::Tls,
+        DropCause::AddressLimit,
+        DropCause::ConnectionLimit,
     ];
 
     fn name(self) -> &'static str {
         match self {
-            Cause::Timeout => "timeout",
-            Cause::Tls => "tls",
-            Cause::AddressLimit => "address_limit",
-            Cause::ConnectionLimit => "connection_limit",
+            DropCause::Timeout => "timeout",
+            DropCause::Tls => "tls",
+            DropCause::AddressLimit => "address_limit",
+            DropCause::ConnectionLimit => "connection_limit",
         }
     }
 
     /// Returns `None` if the part that refuses the connection logs that itself, with more detail.
     fn warning(self) -> Option<&'static str> {
         match self {
-            Cause::Timeout => Some(
+            DropCause::Timeout => Some(
                 "closed a connection whose handshake did not finish in time; the client or this host may be \
                  overloaded: see --handshake-timeout and --header-timeout",
             ),
-            Cause::ConnectionLimit => {
+            DropCause::ConnectionLimit => {
                 Some("refused a connection because all slots are in use; their number depends on ulimit -n")
             }
-            Cause::Tls | Cause::AddressLimit => None,
+            DropCause::Tls | DropCause::AddressLimit => None,
         }
     }
 }
 
 /// The dropped connections of all client sockets of a process.
 #[derive(Debug, Default)]
-pub(crate) struct Dropped([Mutex<Tally>; Cause::ALL.len()]);
+pub(crate) struct DroppedConnections([Mutex<Tally>; DropCause::ALL.len()]);
 
 #[derive(Debug, Default)]
 struct Tally {
@@ -62,9 +62,9 @@ struct Tally {
     logged: Option<Instant>,
 }
 
-impl Dropped {
+impl DroppedConnections {
     /// Counts a connection, and logs it unless its cause was logged recently. `from` is `None` on a unix socket.
-    pub fn record(&self, cause: Cause, from: Option<IpAddr>) {
+    pub fn record(&self, cause: DropCause, from: Option<IpAddr>) {
         let mut tally = self.0[cause as usize].lock().ignore_poison();
         tally.total += 1;
         if let Some(warning) = cause.warning()
@@ -77,9 +77,9 @@ impl Dropped {
     }
 }
 
-impl Collector for Dropped {
+impl Collector for DroppedConnections {
     fn collect(&self, samples: &mut Samples) {
-        for cause in Cause::ALL {
+        for cause in DropCause::ALL {
             let total = self.0[cause as usize].lock().ignore_poison().total;
             samples.add(&catalog::CONNECTIONS_DROPPED, &[cause.name()], total);
         }

@@ -416,16 +416,16 @@ impl Secrets {
 /// The encryption keys and environments that were last seen in a store. Comparing them is cheap enough for every
 /// revision.
 #[derive(Default)]
-pub(crate) struct Seen {
+pub(crate) struct SeenKeys {
     /// The revision that last wrote [`VERSION_KEY`].
     version: Option<i64>,
     environments: Vec<Name>,
 }
 
-impl Seen {
-    pub fn of(state: &State) -> Seen {
+impl SeenKeys {
+    pub fn of(state: &State) -> SeenKeys {
         let version = record(state, VERSION_KEY).map(Record::mod_revision);
-        Seen {
+        SeenKeys {
             version,
             environments: state.environments().cloned().collect(),
         }
@@ -440,7 +440,7 @@ impl Seen {
     pub fn has_changed(&mut self, state: &State) -> bool {
         let has_changed = !self.matches(state);
         if has_changed {
-            *self = Seen::of(state);
+            *self = SeenKeys::of(state);
         }
         has_changed
     }

@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::listeners::{Entrance, Socket, Stream};
 use crate::net::budget::MemoryBudget;
 use crate::net::connection::{Connection, TLS_HANDSHAKE};
-use crate::net::dropped::Cause;
+use crate::net::dropped::DropCause;
 
 /// This much of the response to a word needs no memory budget. Every response without a list of clients is shorter.
 const SHORT_BYTES: usize = 2_048;
@@ -54,14 +54,14 @@ impl Arrival {
             {
                 let cert_auth = config.client_tls.cert_auth;
                 let secured = connection.start_tls_after(&first, tls, cert_auth).await;
-                (connection, subject) = secured.inspect_err(|_| port.dropped.record(Cause::Tls, from))?;
+                (connection, subject) = secured.inspect_err(|_| port.dropped.record(DropCause::Tls, from))?;
                 connection.read_exact(&mut first).await?;
             }
             io::Result::Ok(connection.with_write_timeout(config.unread_response_timeout))
         };
         let limit = slot.limit_time(config.handshake_timeout);
         let opened = timeout(limit, handshake).await;
-        let mut connection = opened.inspect_err(|_| port.dropped.record(Cause::Timeout, from))??;
+        let mut connection = opened.inspect_err(|_| port.dropped.record(DropCause::Timeout, from))??;
 
         // A four-letter word gets its response without a slot, and ends the connection.
         if let Some(text) = respond(&first) {
@@ -74,7 +74,7 @@ impl Arrival {
 
         let identity = Identity::new(ctx, &connection, subject);
         if !slot.wait_for_client_slot().await {
-            port.dropped.record(Cause::ConnectionLimit, from);
+            port.dropped.record(DropCause::ConnectionLimit, from);
             return Ok(None);
         }
         Ok(Some((Box::new(connection), first, identity)))

@@ -12,7 +12,9 @@ use cfgstore_client::environments::Variables;
 use cfgstore_client::{Error, ErrorKind, Message, cause};
 use cfgstore_common::{listed, printable};
 use cfgstore_documents::{Dialect, Format, Value};
-use cfgstore_import::{ABOVE_FILES, APP_ENV, Choices, DUMP, Reader, Reading, Seen, Tool, Values, precedence};
+use cfgstore_import::{
+    ABOVE_FILES, APP_ENV, Choices, DUMP, DotenvFiles, Reader, SeenVariable, Tool, Values, precedence,
+};
 use cfgstore_links::deployment::children;
 use cfgstore_links::dotenv;
 use cfgstore_links::frameworks::{laravel, symfony};
@@ -41,7 +43,7 @@ pub fn values_from(
     let reader = sources.reader.or_else(installed).unwrap_or(Reader::Phpdotenv);
     let choices = choices(Some(reader), app_env);
     let stored = Variables::new();
-    let mut reading = Reading::new(&choices, &stored);
+    let mut reading = DotenvFiles::new(&choices, &stored);
 
     if path.is_dir() {
         let files = load_directory(site, &mut reading, path, &sources.files).ok()?;
@@ -55,7 +57,9 @@ pub fn values_from(
 
     // A dump also has the values of the lines that an import cannot resolve.
     let mut values = reading.values().ok()?;
-    let is_new = |name: &String, given: &mut Seen| values.get(name).map(Seen::value) != Some(given.value());
+    let is_new = |name: &String, given: &mut SeenVariable| {
+        values.get(name).map(SeenVariable::value) != Some(given.value())
+    };
     reading.given.retain(is_new);
     values.append(&mut reading.given);
     Some(values)
@@ -70,7 +74,7 @@ pub fn find_files(
 ) -> Result<Sources> {
     let choices = choices(sources.reader, app_env);
     let stored = Variables::new();
-    let mut reading = Reading::new(&choices, &stored);
+    let mut reading = DotenvFiles::new(&choices, &stored);
     let mut files = load_directory(site, &mut reading, folder, &sources.files)?;
 
     // Only the dump was read, but the files that it hides count too, because the next dump is made from them.
@@ -108,7 +112,7 @@ fn folder_of(path: &Path) -> &Path {
 /// reader must not choose them.
 pub fn load_directory(
     site: &SiteReader,
-    reading: &mut Reading<'_>,
+    reading: &mut DotenvFiles<'_>,
     folder: &Path,
     chosen: &[String],
 ) -> Result<Vec<String>> {
@@ -133,7 +137,12 @@ pub fn read_named(site: &SiteReader, path: &Path) -> Result<Vec<u8>> {
 }
 
 /// Like [`load_directory`], for one file with this content. Returns its name.
-pub fn load_file(site: &SiteReader, reading: &mut Reading<'_>, path: &Path, bytes: &[u8]) -> Result<String> {
+pub fn load_file(
+    site: &SiteReader,
+    reading: &mut DotenvFiles<'_>,
+    path: &Path,
+    bytes: &[u8],
+) -> Result<String> {
     let alternative = choose_reader(site, reading, folder_of(path));
     add_lines(reading, path, bytes)?;
     check_agreement(reading, alternative)?;
@@ -142,7 +151,7 @@ pub fn load_file(site: &SiteReader, reading: &mut Reading<'_>, path: &Path, byte
 
 /// Sets the reader by the installed packages, unless the user has chosen one. Returns a second possible reader if the
 /// library's version is unknown.
-fn choose_reader(site: &SiteReader, reading: &mut Reading<'_>, folder: &Path) -> Option<Reader> {
+fn choose_reader(site: &SiteReader, reading: &mut DotenvFiles<'_>, folder: &Path) -> Option<Reader> {
     if reading.reader.is_some() {
         return None;
     }
@@ -152,7 +161,7 @@ fn choose_reader(site: &SiteReader, reading: &mut Reading<'_>, folder: &Path) ->
 }
 
 /// Fails if the `alternative` reader would give other values than the chosen one.
-fn check_agreement(reading: &Reading<'_>, alternative: Option<Reader>) -> Result<()> {
+fn check_agreement(reading: &DotenvFiles<'_>, alternative: Option<Reader>) -> Result<()> {
     if alternative.is_none() {
         return Ok(());
     }
@@ -161,7 +170,7 @@ fn check_agreement(reading: &Reading<'_>, alternative: Option<Reader>) -> Result
 
     let ours = reading.values()?;
     let mut theirs = other.values()?;
-    theirs.retain(|name, seen| ours.get(name).map(Seen::value) != Some(seen.value()));
+    theirs.retain(|name, seen| ours.get(name).map(SeenVariable::value) != Some(seen.value()));
     if theirs.is_empty() {
         return Ok(());
     }
@@ -175,7 +184,7 @@ fn check_agreement(reading: &Reading<'_>, alternative: Option<Reader>) -> Result
 
 /// Returns the names in Symfony's vaults, which keep each in a file such as `prod/prod.NAME.1a2b3c.php`.
 pub fn vault(values: &Values, application: &Path) -> BTreeSet<String> {
-    let app_env = values.get(APP_ENV).map(Seen::value).unwrap_or_default();
+    let app_env = values.get(APP_ENV).map(SeenVariable::value).unwrap_or_default();
     let name_in = |file: PathBuf| {
         let (vault, rest) = file.file_stem()?.to_str()?.split_once('.')?;
         let (name, hash) = rest.rsplit_once('.')?;
@@ -207,7 +216,7 @@ impl DotenvDirectory<'_> {
         Ok(file.map_err(|error| unreadable(path, &error))?.bytes)
     }
 
-    fn load_existing(&self, reading: &mut Reading<'_>, files: &[impl AsRef<str>]) -> Result<Vec<String>> {
+    fn load_existing(&self, reading: &mut DotenvFiles<'_>, files: &[impl AsRef<str>]) -> Result<Vec<String>> {
         let mut loaded = Vec::new();
         for file in files.iter().map(AsRef::as_ref).filter(|file| self.has(file)) {
             let path = self.folder.join(file);
@@ -217,9 +226,9 @@ impl DotenvDirectory<'_> {
         Ok(loaded)
     }
 
-    fn load_as_laravel(&self, reading: &mut Reading<'_>) -> Result<Vec<String>> {
+    fn load_as_laravel(&self, reading: &mut DotenvFiles<'_>) -> Result<Vec<String>> {
         let file_of = |app_env: Option<&str>| laravel::own_dotenv(app_env, |file| self.has(file));
-        let given = reading.given.get(APP_ENV).map(Seen::value);
+        let given = reading.given.get(APP_ENV).map(SeenVariable::value);
         if let Some(file) = file_of(given.as_deref()) {
             return self.load_existing(reading, &[file]);
         }
@@ -238,7 +247,7 @@ impl DotenvDirectory<'_> {
     }
 
     /// Returns the values of Symfony's dump, unless it was made for another `APP_ENV`.
-    fn dump(&self, reading: &Reading<'_>) -> Result<Option<Values>> {
+    fn dump(&self, reading: &DotenvFiles<'_>) -> Result<Option<Values>> {
         if !self.has(DUMP) {
             return Ok(None);
         }
@@ -248,7 +257,7 @@ impl DotenvDirectory<'_> {
         let chosen = reading
             .given
             .get(APP_ENV)
-            .map(Seen::value)
+            .map(SeenVariable::value)
             .or(reading.stored_app_env());
         let fits = dump
             .get(APP_ENV)
@@ -257,7 +266,7 @@ impl DotenvDirectory<'_> {
         Ok(fits.then_some(dump))
     }
 
-    fn load_with_dump(&self, reading: &mut Reading<'_>) -> Result<Vec<String>> {
+    fn load_with_dump(&self, reading: &mut DotenvFiles<'_>) -> Result<Vec<String>> {
         let Some(mut dump) = self.dump(reading)? else {
             return self.load_as_symfony(reading);
         };
@@ -304,11 +313,11 @@ impl DotenvDirectory<'_> {
     }
 
     /// Loads `.env`, `.env.local`, and then the files for the `APP_ENV` that those have set.
-    fn load_as_symfony(&self, reading: &mut Reading<'_>) -> Result<Vec<String>> {
+    fn load_as_symfony(&self, reading: &mut DotenvFiles<'_>) -> Result<Vec<String>> {
         let mut files = self.load_existing(reading, &[symfony::base_dotenv(|file| self.has(file))])?;
         let first_app_env = seen_app_env(reading)?.map(|seen| seen.value());
         if first_app_env.is_none() && !files.is_empty() {
-            let (_, default) = Seen::literal(APP_ENV, "dev", "Symfony's default", 0);
+            let (_, default) = SeenVariable::literal(APP_ENV, "dev", "Symfony's default", 0);
             reading.lines.push(default.line);
         }
         if symfony::loads_local(first_app_env.as_deref()) {
@@ -323,7 +332,7 @@ impl DotenvDirectory<'_> {
         {
             reading
                 .given
-                .extend([Seen::literal(APP_ENV, &stored, "the store", ABOVE_FILES)]);
+                .extend([SeenVariable::literal(APP_ENV, &stored, "the store", ABOVE_FILES)]);
         }
 
         if let Some(app_env) = seen_app_env(reading)?.map(|seen| seen.value()) {
@@ -338,11 +347,11 @@ impl DotenvDirectory<'_> {
     }
 }
 
-fn seen_app_env(reading: &Reading<'_>) -> Result<Option<Seen>> {
+fn seen_app_env(reading: &DotenvFiles<'_>) -> Result<Option<SeenVariable>> {
     Ok(reading.values()?.remove(APP_ENV))
 }
 
-fn add_lines(reading: &mut Reading<'_>, path: &Path, bytes: &[u8]) -> Result<()> {
+fn add_lines(reading: &mut DotenvFiles<'_>, path: &Path, bytes: &[u8]) -> Result<()> {
     if path.extension().is_some_and(|extension| extension == "php") {
         reading
             .lines
@@ -370,7 +379,7 @@ fn parse_dump(path: &Path, bytes: &[u8]) -> Result<Values> {
 
     let source = name_of(path);
     let variables = members.iter().map(|(name, value)| match value {
-        Value::String(text) => Ok(Seen::literal(name, text, &source, precedence(DUMP))),
+        Value::String(text) => Ok(SeenVariable::literal(name, text, &source, precedence(DUMP))),
         _ => Err(no_dump()),
     });
     variables.collect()

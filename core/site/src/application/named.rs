@@ -5,17 +5,17 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::{Error, ErrorKind, Message, cause};
-use cfgstore_links::deployment::{CURRENT, Directory, is_same_in_site};
-use cfgstore_links::resolve::Exit;
+use cfgstore_links::deployment::{CURRENT, LinkDirectory, is_same_in_site};
+use cfgstore_links::resolve::ForeignSymlink;
 
 /// Returns the directory that a new link would get. `verb` says in an error what the command would do with it.
-pub fn directory_named(named: &Path, verb: &str) -> Result<Directory, Error> {
-    Directory::named(named).map_err(|error| unusable(named, verb, &error))
+pub fn directory_named(named: &Path, verb: &str) -> Result<LinkDirectory, Error> {
+    LinkDirectory::named(named).map_err(|error| unusable(named, verb, &error))
 }
 
 pub(crate) fn unusable(named: &Path, verb: &str, error: &io::Error) -> Error {
-    let hint = if Exit::of(error).is_some() {
-        Exit::ADVICE
+    let hint = if ForeignSymlink::of(error).is_some() {
+        ForeignSymlink::ADVICE
     } else {
         "name the application's directory"
     };
@@ -34,7 +34,7 @@ pub struct NamedDirectory {
 impl NamedDirectory {
     pub fn of(named: &Path) -> NamedDirectory {
         let typed = PathBuf::from_iter(&std::path::absolute(named).unwrap_or_default());
-        let place = Directory::named(named).map_or_else(|_| typed.clone(), |directory| directory.path);
+        let place = LinkDirectory::named(named).map_or_else(|_| typed.clone(), |directory| directory.path);
         NamedDirectory { typed, place }
     }
 
@@ -51,6 +51,6 @@ impl NamedDirectory {
 
     /// Returns whether the site has pointed a symbolic link, such as its `current`, out of its own folders.
     fn is_led_astray(&self) -> bool {
-        Directory::named(&self.typed).is_err_and(|error| Exit::of(&error).is_some())
+        LinkDirectory::named(&self.typed).is_err_and(|error| ForeignSymlink::of(&error).is_some())
     }
 }

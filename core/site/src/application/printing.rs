@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use cfgstore_client::environment::{Part, Text};
-use cfgstore_documents::{Dialect, IfEmpty, Piece, env_line, is_symfony_name};
+use cfgstore_documents::{Dialect, IfEmpty, ValuePiece, env_line, is_symfony_name};
 
 /// Returns the line of a variable with its references, if the dialect has one. `values` are the resolved ones.
 pub fn line_for(
@@ -35,30 +35,30 @@ pub fn targets_first(texts: &BTreeMap<String, Text>) -> Vec<&String> {
 }
 
 /// Returns `None` if the dialect would not read one of the text's references as the store does.
-fn pieces(text: &Text, values: &BTreeMap<String, String>, dialect: Dialect) -> Option<Vec<Piece>> {
+fn pieces(text: &Text, values: &BTreeMap<String, String>, dialect: Dialect) -> Option<Vec<ValuePiece>> {
     let pieces = text.parts().iter().map(|part| match part {
-        Part::Literal(text) => Some(Piece::Text(text.clone())),
+        Part::Literal(text) => Some(ValuePiece::Text(text.clone())),
         Part::Reference { name, default } => reference(name, default, &values[name], dialect),
     });
     pieces.collect()
 }
 
 /// `value` is the present value of the variable `name`.
-fn reference(name: &str, default: &str, value: &str, dialect: Dialect) -> Option<Piece> {
+fn reference(name: &str, default: &str, value: &str, dialect: Dialect) -> Option<ValuePiece> {
     // Some versions of Symfony unescape what they have substituted.
     let suits_symfony = is_symfony_name(name) && !value.contains("\\\\") && !value.ends_with('\\');
     if is_for_symfony(dialect) && !suits_symfony {
         return None;
     }
     if default.is_empty() {
-        return Some(Piece::Reference(name.to_owned(), IfEmpty::Nothing));
+        return Some(ValuePiece::Reference(name.to_owned(), IfEmpty::Nothing));
     }
 
     // The libraries and their versions differ on when a default applies, so it is written only while it is not needed.
     if value.is_empty() {
         return None;
     }
-    Some(Piece::Reference(
+    Some(ValuePiece::Reference(
         name.to_owned(),
         IfEmpty::Use(default.to_owned()),
     ))

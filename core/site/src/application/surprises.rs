@@ -7,7 +7,7 @@ use std::path::Path;
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Error, ErrorKind, cause};
 use cfgstore_documents::Dialect;
-use cfgstore_import::{APP_ENV, DUMP, Reader, Reading, Seen, Values};
+use cfgstore_import::{APP_ENV, DUMP, DotenvFiles, Reader, SeenVariable, Values};
 use cfgstore_links::frameworks::{composer, laravel};
 use cfgstore_links::{Links, file};
 
@@ -49,7 +49,7 @@ pub enum ImportWarning {
 /// The files that an import has read.
 pub struct Imported<'a> {
     pub site: &'a SiteReader,
-    pub reading: &'a Reading<'a>,
+    pub reading: &'a DotenvFiles<'a>,
     /// The directory or the one file that was named.
     pub path: &'a Path,
     pub files: &'a [String],
@@ -86,7 +86,8 @@ impl Imported<'_> {
             }
         }
         if Reader::dialect(self.reading.reader) != Dialect::Symfony {
-            warnings.extend(self.unread_files(values.get(APP_ENV).map(Seen::value).unwrap_or_default()));
+            warnings
+                .extend(self.unread_files(values.get(APP_ENV).map(SeenVariable::value).unwrap_or_default()));
         }
         warnings
     }
@@ -173,7 +174,7 @@ impl Imported<'_> {
 
         let mut names = Vec::new();
         if let Some(mut of_compose) = read(Some(Reader::Compose)) {
-            of_compose.retain(|name, seen| of_php.get(name).map(Seen::value) != Some(seen.value()));
+            of_compose.retain(|name, seen| of_php.get(name).map(SeenVariable::value) != Some(seen.value()));
             if of_compose.is_empty() {
                 return None;
             }

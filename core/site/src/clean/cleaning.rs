@@ -14,7 +14,7 @@ use cfgstore_import::Reader;
 use cfgstore_join::pb::UsageFinding;
 use cfgstore_links::deployment::children;
 use cfgstore_links::dotenv::{self, ReadText};
-use cfgstore_links::resolve::Exit;
+use cfgstore_links::resolve::ForeignSymlink;
 use cfgstore_links::{KEEP_CONFIG_CACHE, describe_unlisted_tools};
 
 use super::containers::ContainerNeeds;
@@ -113,7 +113,10 @@ impl<'a> Cleaning<'a> {
             && let Some(exit) = exit_of(link)
         {
             let message = cause!("cannot clean {}, because {exit}", link.directory.display());
-            return Err(Error::new(ErrorKind::InvalidArgument, message.hint(Exit::ADVICE)));
+            return Err(Error::new(
+                ErrorKind::InvalidArgument,
+                message.hint(ForeignSymlink::ADVICE),
+            ));
         }
         let containers = containers(&Launcher::new(timeout));
         let files = site_files.examine(&copies, &known, containers.as_deref().unwrap_or_default());

@@ -9,8 +9,8 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use cfgstore_documents::{Dialect, Format, Piece, Value, env_entries, env_without};
-use cfgstore_import::{APP_ENV, DUMP, MAX_FILE_BYTES, Reader, Seen};
+use cfgstore_documents::{Dialect, Format, Value, ValuePiece, env_entries, env_without};
+use cfgstore_import::{APP_ENV, DUMP, MAX_FILE_BYTES, Reader, SeenVariable};
 use cfgstore_links::deployment::fixed_part;
 use cfgstore_links::dotenv::{self, MOVED};
 use cfgstore_links::frameworks::{Framework, codeigniter, laravel, symfony, wordpress};
@@ -82,7 +82,7 @@ pub struct DotenvFile {
     pub names: BTreeMap<String, Option<KeptBecause>>,
     /// `None` for Symfony's dump.
     dialect: Option<Dialect>,
-    lines: Vec<(String, Vec<Piece>)>,
+    lines: Vec<(String, Vec<ValuePiece>)>,
     /// For the dump: the values of the committed files, which Symfony does not read beside it.
     pub(super) defaults: BTreeMap<String, String>,
 }
@@ -132,7 +132,7 @@ impl SiteFiles<'_> {
                     let seen = values
                         .get(variable)
                         .filter(|seen| path.ends_with(&seen.line.source));
-                    seen.map(Seen::value)
+                    seen.map(SeenVariable::value)
                 });
                 all.push(file);
             }
@@ -345,14 +345,14 @@ impl DotenvFile {
         unneeded.map(|(name, _)| name.as_str()).collect()
     }
 
-    fn parse(&self) -> io::Result<Vec<(String, Vec<Piece>)>> {
+    fn parse(&self) -> io::Result<Vec<(String, Vec<ValuePiece>)>> {
         let Some(dialect) = self.dialect else {
             let dumped = self
                 .dumped()
                 .ok_or_else(|| io::Error::other("it is not an array of names and strings"))?;
             return Ok(dumped
                 .into_iter()
-                .map(|(name, text)| (name, vec![Piece::Text(text)]))
+                .map(|(name, text)| (name, vec![ValuePiece::Text(text)]))
                 .collect());
         };
 
@@ -379,7 +379,9 @@ impl DotenvFile {
     /// has it from this file.
     fn judge(&mut self, known: &KnownValues, needs: &ContainerNeeds, seen: impl Fn(&str) -> Option<String>) {
         for (name, pieces) in &self.lines {
-            let has_references = pieces.iter().any(|piece| matches!(piece, Piece::Reference(..)));
+            let has_references = pieces
+                .iter()
+                .any(|piece| matches!(piece, ValuePiece::Reference(..)));
             let resolved = if has_references { seen(name) } else { None };
 
             let reason = if !known.present.contains_key(name) {
@@ -406,10 +408,10 @@ impl DotenvFile {
         }
     }
 
-    fn is_default(&self, name: &str, pieces: &[Piece]) -> bool {
+    fn is_default(&self, name: &str, pieces: &[ValuePiece]) -> bool {
         let text = match pieces {
             [] => "",
-            [Piece::Text(text)] => text,
+            [ValuePiece::Text(text)] => text,
             _ => return false,
         };
         self.defaults.get(name).is_some_and(|default| default == text)
@@ -424,8 +426,8 @@ impl DotenvFile {
             .iter()
             .filter(|(name, _)| remains(name))
             .flat_map(|(_, pieces)| pieces);
-        let target = |piece: &Piece| match piece {
-            Piece::Reference(name, _) => Some(name.clone()),
+        let target = |piece: &ValuePiece| match piece {
+            ValuePiece::Reference(name, _) => Some(name.clone()),
             _ => None,
         };
         pieces.filter_map(target).collect()

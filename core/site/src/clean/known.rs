@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cfgstore_client::environment::{Name, Stored, Text, resolve};
 use cfgstore_client::{Client, Error, ErrorKind, HistoryQuery, Range, cause};
-use cfgstore_documents::{IfEmpty, Piece};
+use cfgstore_documents::{IfEmpty, ValuePiece};
 use cfgstore_local::Source;
 
 use crate::host_server::{no_copy, with_source};
@@ -78,10 +78,10 @@ impl KnownValues {
 
     /// Returns whether the store has had what a line says, or the line is empty. `seen` is the line's resolved value, if
     /// the application would use that line.
-    pub fn has(&self, name: &str, pieces: &[Piece], seen: Option<String>) -> bool {
-        let template_of = |piece: &Piece| match piece {
-            Piece::Text(text) => Some(Text::literal(text).template()),
-            Piece::Reference(target, IfEmpty::Nothing) => Some(format!("${{{target}}}")),
+    pub fn has(&self, name: &str, pieces: &[ValuePiece], seen: Option<String>) -> bool {
+        let template_of = |piece: &ValuePiece| match piece {
+            ValuePiece::Text(text) => Some(Text::literal(text).template()),
+            ValuePiece::Reference(target, IfEmpty::Nothing) => Some(format!("${{{target}}}")),
             _ => None,
         };
         let as_written: Option<String> = pieces.iter().map(template_of).collect();

@@ -13,7 +13,7 @@ use cfgstore_client::environment::{Name, Text};
 use cfgstore_client::{Error, ErrorKind, Options, cause};
 use cfgstore_common::listed;
 use cfgstore_documents::{Dialect, env_with};
-use cfgstore_import::{APP_ENV, DUMP, Seen};
+use cfgstore_import::{APP_ENV, DUMP, SeenVariable};
 use cfgstore_links::Link;
 use cfgstore_links::frameworks::{Framework, symfony};
 use cfgstore_local::Source;
@@ -239,8 +239,9 @@ impl<'a> Restoring<'a> {
         };
         let own = values_from(&self.reader(), copy, None, &sources).unwrap_or_default();
 
-        let differs =
-            |(name, value): &(&String, &String)| own.get(*name).map(Seen::value).as_ref() != Some(value);
+        let differs = |(name, value): &(&String, &String)| {
+            own.get(*name).map(SeenVariable::value).as_ref() != Some(value)
+        };
         let variables = self.variables.values.iter();
         variables.filter(differs).map(|(name, _)| name.clone()).collect()
     }

@@ -148,7 +148,7 @@ pub struct Answer {
     /// Whether Laravel would use a configuration cache.
     pub allows_config_cache: bool,
     /// The state of `cache-config` for web requests.
-    pub cache_config: Vec<cfgstore_config_cache::Report>,
+    pub cache_config: Vec<cfgstore_config_cache::CacheReport>,
     /// The variables that it gets from the store.
     pub names: Vec<String>,
     /// The stored variables for which the shell's value wins.

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use cfgstore_config_cache::Reports;
+use cfgstore_config_cache::CacheReports;
 use cfgstore_links::app_env::APP_ENV;
-use cfgstore_links::dotenv::{self, Line, Values};
+use cfgstore_links::dotenv::{self, DotenvLine, Values};
 use cfgstore_links::frameworks::composer::VENDOR;
 use cfgstore_links::frameworks::{app_env_options, laravel};
 use cfgstore_links::resolve::real_path;
@@ -184,7 +184,7 @@ impl<'a> Comparison<'a> {
             answer.notes.push(Remark::IgnoresCacheConfig { program });
         } else {
             answer.cache_config =
-                Reports::read().about(link.environment(), Some(application), &named_users(link));
+                CacheReports::read().about(link.environment(), Some(application), &named_users(link));
         }
     }
 
@@ -197,7 +197,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// For a program with the variables, says which names come from where.
-    fn add_names(&self, answer: &mut Answer, lines: &BTreeMap<String, Line>) {
+    fn add_names(&self, answer: &mut Answer, lines: &BTreeMap<String, DotenvLine>) {
         let stored = self.stored;
         if stored.names.is_empty() {
             return;
@@ -224,7 +224,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// For a program without the variables, says how its files differ from them.
-    fn add_differences(&self, answer: &mut Answer, lines: &BTreeMap<String, Line>) {
+    fn add_differences(&self, answer: &mut Answer, lines: &BTreeMap<String, DotenvLine>) {
         for name in &self.stored.names {
             let list = if self.of_shell(name).is_some() {
                 &mut answer.from_shell
@@ -242,7 +242,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// Returns a name's line in each file that has one, from the last file to the first.
-    fn lines_of(&self, name: &str, files: &[PathBuf], existing: &Values) -> Vec<Line> {
+    fn lines_of(&self, name: &str, files: &[PathBuf], existing: &Values) -> Vec<DotenvLine> {
         let last_of = |count: usize| dotenv::lines(&self.site, &files[..count], existing).remove(name);
         let mut lines = Vec::from_iter((1..=files.len()).rev().filter_map(last_of));
         lines.dedup_by(|one, other| one.file == other.file);
@@ -250,7 +250,13 @@ impl<'a> Comparison<'a> {
     }
 
     /// Lists the sources of one variable, the winner first.
-    fn add_variable(&self, answer: &mut Answer, name: String, cache: Option<PathBuf>, in_files: Vec<Line>) {
+    fn add_variable(
+        &self,
+        answer: &mut Answer,
+        name: String,
+        cache: Option<PathBuf>,
+        in_files: Vec<DotenvLine>,
+    ) {
         let stored = self.stored;
         let source = |place: String, value: Option<&String>| Source {
             source: place,
@@ -303,7 +309,7 @@ impl<'a> Comparison<'a> {
                     .map(|value| source(place.clone(), Some(value))),
             );
         }
-        for Line { file, value } in in_files {
+        for DotenvLine { file, value } in in_files {
             sources.push(source(file.display().to_string(), value.as_ref()));
         }
         answer.variable = Some(Variable { name, sources });

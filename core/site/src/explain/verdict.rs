@@ -7,8 +7,8 @@ use cfgstore_client::{Error, Options};
 use cfgstore_links::frameworks::symfony;
 use cfgstore_links::process::own_ancestors;
 use cfgstore_links::{
-    Decision, Facts, KEEP_CONFIG_CACHE, Link, Links, Outcome, Program, Reason, Request, TOOL_PREFIX, decide,
-    file, tools,
+    Decision, KEEP_CONFIG_CACHE, Link, LinkOutcome, Links, Program, ProgramFacts, Reason, Request,
+    TOOL_PREFIX, decide, file, tools,
 };
 
 use super::answer::{Answer, Because, Gets, LinkOrigin, Remark, Remedy};
@@ -103,7 +103,7 @@ impl Question {
                 is_built_in_server: *is_built_in_server,
             }),
         };
-        decide(&Facts {
+        decide(&ProgramFacts {
             program,
             process: &self.process,
             ancestors: &own_ancestors,
@@ -123,7 +123,7 @@ impl Question {
             reason: decision.reason.code(),
             because: Because::Decided(decision.because()),
             allows_config_cache: self.php.obstacle.is_some()
-                || decision.outcome() == Outcome::Untouched
+                || decision.outcome() == LinkOutcome::Untouched
                 || keeps_cache,
             to_change: decision.remedy().map(Remedy::Decided),
             ..Answer::default()
@@ -158,7 +158,7 @@ impl Question {
         } else if matches!(decision.reason, Reason::Documents) {
             answer.outcome = Gets::Documents;
             answer.documents = self.setting("env").map(String::from);
-        } else if decision.outcome() == Outcome::Stopped {
+        } else if decision.outcome() == LinkOutcome::Stopped {
             answer.outcome = Gets::Fails;
         } else if matches!(decision.reason, Reason::ToolWithAlias(_)) {
             answer.outcome = Gets::Unknown;

@@ -13,7 +13,7 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Client, Error, ErrorKind, Message, Result, cause};
 use cfgstore_join::pb;
-use cfgstore_link_fallback::Folder;
+use cfgstore_link_fallback::SavedFolder;
 use cfgstore_links::Link;
 use cfgstore_links::site_users::{SiteUser, SiteUsers};
 use cfgstore_os::User;
@@ -130,7 +130,7 @@ impl Admissions {
         };
         let mut findings = Vec::new();
         for user in present.iter().filter(|user| !stays(user)) {
-            let folder = Folder::of_mirror(&self.paths.site_link(user.uid));
+            let folder = SavedFolder::of_mirror(&self.paths.site_link(user.uid));
             let environment = user.environment.clone();
             if let Err(error) = host_files::as_server(&self.paths, move || folder.remove(&environment)) {
                 let SiteUser {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::environment::Text;
-use cfgstore_import::{APP_ENV, Seen};
+use cfgstore_import::{APP_ENV, SeenVariable};
 use cfgstore_links::deployment::{children, copies};
 use cfgstore_links::dotenv::{self, ReadText, assignments, displaced_by_laravel};
 use cfgstore_links::frameworks::laravel::{self, is_for_build};
@@ -14,7 +14,7 @@ use cfgstore_links::{KEEP_CONFIG_CACHE, Link, describe_unlisted_tools, document_
 use cfgstore_local::environment::Resolved;
 use cfgstore_write_warnings::is_secret_variable;
 
-use super::finding::{Deletion, Finding, Verdict, any_of};
+use super::finding::{Deletion, Finding, LinkVerdict, any_of};
 use super::folders::live;
 use crate::access::{SiteReader, target_of};
 use crate::application::own_values;
@@ -23,7 +23,7 @@ use crate::application::own_values;
 const STORE_SETTINGS: [&str; 3] = ["cfgstore.endpoints", "cfgstore.data_dir", "cfgstore.mirror_dir"];
 
 /// Finds what would keep the link from working in any copy.
-pub(super) fn examine(site: &SiteReader, link: &Link, variables: &Resolved, verdict: &mut Verdict) {
+pub(super) fn examine(site: &SiteReader, link: &Link, variables: &Resolved, verdict: &mut LinkVerdict) {
     for copy in copies(&link.directory) {
         examine_entry_points(site, &copy, verdict);
         if let Some(app_env) = variables.values.get(APP_ENV) {
@@ -35,7 +35,7 @@ pub(super) fn examine(site: &SiteReader, link: &Link, variables: &Resolved, verd
 }
 
 /// Checks that the directory is not just the application's `public` folder, and reads the web server's files in it.
-fn examine_entry_points(site: &SiteReader, copy: &Path, verdict: &mut Verdict) {
+fn examine_entry_points(site: &SiteReader, copy: &Path, verdict: &mut LinkVerdict) {
     let has_console_above = [laravel::CONSOLE, symfony::CONSOLE]
         .iter()
         .any(|console| copy.with_file_name(console).is_file());
@@ -214,7 +214,8 @@ impl Credentials {
             match variables.values.get(name) {
                 None => found.unstored.push(name.clone()),
                 Some(stored)
-                    if stored == value || exact.get(name).map(Seen::value).as_ref() == Some(stored) =>
+                    if stored == value
+                        || exact.get(name).map(SeenVariable::value).as_ref() == Some(stored) =>
                 {
                     found.stored.push(name.clone());
                 }

@@ -3,7 +3,7 @@
 //!
 //! For each link, the check chooses the pools of php-fpm and the users that may run the site. It examines their
 //! settings, and tries the link in a *probe*: a process with the user and the settings of one of these programs. The
-//! result is a [`Verdict`] for each link.
+//! result is a [`LinkVerdict`] for each link.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -15,13 +15,15 @@ use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, describe_unlisted_tools, do
 use cfgstore_os::{User, effective_user_id};
 use cfgstore_write_warnings::is_recent;
 
-use super::finding::{Finding, Verdict, add_new, any_of};
+use super::finding::{Finding, LinkVerdict, add_new, any_of};
 use super::folders::{inner_applications, live, live_laravel, real_folders};
 use super::trial::{ProbeRequest, ReceivedVariables, Trial, TrialOutcome, TriedLink};
 use super::users::{named_users, owner};
 use crate::access::{Account, Launcher, SiteReader};
 use crate::host_server::expected_place;
-use crate::php::{HostPhp, Obstacle, Pool, Program, Scope, Server, is_for_host, knows_new_options, probe};
+use crate::php::{
+    HostPhp, Obstacle, PhpScope, Pool, Server, StoreProgram, is_for_host, knows_new_options, probe,
+};
 
 /// Up to this many pools with equal settings are tried one by one. Of more, the first stands for all.
 const MAX_EQUAL_POOLS: usize = 3;
@@ -41,7 +43,7 @@ pub(crate) fn try_as_programs(
     all: &Links,
     pools: &[String],
     timeout: Duration,
-) -> Vec<Verdict> {
+) -> Vec<LinkVerdict> {
     check_links(links, all, pools, Depth::Probes, timeout)
 }
 
@@ -51,8 +53,8 @@ pub(super) fn check_links(
     pools: &[String],
     depth: Depth,
     timeout: Duration,
-) -> Vec<Verdict> {
-    let scope = Scope {
+) -> Vec<LinkVerdict> {
+    let scope = PhpScope {
         command_line: true,
         servers: is_for_host() || !pools.is_empty(),
     };
@@ -121,7 +123,7 @@ enum Candidate {
 }
 
 /// A program, and what it makes of a link. The latter is `None` if its probe has failed.
-type ProbeAnswer = (Program, Option<TriedLink>);
+type ProbeAnswer = (StoreProgram, Option<TriedLink>);
 
 impl<'a> LinkCheck<'a> {
     pub fn new(php: &'a HostPhp, named_pools: &'a [String], is_new: bool) -> LinkCheck<'a> {
@@ -147,7 +149,13 @@ impl<'a> LinkCheck<'a> {
         }
     }
 
-    pub fn try_links(&self, links: &[Link], all: &Links, depth: Depth, timeout: Duration) -> Vec<Verdict> {
+    pub fn try_links(
+        &self,
+        links: &[Link],
+        all: &Links,
+        depth: Depth,
+        timeout: Duration,
+    ) -> Vec<LinkVerdict> {
         let choices = Vec::from_iter(links.iter().map(|link| self.choice_for(link)));
         let mut answers = Vec::from_iter(links.iter().map(|_| Vec::new()));
         if depth == Depth::Probes {
@@ -155,7 +163,7 @@ impl<'a> LinkCheck<'a> {
         }
 
         let judge = |((link, choice), answers): ((&Link, &ChosenServers<'_>), Vec<ProbeAnswer>)| {
-            let mut verdict = Verdict::default();
+            let mut verdict = LinkVerdict::default();
             self.examine_servers(link, choice, &mut verdict);
             examine_application(link, all, &mut verdict);
             self.examine_command_line(link, &mut verdict);
@@ -299,14 +307,14 @@ impl<'a> LinkCheck<'a> {
     }
 
     fn program_of_pool(&self, server: &Server, pool: &String) -> Option<usize> {
-        let is_own = |program: &Program| {
+        let is_own = |program: &StoreProgram| {
             program.master == Some(server.process.id) && program.pool.as_ref() == Some(pool)
         };
         self.php.programs.iter().position(is_own)
     }
 
     /// Returns the program to imitate in a probe. Only root can try the command line as another user.
-    fn program(&self, candidate: Candidate) -> Option<Program> {
+    fn program(&self, candidate: Candidate) -> Option<StoreProgram> {
         let user = match candidate {
             Candidate::Program(index) => return Some(self.php.programs[index].clone()),
             Candidate::PhpAs(_) if effective_user_id() != 0 => return None,
@@ -324,7 +332,7 @@ impl<'a> LinkCheck<'a> {
     }
 
     /// Adds what the settings of the chosen web servers show, without a probe.
-    fn examine_servers(&self, link: &Link, choice: &ChosenServers<'_>, verdict: &mut Verdict) {
+    fn examine_servers(&self, link: &Link, choice: &ChosenServers<'_>, verdict: &mut LinkVerdict) {
         let users = &choice.users;
         let mut is_served = false;
         for (position, running) in self.servers.iter().enumerate() {
@@ -367,7 +375,7 @@ impl<'a> LinkCheck<'a> {
         running: &RunningServer<'_>,
         pools: &[(&String, &Pool)],
         has_users: bool,
-        verdict: &mut Verdict,
+        verdict: &mut LinkVerdict,
     ) {
         let server = running.server;
         for (name, pool) in pools {
@@ -392,7 +400,7 @@ impl<'a> LinkCheck<'a> {
         }
     }
 
-    fn examine_command_line(&self, link: &Link, verdict: &mut Verdict) {
+    fn examine_command_line(&self, link: &Link, verdict: &mut LinkVerdict) {
         let program = "php".to_owned();
         let Some(version) = self.php.version.clone() else {
             return verdict.warnings.push(Finding::NoCommandLine);
@@ -414,7 +422,7 @@ impl<'a> LinkCheck<'a> {
     }
 
     /// Turns the probes' answers into findings. A denial is judged apart if the link does not name the program's user.
-    fn add_answers(&self, link: &Link, answers: Vec<ProbeAnswer>, verdict: &mut Verdict) {
+    fn add_answers(&self, link: &Link, answers: Vec<ProbeAnswer>, verdict: &mut LinkVerdict) {
         let users = named_users(link);
         let works = |tried: &TriedLink| matches!(tried.outcome, TrialOutcome::Works(_));
         let has_working_pool = answers
@@ -463,7 +471,7 @@ impl<'a> LinkCheck<'a> {
         }
     }
 
-    fn add_answer(&self, link: &Link, program: String, tried: TriedLink, verdict: &mut Verdict) {
+    fn add_answer(&self, link: &Link, program: String, tried: TriedLink, verdict: &mut LinkVerdict) {
         verdict.unreadable.extend(
             tried
                 .unreadable
@@ -509,11 +517,11 @@ impl<'a> LinkCheck<'a> {
 
 /// Returns [`LinkCheck::first_equal`]. If every pool were tried with every link, the work would grow with the square of
 /// the number of one user's sites.
-fn first_equal_of(programs: &[Program]) -> Vec<usize> {
+fn first_equal_of(programs: &[StoreProgram]) -> Vec<usize> {
     let of_host = Selection::of_host();
 
     // Only an access rule can tell two pools of one user apart.
-    let likeness = |program: &Program| {
+    let likeness = |program: &StoreProgram| {
         let name = program.pool.clone()?;
         let account = program.account.as_ref()?;
         let subject = Subject::Pool {
@@ -549,7 +557,7 @@ fn first_equal_of(programs: &[Program]) -> Vec<usize> {
 
 /// Looks for code that overwrites the variables, for tools that the link does not name, and for other applications
 /// below it.
-fn examine_application(link: &Link, all: &Links, verdict: &mut Verdict) {
+fn examine_application(link: &Link, all: &Links, verdict: &mut LinkVerdict) {
     if let Some(application) = live(&link.directory) {
         for found in dotenv::overwriting(&SiteReader::of_link(link), &application, |_| true) {
             if found.prevents_link {

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use cfgstore_import::{APP_ENV, DUMP, Seen, Values};
+use cfgstore_import::{APP_ENV, DUMP, SeenVariable, Values};
 use cfgstore_links::deployment::{children, live_first};
 use cfgstore_links::frameworks::{laravel, symfony};
 use cfgstore_links::{Link, Links, dotenv};
 use cfgstore_local::environment::Resolved;
 
-use super::finding::{Finding, Verdict, any_of};
+use super::finding::{Finding, LinkVerdict, any_of};
 use super::folders::{covers, live, search};
 use crate::access::SiteReader;
 use crate::application::own_values;
@@ -17,7 +17,7 @@ use crate::application::own_values;
 const MAX_NAMED_FILES: usize = 10;
 
 /// Compares the variables that the web server sets.
-pub(super) fn with_servers(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
+pub(super) fn with_servers(link: &Link, variables: &Resolved, verdict: &mut LinkVerdict) {
     for (place, values) in &verdict.overridden {
         let is_changed =
             |(name, value): &(&String, &String)| variables.values.get(*name).is_some_and(|new| new != *value);
@@ -32,7 +32,7 @@ pub(super) fn with_servers(link: &Link, variables: &Resolved, verdict: &mut Verd
 }
 
 /// Compares the files that the application loads.
-pub(super) fn with_files(site: &SiteReader, link: &Link, variables: &Resolved, verdict: &mut Verdict) {
+pub(super) fn with_files(site: &SiteReader, link: &Link, variables: &Resolved, verdict: &mut LinkVerdict) {
     let refused = live_first(&link.directory).find_map(|copy| site.refused_dotenv(&copy));
     verdict.warnings.extend(refused.map(Finding::NotCompared));
 
@@ -42,7 +42,7 @@ pub(super) fn with_files(site: &SiteReader, link: &Link, variables: &Resolved, v
     let is_changed = |name: &&String| {
         let mut own = readings
             .iter()
-            .filter_map(|values| values.get(*name).map(Seen::value));
+            .filter_map(|values| values.get(*name).map(SeenVariable::value));
         own.any(|own| !["", "null"].contains(&own.as_str()) && Some(&own) != stored.get(*name))
     };
     let environment = || link.environment().to_owned();

@@ -5,14 +5,14 @@
 
 use std::path::PathBuf;
 
-use cfgstore_config_cache::{Inputs, Report, Reports, remove_for_all_users};
+use cfgstore_config_cache::{CacheReport, CacheReports, Inputs, remove_for_all_users};
 use cfgstore_links::deployment::copies;
 use cfgstore_links::frameworks::laravel;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, file};
 
 use super::folders::{directory_of, live_laravel};
 use super::users::named_users;
-use crate::php::Program;
+use crate::php::StoreProgram;
 
 /// The next step towards a fast Laravel.
 pub enum CacheAdvice {
@@ -44,13 +44,13 @@ pub struct LinkedCache {
     pub pool: Option<String>,
     /// Laravel's own caches from before the link.
     pub on_disk: Vec<PathBuf>,
-    pub reports: Vec<Report>,
+    pub reports: Vec<CacheReport>,
 }
 
 /// Examines the links and pools that have the option.
-pub fn linked_caches(programs: &[Program]) -> Vec<LinkedCache> {
+pub fn linked_caches(programs: &[StoreProgram]) -> Vec<LinkedCache> {
     let links = Vec::from_iter(file::readable_links().into_iter().filter(Link::caches_config));
-    let link_of = |pool: &Program| {
+    let link_of = |pool: &StoreProgram| {
         pool.setting("environment")
             .map(Link::of_everything)
             .filter(Link::caches_config)
@@ -61,7 +61,7 @@ pub fn linked_caches(programs: &[Program]) -> Vec<LinkedCache> {
         return Vec::new();
     }
 
-    let reports = Reports::read();
+    let reports = CacheReports::read();
     let mut all = Vec::new();
     for link in links {
         let application = live_laravel(directory_of(&link));

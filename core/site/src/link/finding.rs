@@ -1,13 +1,13 @@
 //! The results of checking a link, which gives an environment's variables to the PHP scripts in a directory.
 //!
-//! The checks return each result as a [`Finding`], and sort them into a [`Verdict`]. `wording/link.rs` has the sentence
+//! The checks return each result as a [`Finding`], and sort them into a [`LinkVerdict`]. `wording/link.rs` has the sentence
 //! for each finding, which is also its best explanation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use cfgstore_client::Error;
-use cfgstore_links::resolve::Exit;
+use cfgstore_links::resolve::ForeignSymlink;
 use serde::{Deserialize, Serialize};
 
 use crate::php::Obstacle;
@@ -72,7 +72,7 @@ pub enum Finding {
 
     // The application's folders.
     MissingDirectory,
-    LeavesSite(Exit),
+    LeavesSite(ForeignSymlink),
     /// A dotenv file that root does not read, and the reason.
     NotCompared((PathBuf, String)),
     IsDocumentRoot(PathBuf),
@@ -249,7 +249,7 @@ pub enum Deletion {
 
 /// The findings about one link.
 #[derive(Default)]
-pub struct Verdict {
+pub struct LinkVerdict {
     /// The programs that get the variables.
     pub working: Vec<Finding>,
     /// These prevent a change of the links, unless it is forced.
@@ -271,9 +271,9 @@ pub struct Verdict {
     pub overridden: Vec<(String, BTreeMap<String, String>)>,
 }
 
-impl Verdict {
+impl LinkVerdict {
     /// Adds the failures and warnings that are new. Several directories of one application have many in common.
-    pub(super) fn merge(&mut self, other: Verdict) {
+    pub(super) fn merge(&mut self, other: LinkVerdict) {
         add_new(&mut self.failing, other.failing);
         add_new(&mut self.warnings, other.warnings);
         self.is_denied |= other.is_denied;

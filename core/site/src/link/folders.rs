@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_links::deployment::{CURRENT, copies, fixed_part, is_pattern, live_first};
 use cfgstore_links::frameworks::laravel;
-use cfgstore_links::resolve::{Exit, real_path};
+use cfgstore_links::resolve::{ForeignSymlink, real_path};
 use cfgstore_links::{Link, Links, dotenv, is_application};
 
 /// A search skips these folders, which are large and hold no other site.
@@ -114,7 +114,7 @@ pub(super) fn inner_applications(link: &Link, all: &Links) -> InnerApplications 
 
 /// Returns the symbolic link, such as `current`, that leads out of a link's site. PHP does not follow it, so the link
 /// does not cover its target.
-pub fn exit_of(link: &Link) -> Option<Exit> {
+pub fn exit_of(link: &Link) -> Option<ForeignSymlink> {
     let fixed = fixed_part(&link.directory);
     let current = if is_pattern(&link.directory) {
         fixed.with_file_name(CURRENT)
@@ -124,5 +124,5 @@ pub fn exit_of(link: &Link) -> Option<Exit> {
     let mut errors = [fixed, current]
         .into_iter()
         .filter_map(|path| real_path(&path).err());
-    errors.find_map(|error| Exit::of(&error).cloned())
+    errors.find_map(|error| ForeignSymlink::of(&error).cloned())
 }

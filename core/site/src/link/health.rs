@@ -13,18 +13,18 @@ use cfgstore_links::{Link, Links};
 use cfgstore_os::{User, effective_user_id};
 
 use super::check::{Depth, LinkCheck};
-use super::finding::{Finding, Verdict, any_of};
+use super::finding::{Finding, LinkVerdict, any_of};
 use super::folders::exit_of;
 use super::running::{RunningCommand, not_following};
 use super::users::{ValueFiles, named_users, owner};
 use crate::access::Account;
 use crate::host_server::HostServer;
-use crate::php::{HostPhp, Program, is_for_host};
+use crate::php::{HostPhp, StoreProgram, is_for_host};
 
 pub enum LinkHealth {
     /// The link names other users than the caller. A site's user is meant to fail at its neighbours' links.
     ForOtherUsers,
-    Examined(Box<Verdict>),
+    Examined(Box<LinkVerdict>),
 }
 
 /// Returns a result for each link, in their order.
@@ -37,7 +37,7 @@ pub fn examine_links(
     let verdicts = LinkCheck::new(php, &[], false).try_links(all.lines(), all, Depth::Probes, timeout);
     let caller = effective_user_id();
 
-    let complete = |(link, mut verdict): (&Link, Verdict)| {
+    let complete = |(link, mut verdict): (&Link, LinkVerdict)| {
         let users = named_users(link);
         if caller != 0 && !users.is_empty() && !users.contains(&caller) && verdict.working.is_empty() {
             return LinkHealth::ForOtherUsers;
@@ -92,7 +92,7 @@ fn users_kept_from_files(link: &Link, php: &HostPhp) -> Vec<Finding> {
 
 /// Marks the pools that the store is meant to refuse. Where links name their users, these are the pools of all other
 /// users, unless their settings ask for the store.
-pub fn mark_other_pools(programs: &mut [Program]) {
+pub fn mark_other_pools(programs: &mut [StoreProgram]) {
     let named = BTreeSet::from_iter(readable_links().iter().flat_map(named_users));
     if named.is_empty() {
         return;

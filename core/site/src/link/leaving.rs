@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use cfgstore_import::{APP_ENV, DUMP, Seen, Values};
+use cfgstore_import::{APP_ENV, DUMP, SeenVariable, Values};
 use cfgstore_links::deployment::{copies, live_first};
 use cfgstore_links::frameworks::{Framework, cakephp, laravel};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, dotenv};
 
-use super::finding::{Finding, Verdict, any_of};
+use super::finding::{Finding, LinkVerdict, any_of};
 use super::folders::exit_of;
 use crate::access::SiteReader;
 use crate::application::{SiteRecord, Sources, find_files, values_from};
@@ -27,8 +27,8 @@ pub(super) struct Departure<'a> {
 
 impl Departure<'_> {
     /// `others` are the links that remain, and `unreadable` has each program with a dotenv file that it may not read.
-    pub fn examine(&self, others: &Links, unreadable: &[(String, String)]) -> Verdict {
-        let mut verdict = Verdict::default();
+    pub fn examine(&self, others: &Links, unreadable: &[(String, String)]) -> LinkVerdict {
+        let mut verdict = LinkVerdict::default();
         let Some(last) = copies(&self.link.directory).pop_last() else {
             verdict
                 .failing
@@ -110,7 +110,8 @@ impl Departure<'_> {
     }
 
     fn changed_values(&self, copy: &Path, own: &Values) -> Option<Finding> {
-        let is_changed = |name: &&String| own.get(*name).map(Seen::value).as_ref() != self.stored.get(*name);
+        let is_changed =
+            |name: &&String| own.get(*name).map(SeenVariable::value).as_ref() != self.stored.get(*name);
         Some(Finding::FilesLackValues {
             names: any_of(self.stored.keys().filter(is_changed).cloned())?,
             copy: copy.into(),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::{Error, ErrorKind, Message, cause};
-use cfgstore_links::deployment::{Directory, copies, is_same_in_site};
+use cfgstore_links::deployment::{LinkDirectory, copies, is_same_in_site};
 use cfgstore_links::frameworks::laravel;
 use cfgstore_links::site_users::check_name;
 use cfgstore_links::{
@@ -30,14 +30,14 @@ pub struct NewLines {
 
 /// Returns the directory for a new line. A site may have pointed its `current` out of its folders. That must not keep
 /// root from changing the users of its existing link.
-fn directory_to_link(named: &Path, present: &[Link]) -> Result<Directory, Error> {
+fn directory_to_link(named: &Path, present: &[Link]) -> Result<LinkDirectory, Error> {
     directory_named(named, "link").or_else(|error| {
         let typed = NamedDirectory::of(named).typed;
         match present
             .iter()
             .find(|link| link.directory == typed && exit_of(link).is_some())
         {
-            Some(link) => Ok(Directory {
+            Some(link) => Ok(LinkDirectory {
                 path: typed,
                 is_symlink: link.has(SYMLINK),
             }),
@@ -48,7 +48,7 @@ fn directory_to_link(named: &Path, present: &[Link]) -> Result<Directory, Error>
 
 impl NewLines {
     pub(super) fn plan(options: &LinkOptions, present: &[Link]) -> Result<NewLines, Error> {
-        let mut directories: Vec<Directory> = Vec::new();
+        let mut directories: Vec<LinkDirectory> = Vec::new();
         for named in &options.directories {
             let directory = directory_to_link(named, present)?;
             if directories.iter().all(|known| known.path != directory.path) {
@@ -81,7 +81,7 @@ impl NewLines {
         let cache_file = cache_file_of(options, &repeated).map(|file| format!("{CACHE_FILE_PREFIX}{file}"));
         let named_options = Vec::from_iter(tools.chain(users).chain(pools).chain(cache_file));
 
-        let line = |Directory { path, is_symlink }| {
+        let line = |LinkDirectory { path, is_symlink }| {
             let switches = [
                 caches_config.then_some(CACHE_CONFIG),
                 options.keep_config_cache.then_some(KEEP_CONFIG_CACHE),

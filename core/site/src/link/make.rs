@@ -13,7 +13,7 @@ use super::admissions::Admissions;
 use super::check::{Depth, check_links};
 use super::exposure::Exposure;
 use super::file::LinksFile;
-use super::finding::{Finding, Refused, Verdict, any_of};
+use super::finding::{Finding, LinkVerdict, Refused, any_of};
 use super::lines::NewLines;
 use super::options::LinkOptions;
 use super::running::running;
@@ -123,8 +123,8 @@ impl<'a> NewLinks<'a> {
         admissions: Option<&Admissions>,
         variables: Option<&Resolved>,
         proof: Option<FinalCheck<'_>>,
-    ) -> Result<Verdict, Refused> {
-        let mut verdict = Verdict::default();
+    ) -> Result<LinkVerdict, Refused> {
+        let mut verdict = LinkVerdict::default();
         if let Some(admissions) = admissions {
             // The users of both links have access until running requests follow the new one.
             let both = [self.file.links(), self.lines.new.clone()].concat();
@@ -157,7 +157,11 @@ impl<'a> NewLinks<'a> {
 }
 
 /// Returns what `env setup` would find with these variables, as far as settings and files show it. It changes nothing.
-pub fn foresee(options: &LinkOptions, store: &StoreAccess, variables: &Resolved) -> Result<Verdict, Error> {
+pub fn foresee(
+    options: &LinkOptions,
+    store: &StoreAccess,
+    variables: &Resolved,
+) -> Result<LinkVerdict, Error> {
     let present = LinksFile::read()?.lines().to_vec();
     let examination = Examination {
         options,
@@ -167,7 +171,7 @@ pub fn foresee(options: &LinkOptions, store: &StoreAccess, variables: &Resolved)
         depth: Depth::Settings,
     };
 
-    let mut verdict = Verdict::default();
+    let mut verdict = LinkVerdict::default();
     examination.run(variables, true, &mut verdict);
     Ok(verdict)
 }
@@ -183,7 +187,7 @@ struct Examination<'a> {
 
 impl Examination<'_> {
     /// Adds the findings about each new link to `verdict`.
-    fn run(&self, variables: &Resolved, is_setup: bool, verdict: &mut Verdict) {
+    fn run(&self, variables: &Resolved, is_setup: bool, verdict: &mut LinkVerdict) {
         let lines = self.lines;
         let kept = self.present.iter().filter(|link| !lines.replaced.contains(link));
         let all = Links::new(lines.new.iter().chain(kept).cloned().collect());
@@ -267,7 +271,7 @@ impl WrittenLinks {
     }
 }
 
-fn refusal(verdict: Verdict, is_setup: bool) -> Refused {
+fn refusal(verdict: LinkVerdict, is_setup: bool) -> Refused {
     let hint = if verdict.is_denied {
         "name only this site's own users with --unix-user, or its pool with --pool. The other pools are then left out"
     } else if is_setup {

@@ -33,7 +33,7 @@ pub use config_cache::{CacheAdvice, LinkedCache, linked_caches};
 pub use edits::{IneffectiveEdit, edits_of};
 pub use exposure::{Ability, Exposure, ExposureStep, WayIn};
 pub use file::LinksFile;
-pub use finding::{Deletion, Finding, Refused, ValueNote, Verdict};
+pub use finding::{Deletion, Finding, LinkVerdict, Refused, ValueNote};
 pub(crate) use folders::exit_of;
 pub use health::{LinkHealth, ListedUser, examine_links, mark_other_pools, stale_users};
 pub use lines::{NewLines, covered};

@@ -6,15 +6,15 @@
 
 use std::path::{Path, PathBuf};
 
-use cfgstore_import::{Seen, Values};
+use cfgstore_import::{SeenVariable, Values};
 use cfgstore_links::deployment::{
-    CURRENT, Pointer, RELEASES, copies, fixed_part, is_named_for_releases, is_pattern,
+    CURRENT, LiveSymlink, RELEASES, copies, fixed_part, is_named_for_releases, is_pattern,
 };
 use cfgstore_links::resolve::real_path;
 use cfgstore_links::{Link, Links, after_switch};
 use cfgstore_local::environment::Resolved;
 
-use super::finding::{Finding, Verdict, any_of};
+use super::finding::{Finding, LinkVerdict, any_of};
 use super::folders::{covers, live};
 use super::lines::NewLines;
 use crate::access::SiteReader;
@@ -40,7 +40,7 @@ impl Likeness<'_> {
             let mut live = self
                 .live
                 .iter()
-                .filter_map(|values| values.get(name).map(Seen::value));
+                .filter_map(|values| values.get(name).map(SeenVariable::value));
             let is_same = value == *stored || live.any(|live| live == value);
 
             // Two applications may well share a database's host.
@@ -61,7 +61,7 @@ pub(super) fn examine(
     link: &Link,
     all: &Links,
     variables: &Resolved,
-    verdict: &mut Verdict,
+    verdict: &mut LinkVerdict,
 ) {
     let mut likeness = Likeness {
         site,
@@ -71,7 +71,7 @@ pub(super) fn examine(
 
     // The pointer is the symbolic link that deployments switch. Either the link's directory goes through it, or it is
     // only near that directory.
-    let followed = Pointer::of(&link.directory);
+    let followed = LiveSymlink::of(&link.directory);
     let is_followed = followed.is_some();
     let Some(pointer) = followed.or_else(|| pointer_to(&link.directory)) else {
         return verdict
@@ -123,7 +123,7 @@ pub(super) fn examine(
 /// Warns if a link covers only the present target of its symbolic link. A deployment runs commands in its next copy
 /// before it switches to it, and those would have no variables.
 pub(crate) fn covers_only_target(link: &Link, all: &Links) -> Option<Finding> {
-    let pointer = Pointer::of(&link.directory)?;
+    let pointer = LiveSymlink::of(&link.directory)?;
     let target = real_path(&pointer.application()).ok()?;
     if !link.directory.starts_with(&pointer.symlink) || after_switch(&link.directory, &target).is_some() {
         return None;
@@ -156,11 +156,11 @@ fn is_dated_release(folder: &Path, own: &[&Link]) -> bool {
 
 /// Finds a `current` nearby that points at the directory. `cfgctl env link ENV .` inside `current` names the present
 /// copy by its real path, and so does not go through it.
-fn pointer_to(directory: &Path) -> Option<Pointer> {
+fn pointer_to(directory: &Path) -> Option<LiveSymlink> {
     let mut above = directory.ancestors().take(3).map(|folder| folder.join(CURRENT));
     let symlink = above
         .find(|current| current.is_symlink() && real_path(current).is_ok_and(|real| real == directory))?;
-    Some(Pointer {
+    Some(LiveSymlink {
         symlink,
         rest: PathBuf::new(),
     })

@@ -2,7 +2,8 @@
 //! starts, so it may need a restart after a new link or a change.
 
 use cfgstore_links::{
-    Command, Facts, Link, Links, NO_RESTART, Process, Program, Reason, Role, decide, frameworks, process,
+    Command, Link, Links, NO_RESTART, Process, Program, ProgramFacts, Reason, Role, decide, frameworks,
+    process,
 };
 
 use super::users::{ValueFiles, named_users, owner};
@@ -40,7 +41,7 @@ fn command_of(running: &access::Process, links: &Links) -> Option<RunningCommand
         None => return None,
     };
     let process = Process::with_id(id).unwrap_or_default();
-    let decision = decide(&Facts {
+    let decision = decide(&ProgramFacts {
         program: Program::Command(&command),
         process: &process,
         ancestors: &|| process::ancestors(id),

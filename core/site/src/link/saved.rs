@@ -4,7 +4,7 @@
 //! its secrets should not stay there. The server removes the copy too, but it may be stopped.
 
 use cfgstore_client::environment::Name;
-use cfgstore_link_fallback::Folder;
+use cfgstore_link_fallback::SavedFolder;
 use cfgstore_links::{Link, Links};
 
 use super::finding::Finding;
@@ -21,7 +21,7 @@ pub(super) fn remove_unused(store: &StoreAccess, earlier: &Links, present: &Link
     let remove = |link: &Link| {
         let name: Name = link.environment().parse().ok()?;
         let environment = name.to_string();
-        let folders = Folder::all(&paths);
+        let folders = SavedFolder::all(&paths);
         let removed = host_files::as_server(&paths, move || {
             folders.iter().try_for_each(|folder| folder.remove(&name))
         });

@@ -18,13 +18,13 @@ use super::folders::{directory_of, live};
 use super::stored::read_with_notes;
 use crate::access::SiteReader;
 use crate::host_server::is_outage;
-use crate::php::{HIDDEN_PASSWORD, Program};
+use crate::php::{HIDDEN_PASSWORD, StoreProgram};
 
 /// What a probe gets on its standard input.
 #[derive(Serialize, Deserialize)]
 pub struct ProbeRequest {
     #[serde(flatten)]
-    pub program: Program,
+    pub program: StoreProgram,
     /// The links to try. With none, the probe examines the program's store for `doctor`.
     #[serde(default)]
     pub(super) trials: Vec<Trial>,
@@ -80,8 +80,8 @@ pub(super) struct ReceivedVariables {
     pub ignored: Vec<String>,
 }
 
-impl AsRef<Program> for ProbeRequest {
-    fn as_ref(&self) -> &Program {
+impl AsRef<StoreProgram> for ProbeRequest {
+    fn as_ref(&self) -> &StoreProgram {
         &self.program
     }
 }
@@ -100,7 +100,7 @@ impl ProbeRequest {
 }
 
 impl Trial {
-    fn run(&self, program: &Program, link: &Link, options: Result<Options>) -> TriedLink {
+    fn run(&self, program: &StoreProgram, link: &Link, options: Result<Options>) -> TriedLink {
         if is_closed(&fixed_part(&link.directory), Access::EXEC_OK) {
             return TriedLink {
                 outcome: TrialOutcome::KeptOut,
@@ -122,7 +122,7 @@ impl Trial {
         }
     }
 
-    fn outcome(&self, program: &Program, link: &Link, options: Result<Options>) -> TrialOutcome {
+    fn outcome(&self, program: &StoreProgram, link: &Link, options: Result<Options>) -> TrialOutcome {
         let mut outranking = ["env", "environment"].into_iter();
         if let Some(setting) = outranking.find(|name| program.setting(name).is_some()) {
             let source = program.settings[setting].source.clone();
@@ -173,7 +173,7 @@ fn ignored_lines(link: &Link, variables: &Resolved) -> Vec<String> {
 
 /// Reads what a program gets from an environment. It never starts an embedded store, which would be empty.
 pub fn variables_of(
-    program: &Program,
+    program: &StoreProgram,
     mut options: Options,
     environment: &str,
     may_start: bool,

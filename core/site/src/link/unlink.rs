@@ -12,7 +12,7 @@ use cfgstore_local::environment::Resolved;
 use super::admissions::Admissions;
 use super::check::try_as_programs;
 use super::file::LinksFile;
-use super::finding::{Finding, Refused, Verdict};
+use super::finding::{Finding, LinkVerdict, Refused};
 use super::leaving::Departure;
 use super::stored::read;
 use super::usage::{HostUsage, environment_of};
@@ -138,7 +138,7 @@ fn check_files(
     );
     let tried = try_as_programs(&removed[..1], all, &[], store.timeout);
 
-    let mut verdict = Verdict::default();
+    let mut verdict = LinkVerdict::default();
     for link in removed {
         let departure = Departure {
             link,

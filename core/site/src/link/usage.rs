@@ -11,9 +11,9 @@ use std::time::Duration;
 use cfgstore_client::Options;
 use cfgstore_client::environment::Name;
 use cfgstore_join::pb::UsageFinding;
-use cfgstore_link_usage::earlier::{self, Earlier};
+use cfgstore_link_usage::earlier::{self, EarlierProcess};
 use cfgstore_link_usage::wording::describe;
-use cfgstore_link_usage::{Cause, Fingerprint, Laggard, Survey, Tag, Values, goes_by_itself};
+use cfgstore_link_usage::{Cause, Fingerprint, Laggard, Survey, Tag, ValuesId, goes_by_itself};
 use cfgstore_links::deployment::children;
 use cfgstore_links::{Link, Process, Role, file};
 use cfgstore_local::Source;
@@ -35,7 +35,7 @@ pub struct HostUsage {
     /// The records, and the commands that are known to have none.
     survey: Survey,
     /// The commands without a record of which the server has not been told.
-    unlisted: Vec<Earlier>,
+    unlisted: Vec<EarlierProcess>,
 }
 
 impl HostUsage {
@@ -92,7 +92,7 @@ impl HostUsage {
         let own = links
             .iter()
             .filter(|link| environment_of(link).as_ref() == Some(name));
-        self.survey.laggards(Values { tag, fingerprint }, own)
+        self.survey.laggards(ValuesId { tag, fingerprint }, own)
     }
 
     /// Returns the processes that have any values of an environment, and keep them until somebody acts.
@@ -117,8 +117,8 @@ pub fn environment_of(link: &Link) -> Option<Name> {
 }
 
 /// Returns values that no process has, so that every process of the environment counts as a laggard.
-fn no_values_of(name: &Name) -> Values {
-    Values {
+fn no_values_of(name: &Name) -> ValuesId {
+    ValuesId {
         tag: Tag::of(name),
         fingerprint: Fingerprint::UNKNOWN,
     }
@@ -135,7 +135,7 @@ fn age_of(path: &Path) -> Option<Duration> {
 
 /// Returns the command if it should have a record and has none. `files_age` is the time since the file of links or that
 /// of the records last changed.
-fn unrecorded(command: &RunningCommand, survey: &Survey, files_age: Duration) -> Option<Earlier> {
+fn unrecorded(command: &RunningCommand, survey: &Survey, files_age: Duration) -> Option<EarlierProcess> {
     let tag = Tag::of(&environment_of(&command.link)?);
     let process = access::Process::find(command.id)?;
     if sees_other_links(&process)? || survey.has_record(command.id, tag) {
@@ -159,7 +159,7 @@ fn unrecorded(command: &RunningCommand, survey: &Survey, files_age: Duration) ->
         age > files_age || (age > START_TIME && cannot_keep_records(&process))
     };
     if lacks_record {
-        Earlier::new(command.id, tag, command.role)
+        EarlierProcess::new(command.id, tag, command.role)
     } else {
         None
     }

@@ -12,7 +12,7 @@ use cfgstore_os::group_id;
 use super::extension::{Extension, INVALID_ENDPOINTS, LoadedExtension};
 use super::finding::{PhpFinding, PoolObstacle};
 use super::pools::{self, Directives, PoolsError};
-use super::program::{Program, Setting};
+use super::program::{Setting, StoreProgram};
 use super::server::{Pool, Server, confinement_of};
 use super::service::{self, Restart};
 use crate::access::{Account, LaunchError, Launcher, Process, client_variables};
@@ -35,7 +35,7 @@ pub(super) struct ExaminedMaster {
     pub server: Option<Server>,
     /// The pools that load the extension, and whose user and settings are known well enough to try the store as they
     /// would.
-    pub programs: Vec<Program>,
+    pub programs: Vec<StoreProgram>,
     pub version: Option<String>,
     pub findings: Vec<PhpFinding>,
 }
@@ -252,7 +252,7 @@ impl Master {
         pool: &Pool,
         mut settings: BTreeMap<String, Setting>,
         findings: &mut Vec<PhpFinding>,
-    ) -> Option<Program> {
+    ) -> Option<StoreProgram> {
         let title = format!("pool {name} of {}", self.process.name);
         let variables = pools::entries(&pool.directives, "env").map(|(key, value)| (key.to_owned(), value));
         let mut environment = client_variables(variables);
@@ -287,7 +287,7 @@ impl Master {
                 .entry("HOME".to_owned())
                 .or_insert_with(|| home.clone());
         }
-        Some(Program {
+        Some(StoreProgram {
             name: format!("{title} (user {})", account.name),
             settings,
             environment: Some(environment),
@@ -296,7 +296,7 @@ impl Master {
             account: Some(account),
             has_root_master: pool.has_root_master,
             private_dirs: service::private_dirs(&self.process),
-            ..Program::default()
+            ..StoreProgram::default()
         })
     }
 }

@@ -11,14 +11,14 @@ use cfgstore_links::file;
 use super::extension::{Extension, LoadedExtension};
 use super::finding::PhpFinding;
 use super::fpm::Master;
-use super::program::Program;
+use super::program::StoreProgram;
 use super::server::{FRANKENPHP, Pool, Server};
 use super::service::Restart;
 use crate::access::{Launcher, Process, find_program};
 
 /// What to examine.
 #[derive(Clone, Copy)]
-pub struct Scope {
+pub struct PhpScope {
     pub command_line: bool,
     pub servers: bool,
 }
@@ -26,7 +26,7 @@ pub struct Scope {
 #[derive(Default)]
 pub struct HostPhp {
     /// The command line and the pools that load the extension.
-    pub programs: Vec<Program>,
+    pub programs: Vec<StoreProgram>,
     /// The masters of php-fpm, and Apache with its module.
     pub servers: Vec<Server>,
     /// The version of the command line's extension.
@@ -43,7 +43,7 @@ pub fn is_for_host() -> bool {
 }
 
 impl HostPhp {
-    pub fn examine(scope: Scope, launcher: &Launcher) -> HostPhp {
+    pub fn examine(scope: PhpScope, launcher: &Launcher) -> HostPhp {
         let mut host = HostPhp::default();
         if scope.command_line {
             host.examine_command_line(launcher);
@@ -58,7 +58,7 @@ impl HostPhp {
     /// Returns the users of all pools that load the extension. An idle pool may have no process.
     pub fn pool_users(&self) -> BTreeSet<u32> {
         let pools = self.programs.iter().filter(|program| program.pool.is_some());
-        pools.filter_map(Program::uid).collect()
+        pools.filter_map(StoreProgram::uid).collect()
     }
 
     /// Returns whether the administrator means this pool by `wanted`, which is a name or an address. A pool of root's
@@ -98,9 +98,9 @@ impl HostPhp {
                 let program = php.display().to_string();
                 self.findings.push(PhpFinding::LoadsExtension { program });
                 self.version = Some(version);
-                self.programs.push(Program {
+                self.programs.push(StoreProgram {
                     settings,
-                    ..Program::in_this_shell("php")
+                    ..StoreProgram::in_this_shell("php")
                 });
             }
             Ok(None) => self.findings.push(PhpFinding::CommandLineLacksExtension { php }),

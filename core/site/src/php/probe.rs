@@ -12,7 +12,7 @@ use cfgstore_os::effective_user_id;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::program::Program;
+use super::program::StoreProgram;
 use crate::access::{Launch, LaunchError, Launcher, set_variables};
 
 /// A probe makes at most this many calls one after another, each within --timeout.
@@ -33,7 +33,7 @@ pub fn launcher(timeout: Duration) -> Launcher {
 /// Gives each request to a probe of its program, and returns the answers in the same order.
 pub fn ask_all<Request, Answer>(requests: &[Request], timeout: Duration) -> Vec<Result<Answer, ProbeError>>
 where
-    Request: AsRef<Program> + Serialize + Sync,
+    Request: AsRef<StoreProgram> + Serialize + Sync,
     Answer: DeserializeOwned + Send,
 {
     let mut answers = Vec::new();
@@ -49,7 +49,7 @@ where
 }
 
 fn ask<Answer: DeserializeOwned>(
-    request: &(impl AsRef<Program> + Serialize),
+    request: &(impl AsRef<StoreProgram> + Serialize),
     timeout: Duration,
 ) -> Result<Answer, ProbeError> {
     let program = request.as_ref();
@@ -95,7 +95,7 @@ pub struct Imitation {
 
 /// Runs in the probe, and gives it the user and the variables of a program. Returns `None` if the probe is root, and
 /// would have to stay so.
-pub fn imitate(program: &Program) -> Option<Imitation> {
+pub fn imitate(program: &StoreProgram) -> Option<Imitation> {
     // A master that is root reads the host's settings for its pools, so this must happen before the user changes.
     let read_by_master = program.has_root_master.then(Selection::of_host);
 
@@ -114,8 +114,8 @@ pub fn imitate(program: &Program) -> Option<Imitation> {
     })
 }
 
-impl AsRef<Program> for Program {
-    fn as_ref(&self) -> &Program {
+impl AsRef<StoreProgram> for StoreProgram {
+    fn as_ref(&self) -> &StoreProgram {
         self
     }
 }

@@ -15,7 +15,7 @@ pub const HIDDEN_PASSWORD: &str = "*";
 
 /// A program that uses a store.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub struct Program {
+pub struct StoreProgram {
     pub name: String,
     /// PHP's settings, without the prefix `cfgstore.`.
     pub settings: BTreeMap<String, Setting>,
@@ -44,20 +44,20 @@ pub struct Setting {
     pub source: String,
 }
 
-impl Program {
-    pub fn cfgctl() -> Program {
-        Program {
+impl StoreProgram {
+    pub fn cfgctl() -> StoreProgram {
+        StoreProgram {
             name: "cfgctl".to_owned(),
-            ..Program::default()
+            ..StoreProgram::default()
         }
     }
 
     /// Returns a program that the user of the command starts.
-    pub fn in_this_shell(name: &str) -> Program {
-        Program {
+    pub fn in_this_shell(name: &str) -> StoreProgram {
+        StoreProgram {
             name: name.to_owned(),
             environment: Some(own_variables()),
-            ..Program::default()
+            ..StoreProgram::default()
         }
     }
 

@@ -12,8 +12,8 @@ use cfgstore_write_warnings::is_recent;
 
 use super::extension::{Extension, knows_new_options};
 use super::finding::Obstacle;
-use super::host::{HostPhp, Scope, is_for_host};
-use super::program::Program;
+use super::host::{HostPhp, PhpScope, is_for_host};
+use super::program::StoreProgram;
 use super::server::{Pool, Server};
 use crate::access::{Account, LaunchError, Launcher, find_program};
 
@@ -58,7 +58,7 @@ impl Php {
 
     /// Returns the running web servers and their pools, or only the pools with one name or address.
     pub fn servers(wanted_pool: Option<&str>, timeout: Duration) -> Vec<Php> {
-        let scope = Scope {
+        let scope = PhpScope {
             command_line: false,
             servers: is_for_host() || wanted_pool.is_some(),
         };
@@ -107,9 +107,9 @@ impl Php {
                 ..Php::default()
             });
         };
-        let program = Program {
+        let program = StoreProgram {
             settings,
-            ..Program::in_this_shell(&name)
+            ..StoreProgram::in_this_shell(&name)
         };
         let chooses_store = program
             .setting("endpoints")
@@ -136,14 +136,19 @@ impl Php {
 
     /// Describes the wanted pools of a server. They get no `store`, because another user may control a pool's settings,
     /// and must not make root send a file as a password.
-    fn pools_of(server: &Server, programs: &[Program], is_wanted: impl Fn(&str, &Pool) -> bool) -> Vec<Php> {
+    fn pools_of(
+        server: &Server,
+        programs: &[StoreProgram],
+        is_wanted: impl Fn(&str, &Pool) -> bool,
+    ) -> Vec<Php> {
         let obstacle = server.obstacle();
         let lacks_new_options = server.lacks_new_options();
         let master = server.process.id;
 
         let describe = |(name, pool): (&String, &Pool)| {
-            let is_own =
-                |program: &&Program| program.master == Some(master) && program.pool.as_ref() == Some(name);
+            let is_own = |program: &&StoreProgram| {
+                program.master == Some(master) && program.pool.as_ref() == Some(name)
+            };
             Php {
                 name: server.title_of(name),
                 pool: Some(PoolOfServer {
@@ -222,7 +227,7 @@ impl Php {
     }
 }
 
-fn values_of_settings(program: &Program) -> BTreeMap<String, String> {
+fn values_of_settings(program: &StoreProgram) -> BTreeMap<String, String> {
     let values = program
         .settings
         .iter()

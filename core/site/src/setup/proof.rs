@@ -9,7 +9,7 @@ use std::time::Duration;
 use cfgstore_client::environment::Text;
 use cfgstore_client::{Error, ErrorKind, Message, cause};
 use cfgstore_common::listed;
-use cfgstore_import::{APP_ENV, Seen, Values};
+use cfgstore_import::{APP_ENV, SeenVariable, Values};
 use cfgstore_links::KEEP_CONFIG_CACHE;
 use cfgstore_links::frameworks::{Framework, cakephp, laravel, symfony};
 use cfgstore_local::environment::Resolved;
@@ -127,7 +127,7 @@ impl<'a> ConfigProof<'a> {
         let of_nginx = self.replaced_parameters(stored);
         let mut changed = BTreeSet::from_iter(of_nginx.iter().cloned());
         if is_configured && is_first_link && self.must_compare_files() {
-            let differs = |(name, seen): &(&String, &Seen)| {
+            let differs = |(name, seen): &(&String, &SeenVariable)| {
                 stored
                     .values
                     .get(*name)

@@ -8,7 +8,7 @@ use cfgstore_client::shell_word;
 use cfgstore_import::DUMP;
 use cfgstore_join::pb::UsageFinding;
 use cfgstore_link_usage::wording::{IGNORED_EDIT, edit_advice, warning};
-use cfgstore_links::resolve::Exit;
+use cfgstore_links::resolve::ForeignSymlink;
 
 use super::php::{AS_ROOT, ENABLE};
 use super::{list, list_paths};
@@ -68,7 +68,7 @@ fn sentence(finding: &Finding) -> String {
         // The application's folders.
         MissingDirectory => "the directory does not exist".into(),
         LeavesSite(exit) =>
-            format!("it does not cover that target, because {exit}; {}", Exit::ADVICE),
+            format!("it does not cover that target, because {exit}; {}", ForeignSymlink::ADVICE),
         NotCompared((file, reason)) =>
             format!("{} was not compared with the store, because {reason}; if it is this site's file, give `cfgctl env link` a user that reads it with --unix-user", file.display()),
         IsDocumentRoot(copy) =>

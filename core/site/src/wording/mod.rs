@@ -14,7 +14,8 @@ mod setup;
 pub use application::name_of_framework;
 pub use clean::searched_by_clean;
 pub use php::{
-    AS_ROOT, Advice, ENABLE, NOT_ASKED, Severity, Topic, ignores_cache_config, other_php, without_extension,
+    AS_ROOT, DoctorLine, ENABLE, NOT_ASKED, Severity, Topic, ignores_cache_config, other_php,
+    without_extension,
 };
 
 use std::path::PathBuf;

@@ -38,7 +38,7 @@ pub enum Topic {
 }
 
 /// A line of `doctor`.
-pub struct Advice {
+pub struct DoctorLine {
     pub severity: Severity,
     pub topic: Topic,
     pub message: String,
@@ -47,8 +47,8 @@ pub struct Advice {
 }
 
 impl Severity {
-    fn says(self, message: impl Into<String>, remedy: impl Display) -> Advice {
-        Advice {
+    fn says(self, message: impl Into<String>, remedy: impl Display) -> DoctorLine {
+        DoctorLine {
             severity: self,
             topic: Topic::Php,
             message: message.into(),
@@ -57,14 +57,14 @@ impl Severity {
     }
 }
 
-impl Advice {
-    fn about(self, topic: Topic) -> Advice {
-        Advice { topic, ..self }
+impl DoctorLine {
+    fn about(self, topic: Topic) -> DoctorLine {
+        DoctorLine { topic, ..self }
     }
 }
 
 impl PhpFinding {
-    pub fn advice(&self) -> Advice {
+    pub fn advice(&self) -> DoctorLine {
         use Severity::{Problem, Unexamined, Warning};
 
         match self {

@@ -8,7 +8,7 @@ use std::ffi::c_void;
 use ext_php_rs::types::Zval;
 
 use super::sys;
-use crate::engine::immutable::Plan;
+use crate::engine::immutable::ValueLayout;
 use crate::engine::protect;
 use crate::engine::zval::{self, Shared};
 use crate::failure::Result;
@@ -51,7 +51,7 @@ impl Configuration {
         };
 
         // The only immutable values that unserialize() uses are those that the master process has made.
-        let items = Value::of_plan(&Plan::of_value(items));
+        let items = Value::of_plan(&ValueLayout::of_value(items));
         Ok(Some(Configuration { items, script }))
     }
 

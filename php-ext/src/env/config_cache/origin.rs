@@ -10,7 +10,7 @@ use std::rc::{Rc, Weak};
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
 use cfgstore_config_cache::remove_canaries;
-use cfgstore_link_fallback::SavedCopy;
+use cfgstore_link_fallback::SavedEnvironment;
 use cfgstore_links::Link;
 use cfgstore_local::environment::digest;
 
@@ -34,7 +34,7 @@ pub struct Origin {
 /// What has the environment's encryption keys.
 enum KeyHolder {
     Mirror(Weak<Store>),
-    Saved(Rc<SavedCopy>),
+    Saved(Rc<SavedEnvironment>),
 }
 
 impl Origin {
@@ -57,7 +57,7 @@ impl Origin {
         })
     }
 
-    pub fn of_saved(saved: &Rc<SavedCopy>, name: &Name) -> Origin {
+    pub fn of_saved(saved: &Rc<SavedEnvironment>, name: &Name) -> Origin {
         Origin {
             holder: KeyHolder::Saved(saved.clone()),
             name: name.clone(),

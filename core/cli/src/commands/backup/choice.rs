@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use cfgstore_backup::{Backup, Overview, VARIABLES, list};
 use cfgstore_client::cause;
 use cfgstore_client::host::HostPaths;
-use cfgstore_link_fallback::Folder;
+use cfgstore_link_fallback::SavedFolder;
 
 use crate::failure::Failure;
 use crate::stderr;
@@ -62,7 +62,7 @@ pub fn for_whole_store(present: &Overview) -> Result<PathBuf, Failure> {
 
 /// Returns whether the backup lacks an environment that a site of this host uses. Restoring it would take that site down.
 fn lacks_a_site(backup: &Path, data_dir: &Path) -> bool {
-    let linked = Folder::all_environments(&HostPaths::new(data_dir));
+    let linked = SavedFolder::all_environments(&HostPaths::new(data_dir));
     if linked.is_empty() {
         return false;
     }

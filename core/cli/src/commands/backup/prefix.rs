@@ -18,8 +18,8 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::{check_prefix, closed};
 use crate::print::difference::{JsonDifference, counts};
-use crate::print::{secrets::for_log, show::Style};
-use crate::steps::check::{self, Check};
+use crate::print::{secrets::for_log, show::DifferenceStyle};
+use crate::steps::check::{self, WriteCheck};
 use crate::steps::proposal::report_proposed;
 use crate::{clients, stderr, time};
 
@@ -56,7 +56,7 @@ pub async fn run(
             .try_for_each(|name| out.line(&format!("+ environment {name}")));
         let _ = shown
             .iter()
-            .try_for_each(|change| Style::of_stdout().change(out, change));
+            .try_for_each(|change| DifferenceStyle::of_stdout().change(out, change));
     }
     review(client, &plan, arguments).await?;
 
@@ -201,7 +201,7 @@ async fn review(client: &Client, plan: &PrefixRestore, arguments: &BackupRestore
         .changes
         .iter()
         .filter(|change| !plan.lacks_environment_of(&change.key));
-    let mut check = Check::of_stored(client, changes, intent.strict);
+    let mut check = WriteCheck::of_stored(client, changes, intent.strict);
     check.is_change_set = intent.proposes;
     check.temporary = plan.temporary.clone();
     Ok(check.report().await?)

@@ -6,11 +6,11 @@
 use std::os::unix::fs::PermissionsExt;
 use std::process::ExitCode;
 
-use cfgstore_backup::{Jump, Manifest, Restore, own_master_keys, read_recovery_key};
+use cfgstore_backup::{Manifest, Restore, RevisionJump, own_master_keys, read_recovery_key};
 use cfgstore_client::environment::Stored;
 use cfgstore_client::seal::{Keyring, is_envelope};
 use cfgstore_common::listed;
-use cfgstore_join::Folder;
+use cfgstore_join::IdentityFolder;
 use cfgstore_replica::{MemberConfig, read_restored};
 use cfgstore_store::KeyRange;
 use serde_json::json;
@@ -144,9 +144,9 @@ fn rehearse(restore: &mut Restore, manifest: &Manifest) -> Result<(), Failure> {
     let dir = dir.map_err(failed(&cfgstore_os::scratch_dir()))?;
 
     let config = MemberConfig::new(dir.path());
-    let member = restore.write(Jump::Beyond(0), &config)?;
+    let member = restore.write(RevisionJump::Beyond(0), &config)?;
     if let Some((keychain, (name, address))) = manifest.keychain.as_ref().zip(manifest.members.first()) {
-        Folder::of_host(dir.path()).found(name, address.clone(), keychain)?;
+        IdentityFolder::of_host(dir.path()).found(name, address.clone(), keychain)?;
     }
 
     let store = read_restored(&config, member).map_err(|error| Failure::new(&error.to_string()))?;

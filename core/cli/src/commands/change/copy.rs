@@ -9,7 +9,7 @@ use crate::arguments::SourceAndTarget;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::closed;
-use crate::steps::check::{Check, temporary};
+use crate::steps::check::{WriteCheck, temporary};
 use crate::steps::{hints, paths, proposal};
 use crate::value::to_line;
 
@@ -50,7 +50,7 @@ pub async fn run(
         return report_missing(client, &source, arguments.prefix, output).await;
     }
 
-    let mut check = Check::of_txn(client, &txn, arguments.intent.strict)?.named(&source);
+    let mut check = WriteCheck::of_txn(client, &txn, arguments.intent.strict)?.named(&source);
     let sources = if arguments.prefix {
         Range::prefix(&source)
     } else {

@@ -16,7 +16,7 @@ use cfgstore_client::{
 };
 use cfgstore_common::printable;
 use cfgstore_promotion::{merge, mixes_flags};
-use cfgstore_write_warnings::Write;
+use cfgstore_write_warnings::PlannedWrite;
 
 use super::draft::{Draft, resuming_command};
 use super::editor::{Answer, Editor, ask};
@@ -27,11 +27,11 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::difference::JsonDifference;
 use crate::print::secrets;
-use crate::print::show::Style;
+use crate::print::show::DifferenceStyle;
 use crate::question::is_interactive;
 use crate::signals::Signals;
 use crate::stderr::say;
-use crate::steps::check::Check;
+use crate::steps::check::WriteCheck;
 use crate::steps::{hints, paths, proposal};
 use crate::value::to_line;
 
@@ -234,13 +234,13 @@ async fn review(key: &EditedKey<'_>, draft: &mut Draft, output: &mut Output) -> 
             checked => checked?,
         }
         show(key, format, stored.clone(), Some(value.clone()), output)?;
-        let write = Write {
+        let write = PlannedWrite {
             expires: !key.proposes,
-            ..Write::new(key.name.as_bytes(), Some(sealed.clone()))
+            ..PlannedWrite::new(key.name.as_bytes(), Some(sealed.clone()))
         };
-        let check = Check {
+        let check = WriteCheck {
             is_change_set: key.proposes,
-            ..Check::new(&key.client, vec![write], key.is_strict)
+            ..WriteCheck::new(&key.client, vec![write], key.is_strict)
         };
         check.report().await?;
 
@@ -402,7 +402,7 @@ fn show(
             }
         }
     } else {
-        Style::of_stdout().change(output, &difference)?;
+        DifferenceStyle::of_stdout().change(output, &difference)?;
     }
     Ok(())
 }

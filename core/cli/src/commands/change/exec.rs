@@ -22,8 +22,8 @@ use crate::output::Output;
 use crate::prefixes::{closed, is_promotion_list};
 use crate::steps::hints;
 use crate::steps::host_copy::HostCopy;
-use crate::steps::program::{Program, report_start};
-use crate::steps::restart::Environment;
+use crate::steps::program::{ProgramWithVariables, report_start};
+use crate::steps::restart::ProcessVariables;
 use crate::steps::sealed::check_opened;
 use crate::value::to_line;
 
@@ -95,7 +95,7 @@ pub async fn run(
         VariableSource::Prefixes(layers) => vec![WatchOptions::prefix("").in_layers(layers)],
         VariableSource::Documents(keys) => keys.iter().map(WatchOptions::key).collect(),
     };
-    let program = Program {
+    let program = ProgramWithVariables {
         withheld: Vec::new(),
         starting: &|_| {},
         client,
@@ -207,7 +207,7 @@ fn to_variables(
         .map_err(|error| Failure::from(error).explained(consequence))
 }
 
-fn environment(variables: &BTreeMap<String, Variable>) -> Environment {
+fn environment(variables: &BTreeMap<String, Variable>) -> ProcessVariables {
     variables
         .iter()
         .map(|(name, variable)| (name.clone(), variable.value.clone()))

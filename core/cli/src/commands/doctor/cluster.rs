@@ -8,7 +8,7 @@ use cfgstore_join::pb::ClusterStatus;
 use tokio::task::JoinSet;
 
 use super::finding::{Check, Level, Report};
-use crate::joined::Joined;
+use crate::joined::JoinedHost;
 use crate::steps::health::find;
 
 const START_MEMBERS: &str =
@@ -26,7 +26,7 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
 
     let mut has_joined = false;
     if let Ok(client) = Client::new(options.clone())
-        && let Some(joined) = Joined::of(&client).await
+        && let Some(joined) = JoinedHost::of(&client).await
     {
         if let Some((message, remedy)) = joined.disconnection().await {
             report.problem(Check::Cluster, message, &remedy);

@@ -11,10 +11,10 @@ use cfgstore_client::{Address, Client, ErrorKind, LiveKeyring, Options, Result};
 
 use super::finding::{Check, Report};
 use crate::failure::is_outage;
-use cfgstore_site::php::Program;
+use cfgstore_site::php::StoreProgram;
 
 /// Reads the variables as the program would. `options` is `None` if the store has not answered.
-pub async fn examine(program: &Program, options: Option<Options>, report: &mut Report) {
+pub async fn examine(program: &StoreProgram, options: Option<Options>, report: &mut Report) {
     let Some(keys) = program.setting("env") else {
         return examine_declared(program, options, report);
     };
@@ -75,7 +75,7 @@ pub async fn examine(program: &Program, options: Option<Options>, report: &mut R
 }
 
 /// Examines the setting `cfgstore.environment`, if the program has it.
-fn examine_declared(program: &Program, options: Option<Options>, report: &mut Report) {
+fn examine_declared(program: &StoreProgram, options: Option<Options>, report: &mut Report) {
     let name = program
         .setting("environment")
         .and_then(|setting| setting.split(' ').next());

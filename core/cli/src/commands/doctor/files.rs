@@ -17,7 +17,7 @@ use cfgstore_tls::Connector;
 use super::finding::{Check, Level, Report};
 use crate::value::quoted;
 use cfgstore_site::access::{Account, is_fixed_by_root};
-use cfgstore_site::php::Program;
+use cfgstore_site::php::StoreProgram;
 
 pub fn examine_keyring(program: &str, setting: Option<&OsStr>, report: &mut Report) {
     let Some(setting) = setting.filter(|setting| !setting.is_empty()) else {
@@ -53,7 +53,7 @@ pub fn examine_keyring(program: &str, setting: Option<&OsStr>, report: &mut Repo
 /// Warns of sealed values that a program can read but not decrypt. Only this host knows its programs' keyrings.
 /// `setting` names the program's keyring. The result only serves to give up early.
 pub async fn examine_sealed(
-    program: &Program,
+    program: &StoreProgram,
     setting: Option<&OsStr>,
     options: &Options,
     report: &mut Report,

@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::failure::Failure;
 use crate::output::Output;
 use cfgstore_site::host_server::HostServer;
-use cfgstore_site::wording::{Advice, Severity, Topic};
+use cfgstore_site::wording::{DoctorLine, Severity, Topic};
 
 /// What a finding is about. The findings are printed in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -115,7 +115,7 @@ impl Report {
         });
     }
 
-    pub fn advise(&mut self, advice: Advice) {
+    pub fn advise(&mut self, advice: DoctorLine) {
         let check = match advice.topic {
             Topic::Php => Check::Php,
             Topic::Store => Check::Store,

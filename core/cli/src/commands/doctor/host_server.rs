@@ -19,7 +19,7 @@ use crate::server_process::{self, is_server, outdated_warning};
 use crate::steps::local::LocalServer;
 use crate::value::quoted;
 use cfgstore_site::access::Process;
-use cfgstore_site::php::Program;
+use cfgstore_site::php::StoreProgram;
 
 /// The default of `cfgstore.stale_after`.
 const STALE_AFTER: Duration = Duration::from_secs(30);
@@ -39,7 +39,7 @@ pub fn paths(options: &Options) -> HostPaths {
 }
 
 /// Returns whether the server answers.
-pub async fn examine(program: &Program, options: &Options, report: &mut Report) -> bool {
+pub async fn examine(program: &StoreProgram, options: &Options, report: &mut Report) -> bool {
     let name = &program.name;
     let mut paths = paths(options);
     let socket = match &options.address {
@@ -246,7 +246,7 @@ fn mirror_of(options: &Options, paths: &HostPaths, reported: Option<&Path>) -> P
 
 /// Checks that the program can read its mirror, and that this is current. Returns its size, or 0 if that is unknown.
 fn examine_mirror(
-    program: &Program,
+    program: &StoreProgram,
     options: &Options,
     agent: Option<&AgentStatus>,
     read_log: &str,

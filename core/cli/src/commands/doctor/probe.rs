@@ -21,7 +21,7 @@ use crate::output::Output;
 use crate::steps::recoverable::{BACKUPS_STAY_HERE, advice_on_backups, backups_stay_here};
 use crate::time::seconds;
 use cfgstore_site::host_server::HostServer;
-use cfgstore_site::php::{HIDDEN_PASSWORD, Program};
+use cfgstore_site::php::{HIDDEN_PASSWORD, StoreProgram};
 use cfgstore_site::wording::AS_ROOT;
 
 /// Examines the program that standard input describes. If the request has trials, it instead tries whether that program
@@ -66,7 +66,7 @@ pub fn options_of_cfgctl(connection: &Connection) -> Result<Options, String> {
 
 /// Examines the store of a program. Without the user of that program, it only names the store.
 pub async fn examine(
-    program: Program,
+    program: StoreProgram,
     connection: &Connection,
     options: Result<Options, String>,
     is_its_user: bool,
@@ -128,7 +128,7 @@ pub async fn examine(
 }
 
 /// Returns whether a program uses a private store, probably by mistake, although the host's settings name a cluster.
-fn ignores_host_endpoints(program: &Program, options: &Options) -> bool {
+fn ignores_host_endpoints(program: &StoreProgram, options: &Options) -> bool {
     options.address == Address::Embedded
         && !program.is_cfgctl()
         && options.require_endpoints.max(RequireEndpoints::of_environment()) != RequireEndpoints::Off
@@ -139,7 +139,7 @@ fn ignores_host_endpoints(program: &Program, options: &Options) -> bool {
 /// Follows a program's way to its store: its files, this host's server, and the cluster. Returns the id of the cluster
 /// if that answers, or 0 if the answers lack it.
 async fn examine_access(
-    program: &Program,
+    program: &StoreProgram,
     connection: &Connection,
     options: &Options,
     store: &str,
@@ -181,7 +181,7 @@ async fn examine_access(
 }
 
 /// Names the setting that has chosen a program's store.
-fn deciding_setting(program: &Program, connection: &Connection, options: &Options) -> String {
+fn deciding_setting(program: &StoreProgram, connection: &Connection, options: &Options) -> String {
     let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
     let of_php = ["endpoints", "data_dir"]
         .into_iter()
@@ -235,7 +235,7 @@ fn store_name(options: &Options) -> String {
 }
 
 /// Returns whether the program sees the same data directory as this process.
-fn check_visible(program: &Program, options: &Options, report: &mut Report) -> bool {
+fn check_visible(program: &StoreProgram, options: &Options, report: &mut Report) -> bool {
     let paths = host_server::paths(options);
     let private = program
         .private_dirs

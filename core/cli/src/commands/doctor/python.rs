@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::finding::{Check, Report};
 use cfgstore_site::access::{LaunchError, Launcher, check_search_path, find_program, is_safe_to_use};
-use cfgstore_site::php::Program;
+use cfgstore_site::php::StoreProgram;
 use cfgstore_site::wording::NOT_ASKED;
 
 /// Prints the file of the module without loading it.
@@ -12,7 +12,7 @@ const LOCATE: &str = "import importlib.util as u; s = u.find_spec('cfgstore'); p
 const VERSION: &str = "import cfgstore; print(cfgstore.__version__)";
 
 /// Examines the first `python3` in `$PATH`, and returns it if it has the module.
-pub fn module(launcher: &Launcher, report: &mut Report) -> Option<Program> {
+pub fn module(launcher: &Launcher, report: &mut Report) -> Option<StoreProgram> {
     let Some(python) = find_program("python3") else {
         report.ok(Check::Python, "python3 is not in $PATH".to_owned());
         return None;
@@ -22,7 +22,7 @@ pub fn module(launcher: &Launcher, report: &mut Report) -> Option<Program> {
             Ok(version) => {
                 report.ok(Check::Python, format!("{} loads {file}", python.display()));
                 report.version("the Python module", &version);
-                return Some(Program::in_this_shell("Python"));
+                return Some(StoreProgram::in_this_shell("Python"));
             }
             Err(why) => {
                 let remedy =

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cfgstore_client::Options;
-use cfgstore_config_cache::State;
+use cfgstore_config_cache::CacheState;
 use cfgstore_links::dotenv::IGNORED_ADVICE;
 use cfgstore_links::{Link, file};
 use cfgstore_site::host_server::HostServer;
-use cfgstore_site::link::{self, HostUsage, LinkHealth, LinksFile, ListedUser, Verdict, environment_of};
+use cfgstore_site::link::{self, HostUsage, LinkHealth, LinkVerdict, LinksFile, ListedUser, environment_of};
 use cfgstore_site::php::{HostPhp, knows_new_options};
 use cfgstore_site::wording::{AS_ROOT, ignores_cache_config, list_paths};
 
@@ -56,7 +56,7 @@ pub fn examine_links(php: &HostPhp, options: Option<&Options>, timeout: Duration
     }
 }
 
-fn add_verdict(link: &Link, verdict: &Verdict, report: &mut Report) {
+fn add_verdict(link: &Link, verdict: &LinkVerdict, report: &mut Report) {
     let about = |finding| format!("link of {}: {finding}", link.directory.display());
     // While one program works, the others may serve other sites.
     let level_of_failure = if verdict.working.is_empty() {
@@ -162,10 +162,10 @@ pub fn examine_caches(php: &HostPhp, report: &mut Report) {
             let message = format!("{owner}: Laravel's configuration is {}", found.text);
             let hint = found.hint.unwrap_or_default();
             match found.state {
-                State::Pending if !hint.is_empty() => report.unexamined(Check::Php, message, &hint),
-                State::Cached | State::Pending => report.ok(Check::Php, message),
-                State::Off | State::Failed => report.warning(Check::Php, message, &hint),
-                State::Unknown => report.unexamined(Check::Php, message, &hint),
+                CacheState::Pending if !hint.is_empty() => report.unexamined(Check::Php, message, &hint),
+                CacheState::Cached | CacheState::Pending => report.ok(Check::Php, message),
+                CacheState::Off | CacheState::Failed => report.warning(Check::Php, message, &hint),
+                CacheState::Unknown => report.unexamined(Check::Php, message, &hint),
             }
         }
     }

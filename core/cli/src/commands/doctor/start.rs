@@ -15,12 +15,12 @@ use super::finding::{Check, Report};
 use super::service;
 use crate::value::quoted;
 use cfgstore_site::access::{Account, is_fixed_by_root};
-use cfgstore_site::php::Program;
+use cfgstore_site::php::StoreProgram;
 
 /// How much of the end of the log is searched for its last line.
 const LOG_END_BYTES: u64 = 4096;
 
-pub fn examine(program: &Program, options: &Options, paths: &HostPaths, report: &mut Report) {
+pub fn examine(program: &StoreProgram, options: &Options, paths: &HostPaths, report: &mut Report) {
     let name = &program.name;
     let dir = paths.data_dir();
     let absent = format!("no server runs in {}", dir.display());
@@ -88,7 +88,7 @@ pub fn examine(program: &Program, options: &Options, paths: &HostPaths, report: 
 }
 
 /// Says how to let the program start a server in `dir`, whose nearest `existing` ancestor it cannot write to.
-fn remedy_for_unwritable(program: &Program, options: &Options, dir: &Path, existing: &Path) -> String {
+fn remedy_for_unwritable(program: &StoreProgram, options: &Options, dir: &Path, existing: &Path) -> String {
     let user = quoted(Account::with_id(effective_user_id()).name);
 
     // A php-fpm pool falls back to its home directory only while the host has no store, so the remedy is to create that.

@@ -8,14 +8,14 @@ use cfgstore_client::autostart::find_binary;
 
 use super::finding::{Check, Report};
 use cfgstore_site::access::Launcher;
-use cfgstore_site::php::Program;
+use cfgstore_site::php::StoreProgram;
 use cfgstore_site::wording::NOT_ASKED;
 
 const REINSTALL: &str = "install one version of all parts, and then restart the servers and php-fpm";
 
 /// Asks each cfgstored that a program would start for its version. Only cfgstored and cfgctl also name their commit, so
 /// only their commits are compared.
-pub fn examine_installed(programs: &[Program], launcher: &Launcher, report: &mut Report) {
+pub fn examine_installed(programs: &[StoreProgram], launcher: &Launcher, report: &mut Report) {
     let own = cfgstore_process::version!();
     report.version("cfgctl", cfgstore_client::VERSION);
     let settings = programs.iter().map(|program| program.setting("cfgstored"));

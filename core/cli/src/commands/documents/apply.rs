@@ -25,9 +25,9 @@ use crate::prefixes::{check_prefix, is_open_ended};
 use crate::print::difference::{JsonDifference, counts};
 use crate::print::leased;
 use crate::print::secrets::for_log;
-use crate::print::show::Style;
+use crate::print::show::DifferenceStyle;
 use crate::progress::Progress;
-use crate::steps::check::{Check, refuse_if};
+use crate::steps::check::{WriteCheck, refuse_if};
 use crate::steps::proposal;
 use crate::steps::sealed::{self, Envelopes};
 use crate::steps::wait::Waiter;
@@ -78,7 +78,7 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
         &input_warnings(arguments, &source, &plan),
     )?;
     let txn = plan.txn();
-    let mut check = Check::of_txn(client, &txn, arguments.intent.strict)?;
+    let mut check = WriteCheck::of_txn(client, &txn, arguments.intent.strict)?;
     if base.is_none() && !plan.changes.is_empty() && !stored.kvs.is_empty() {
         check.edits = live_edits::read(client, &plan).await;
     }
@@ -401,7 +401,7 @@ fn report(
         return Ok(());
     }
 
-    let style = Style::of_stdout();
+    let style = DifferenceStyle::of_stdout();
     for difference in differences {
         style.change(output, &for_log(client, b"", difference))?;
     }

@@ -14,7 +14,7 @@ use cfgstore_client::{
 use cfgstore_common::{listed, printable};
 use cfgstore_documents::Value;
 use cfgstore_promotion::{overlap, replay};
-use cfgstore_write_warnings::Edit;
+use cfgstore_write_warnings::EarlierEdit;
 
 use super::plan::ApplyPlan;
 use super::source::SourceFiles;
@@ -29,12 +29,12 @@ const MAX_KEYS: usize = 100;
 const MAX_EDITS_PER_KEY: u64 = 20;
 
 /// Returns the latest writes of the keys that the plan changes. A failed read only costs warnings.
-pub async fn read(client: &Client, plan: &ApplyPlan<'_>) -> HashMap<Bytes, Vec<Edit>> {
+pub async fn read(client: &Client, plan: &ApplyPlan<'_>) -> HashMap<Bytes, Vec<EarlierEdit>> {
     let mut changes = Vec::from_iter(&plan.changes);
     changes.sort_by_key(|change| Reverse(change.before.map(|kv| kv.mod_revision)));
 
     let user = client.identity().await.unwrap_or_default().user;
-    let edit = |write: HistoryChange| Edit {
+    let edit = |write: HistoryChange| EarlierEdit {
         revision: write.revision,
         author: author_text(&write.author),
         is_own: is_own(&write, &user, client),

@@ -11,13 +11,13 @@ use std::path::Path;
 use cfgstore_client::cause;
 use cfgstore_client::container::ENVIRONMENT_VARIABLE;
 use cfgstore_join::Token;
-use cfgstore_link_usage::{Fingerprint, Record, Tag, Values};
+use cfgstore_link_usage::{Fingerprint, Record, Tag, ValuesId};
 use cfgstore_links::deployment::children;
 use cfgstore_links::dotenv::{assignments, displaced_by_laravel, overwriting};
 use cfgstore_links::frameworks::application_of_console;
 use cfgstore_links::{
-    CACHE_CONFIG, Facts, KEEP_CONFIG_CACHE, Link, Links, NO_CHILDREN, NO_RESTART, Outcome, Process, Program,
-    Role, TOOL_PREFIX, decide, mark, tools,
+    CACHE_CONFIG, KEEP_CONFIG_CACHE, Link, LinkOutcome, Links, NO_CHILDREN, NO_RESTART, Process, Program,
+    ProgramFacts, Role, TOOL_PREFIX, decide, mark, tools,
 };
 use cfgstore_site::access::SiteReader;
 
@@ -155,7 +155,7 @@ pub fn for_application(
 
 /// Applies the rules of links to the container as a whole. Fails if they would stop its commands.
 fn gets_variables(link: &Link, variables: &Variables) -> Result<bool, Failure> {
-    let decision = decide(&Facts {
+    let decision = decide(&ProgramFacts {
         program: Program::Container,
         process: &Process::current(),
         ancestors: &Vec::new,
@@ -168,14 +168,14 @@ fn gets_variables(link: &Link, variables: &Variables) -> Result<bool, Failure> {
     let name = link.environment();
     let because = decision.because();
     match decision.outcome() {
-        Outcome::Variables => Ok(true),
-        Outcome::Withheld | Outcome::Untouched => {
+        LinkOutcome::Variables => Ok(true),
+        LinkOutcome::Withheld | LinkOutcome::Untouched => {
             stderr::say(&format!(
                 "the container does not get the variables of {name}, because {because} (see `cfgctl env explain`)"
             ));
             Ok(false)
         }
-        Outcome::Stopped => {
+        LinkOutcome::Stopped => {
             let message =
                 cause!("the container's commands would get no variables from {name}, because {because}");
             Err(Failure::invalid(message.hint(
@@ -205,5 +205,5 @@ pub fn record(link: &Link, fingerprint: Fingerprint, folder: &Path, command: &[O
     }
 
     let tag = Tag::of(&link.environment().parse().ok()?);
-    Record::new(folder, Values { tag, fingerprint }, Role::Command).ok()
+    Record::new(folder, ValuesId { tag, fingerprint }, Role::Command).ok()
 }

@@ -10,7 +10,7 @@ use std::time::Instant;
 use cfgstore_client::autostart::as_owner_of;
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
-use cfgstore_link_fallback::{ExportedCopy, Folder, Readers, SavedCopy};
+use cfgstore_link_fallback::{ExportedCopy, Readers, SavedEnvironment, SavedFolder};
 use cfgstore_link_usage::Records;
 use cfgstore_local::environment::Variables;
 use cfgstore_os::container::explain_unreadable;
@@ -23,13 +23,13 @@ use crate::steps::local::failed;
 use crate::{stderr, time};
 
 pub struct OutageCopy {
-    pub saved: SavedCopy,
+    pub saved: SavedEnvironment,
     name: Name,
     exported_unix_ms: u64,
     /// The data directory of the container's agent.
     agent: HostPaths,
     /// The folder in which the programs find the copy, once it is served.
-    folder: Option<Folder>,
+    folder: Option<SavedFolder>,
     /// Since when the cluster has answered with nothing but refusals.
     refused_since: Option<Instant>,
 }
@@ -73,7 +73,7 @@ impl OutageCopy {
     /// can read it, as it does for the mirror.
     pub fn serve(&mut self, place: &HostPaths) -> Result<CommandValues, Failure> {
         let dir = place.data_dir();
-        let folder = self.folder.insert(Folder::of_mirror(&place.mirror_link()));
+        let folder = self.folder.insert(SavedFolder::of_mirror(&place.mirror_link()));
         let write = || {
             Records::prepare(dir)?;
             folder.write(&self.name, &self.saved)?;
@@ -98,7 +98,7 @@ impl OutageCopy {
         copy.stands_in = None;
 
         // This is tried twice, because a running agent may remove the first attempt's unfinished file as a leftover.
-        let write = || Folder::private(&self.agent).write(&self.name, &copy);
+        let write = || SavedFolder::private(&self.agent).write(&self.name, &copy);
         if let Err(error) = as_owner_of(self.agent.data_dir(), || write().or_else(|_| write())) {
             stderr::say(&format!(
                 "warning: after a restore, this container will not keep the values of the exported copy: {error}"

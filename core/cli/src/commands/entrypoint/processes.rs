@@ -11,7 +11,7 @@ use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use cfgstore_link_usage::container::announce;
-use cfgstore_link_usage::notes::Fact;
+use cfgstore_link_usage::notes::ContainerFact;
 use cfgstore_os::{has_signal, lineage, parent_process as parent};
 use libc::{SIGCHLD, SIGHUP, SIGKILL, SIGPIPE, SIGTERM};
 
@@ -241,7 +241,7 @@ impl Processes {
         };
 
         let sign_off_ms = time.as_millis() as u64;
-        let _ = announce(None, Fact::Stopping { sign_off_ms });
+        let _ = announce(None, ContainerFact::Stopping { sign_off_ms });
         GRACE.max(time + AFTER_SIGN_OFF)
     }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use cfgstore_client::environment::Name;
 use cfgstore_link_usage::container::{Notes, announce};
-use cfgstore_link_usage::notes::Fact;
+use cfgstore_link_usage::notes::ContainerFact;
 
 use super::environment::Variables;
 use super::reader::CommandValues;
@@ -86,7 +86,7 @@ impl PhpSettings {
 
         // After a failure, the next call tries again.
         let lists = (names.clone(), own_names.clone());
-        let fact = Fact::OldSettings { names, own_names };
+        let fact = ContainerFact::OldSettings { names, own_names };
         if lists != self.reported && announce(Some(environment), fact).is_ok() {
             self.reported = lists;
         }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use cfgstore_client::host::{HostPaths, default_data_dir};
 use cfgstore_client::join_token::{self, FILE_VARIABLE, VARIABLE};
 use cfgstore_client::{Address, Options, RequireEndpoints, cause, container};
-use cfgstore_join::{Folder, Kind, Token};
+use cfgstore_join::{IdentityFolder, Kind, Token};
 use cfgstore_mirror::Snapshot;
 
 use super::directory::ContainerDirectory;
@@ -242,7 +242,7 @@ fn has_joined_with(volume: &Volume, upstream: &Upstream) -> bool {
     let Upstream::Token(_, token) = upstream else {
         return false;
     };
-    let folder = Folder::of_host(&volume.path);
+    let folder = IdentityFolder::of_host(&volume.path);
     let Ok(node) = folder.node() else {
         return false;
     };

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use cfgstore_client::environment::Name;
 use cfgstore_link_usage::container::{Notes, TRIAL, announce};
-use cfgstore_link_usage::notes::{Fact, Stage};
-use cfgstore_link_usage::{Fingerprint, Tag, Values};
+use cfgstore_link_usage::notes::{ContainerFact, Stage};
+use cfgstore_link_usage::{Fingerprint, Tag, ValuesId};
 
 use super::wording::Notice;
 
@@ -55,7 +55,7 @@ impl WorkerPolicy {
             name.is_some_and(|name| name.as_encoded_bytes().starts_with(b"php"))
         };
 
-        let launched = Fact::Launched {
+        let launched = ContainerFact::Launched {
             entrypoint: std::process::id(),
             expects_worker: self.restarts && !line.iter().any(is_php),
         };
@@ -65,7 +65,7 @@ impl WorkerPolicy {
     /// Announces a failed worker for a command that could not start, if that is meant to be a worker.
     pub fn announce_failure(&self, stored: Fingerprint) {
         if self.restarts {
-            self.announce_end(stored, |values| Fact::WorkerFailed { values });
+            self.announce_end(stored, |values| ContainerFact::WorkerFailed { values });
         }
     }
 
@@ -76,7 +76,7 @@ impl WorkerPolicy {
         if stage == Some(Stage::Left) && exit.status.success() {
             if !self.restarts {
                 Notice::WorkerNotRestarted.log();
-                self.announce_end(exit.stored, |values| Fact::WorkerLeft { values });
+                self.announce_end(exit.stored, |values| ContainerFact::WorkerLeft { values });
             }
             return self.restarts;
         }
@@ -86,7 +86,7 @@ impl WorkerPolicy {
         let has_given_up = self.restarts && matches!(stage, Some(Stage::Starting | Stage::Failed));
         let is_worker = self.restarts || stage.is_some();
         if is_worker && exit.lifetime < TRIAL && (!exit.status.success() || has_given_up) {
-            self.announce_end(exit.stored, |values| Fact::WorkerFailed { values });
+            self.announce_end(exit.stored, |values| ContainerFact::WorkerFailed { values });
         }
 
         if self.restarts && stage.is_none() && exit.status.success() {
@@ -95,10 +95,10 @@ impl WorkerPolicy {
         false
     }
 
-    fn announce_end(&self, fingerprint: Fingerprint, fact: fn(u64) -> Fact) {
+    fn announce_end(&self, fingerprint: Fingerprint, fact: fn(u64) -> ContainerFact) {
         if let Some(name) = &self.environment {
             let tag = Tag::of(name);
-            let _ = announce(Some(name), fact(Values { tag, fingerprint }.word()));
+            let _ = announce(Some(name), fact(ValuesId { tag, fingerprint }.word()));
         }
     }
 }

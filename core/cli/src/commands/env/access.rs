@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::arguments::env::Grants;
 use crate::failure::Failure;
-use crate::joined::Joined;
+use crate::joined::JoinedHost;
 use crate::output::Output;
 use crate::print::tokens;
 use crate::steps::check;
@@ -281,7 +281,7 @@ pub async fn change(
 
 /// On a member of a cluster, a grant that names nobody is for the member's own host. Elsewhere it is an error.
 async fn own_host_user(client: &Client) -> Result<String, Failure> {
-    if let Some(joined) = Joined::of(client).await
+    if let Some(joined) = JoinedHost::of(client).await
         && joined.is_member()
         && let Ok(node) = joined.folder.node()
     {

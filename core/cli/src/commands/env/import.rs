@@ -13,9 +13,9 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::environments::{VariableResult, Variables, WriteVariablesRequest};
 use cfgstore_client::{Client, ErrorKind, cause};
 use cfgstore_common::listed;
-use cfgstore_import::{Choices, Comments, Plan, Reader, Reading, Tool, Values};
+use cfgstore_import::{Choices, Comments, DotenvFiles, ImportPlan, Reader, Tool, Values};
 use cfgstore_link_fallback::Lack;
-use cfgstore_links::deployment::Directory;
+use cfgstore_links::deployment::LinkDirectory;
 use cfgstore_links::file::readable_links;
 use cfgstore_links::{Link, Links};
 use cfgstore_os::Machine;
@@ -74,7 +74,7 @@ pub async fn prepare(
 
     // Read the documents, which outrank the files, and then the files.
     let choices = choices_of(arguments);
-    let mut reading = Reading::new(&choices, &stored);
+    let mut reading = DotenvFiles::new(&choices, &stored);
     let mut converts_documents = false;
     let may_have_documents =
         (is_directory && is_first) || (arguments.path.is_none() && !application::has(path, ".env"));
@@ -111,7 +111,7 @@ pub async fn prepare(
         encrypt_marked_secrets(&mut choices, &reading.marked_secrets, &values);
     }
     reading.choices = &choices;
-    let plan = Plan::new(&reading, declared)?;
+    let plan = ImportPlan::new(&reading, declared)?;
 
     // Look for what the user may not expect.
     let has_production_file = is_directory && application::has(path, ".env.production");
@@ -385,7 +385,7 @@ fn reader_for(path: &Path) -> SiteReader {
 /// Adds the files of a directory, one file or standard input to `reading`, and returns the names of the files.
 fn load_files(
     site: &SiteReader,
-    reading: &mut Reading<'_>,
+    reading: &mut DotenvFiles<'_>,
     path: &Path,
     chosen: &[String],
 ) -> Result<Vec<String>, Failure> {
@@ -427,7 +427,7 @@ fn expected_link(environment: &Name, imported: &Path) -> Option<Link> {
         _ => &imported,
     };
     Some(Link {
-        directory: Directory::named(directory).ok()?.path,
+        directory: LinkDirectory::named(directory).ok()?.path,
         target: environment.to_string(),
     })
 }

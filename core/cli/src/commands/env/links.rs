@@ -23,7 +23,7 @@ use crate::arguments::Connection;
 use crate::arguments::env::{LinksCommand, NewLink};
 use crate::clients;
 use crate::failure::Failure;
-use crate::joined::Joined;
+use crate::joined::JoinedHost;
 use crate::output::Output;
 use crate::print::env::links::{self as print, ListedLink};
 use crate::steps::way_back;
@@ -132,7 +132,7 @@ async fn read_with_grant(
     };
 
     let client = clients::connect(connection)?;
-    let node = Joined::of(&client)
+    let node = JoinedHost::of(&client)
         .await
         .and_then(|joined| joined.folder.node().ok());
     let Some(user) = node.map(|node| node.host_user()) else {

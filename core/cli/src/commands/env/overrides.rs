@@ -13,12 +13,12 @@ use cfgstore_client::host::HostPaths;
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::{Client, Error, ErrorKind, Options, cause};
 use cfgstore_common::listed;
-use cfgstore_link_fallback::{Folder, Overrides, SealedOverrides};
+use cfgstore_link_fallback::{Overrides, SavedFolder, SealedOverrides};
 use cfgstore_links::Links;
 use cfgstore_links::file::{CHECK_EVERY_MS, readable_links};
 use cfgstore_local::Source;
 use cfgstore_local::environment::Variables;
-use cfgstore_write_warnings::{Typed, is_secret_variable};
+use cfgstore_write_warnings::{TypedVariable, is_secret_variable};
 use serde_json::json;
 
 use super::variables::{Assignment, assignments, require};
@@ -206,12 +206,12 @@ fn shared_keyring<'a>(
     variables: &'a Variables,
     paths: &HostPaths,
 ) -> Result<&'a Keyring, Error> {
-    let lacks_keys = |folder: &Folder| match folder.read(environment) {
+    let lacks_keys = |folder: &SavedFolder| match folder.read(environment) {
         Ok(Some(copy)) => copy.keys.is_empty() && copy.is_usable(),
         _ => false,
     };
     if let Some(keyring) = &variables.keyring
-        && !Folder::all(paths).iter().any(lacks_keys)
+        && !SavedFolder::all(paths).iter().any(lacks_keys)
     {
         return Ok(keyring);
     }
@@ -246,7 +246,7 @@ fn checked_text(
         return Ok(Text::literal(value));
     }
 
-    let typed = Typed {
+    let typed = TypedVariable {
         name,
         text: &value,
         stored: &variables.stored,

@@ -27,8 +27,8 @@ use crate::arguments::Running;
 use crate::failure::{Failure, is_outage};
 use crate::output::Output;
 use crate::steps::host_copy::HostCopy;
-use crate::steps::program::{Program, report_start};
-use crate::steps::restart::Environment;
+use crate::steps::program::{ProgramWithVariables, report_start};
+use crate::steps::restart::ProcessVariables;
 use recording::Recording;
 
 pub async fn run(
@@ -79,7 +79,7 @@ pub async fn run(
         settings.push((RUN_ENVIRONMENT, environment.as_str().into()));
     }
     let recording = RefCell::new(Recording::new(client.options(), environment, !running.watch));
-    let program = Program {
+    let program = ProgramWithVariables {
         starting: &|variables| recording.borrow_mut().starts_with(variables),
         client,
         running,
@@ -223,7 +223,7 @@ fn variables_for_program(
     environment: &Name,
     mut values: BTreeMap<String, String>,
     names_of_outer_run: &[String],
-) -> Environment {
+) -> ProcessVariables {
     // PHP's extension adds these names to $_ENV.
     let mut names = Vec::from_iter(values.keys().cloned());
     let only_outer = names_of_outer_run

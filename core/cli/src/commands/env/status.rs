@@ -20,7 +20,7 @@ use crate::arguments::Connection;
 use crate::arguments::env::Status;
 use crate::clients;
 use crate::failure::{Failure, is_outage};
-use crate::joined::Joined;
+use crate::joined::JoinedHost;
 use crate::output::Output;
 use crate::print::env::usage_json;
 use crate::steps::hosts::cell;
@@ -219,7 +219,7 @@ async fn add_to_own_host(client: &Client, status: &mut EnvironmentStatus, own: &
 
 /// Returns the name with which this host has joined its cluster, or else its hostname.
 async fn own_host_name(client: &Client) -> String {
-    if let Some(node) = Joined::of(client)
+    if let Some(node) = JoinedHost::of(client)
         .await
         .and_then(|joined| joined.folder.node().ok())
     {

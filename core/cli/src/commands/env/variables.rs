@@ -14,7 +14,7 @@ use cfgstore_client::environments::{
 };
 use cfgstore_client::{Client, Error, ErrorKind, cause};
 use cfgstore_common::{closest, listed};
-use cfgstore_write_warnings::Typed;
+use cfgstore_write_warnings::TypedVariable;
 use serde_json::json;
 
 use super::reading::{ReadVariables, suggest_override};
@@ -229,7 +229,7 @@ async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> R
         is_from_input,
     } in assignments(&arguments.variables)?
     {
-        let typed = Typed {
+        let typed = TypedVariable {
             name,
             text: &value,
             stored: &stored,

@@ -12,7 +12,7 @@ use cfgstore_common::listed;
 use cfgstore_links::file;
 use cfgstore_os::{User, effective_user_id};
 use cfgstore_site::link::hindrances;
-use cfgstore_write_warnings::{Write, is_secret_variable, is_written};
+use cfgstore_write_warnings::{PlannedWrite, is_secret_variable, is_written};
 use serde_json::json;
 
 use super::access::warn_of_inheritance;
@@ -22,7 +22,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::change_set::text::warn_of_timelines;
 
-use crate::steps::check::{self, Check};
+use crate::steps::check::{self, WriteCheck};
 use crate::steps::hosts::discover;
 use crate::steps::wait::Waiter;
 
@@ -73,10 +73,10 @@ pub async fn write(
     if request.create {
         check_older_readers(client, environment, intent.strict).await?;
     }
-    let writes = Write::of_variables(environment, &planned.results);
-    let check = Check {
+    let writes = PlannedWrite::of_variables(environment, &planned.results);
+    let check = WriteCheck {
         is_change_set: intent.proposes,
-        ..Check::new(client, writes, intent.strict)
+        ..WriteCheck::new(client, writes, intent.strict)
     };
     let once_plaintext = encrypted_late(client, environment, &planned.results).await?;
     let waiter = Waiter::prepare(client, &Range::prefix(environment.folder()), &writing.wait).await?;

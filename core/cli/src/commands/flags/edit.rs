@@ -8,8 +8,8 @@ use std::process::ExitCode;
 use cfgstore_client::paths::{edit, json};
 use cfgstore_client::{Client, Error, ErrorKind, Txn, cause};
 use cfgstore_common::printable;
-use cfgstore_flags::{Flag, Form, Invalid, audience, summary, switch};
-use cfgstore_write_warnings::Kind;
+use cfgstore_flags::{Flag, Form, InvalidFlag, audience, summary, switch};
+use cfgstore_write_warnings::WarningKind;
 use serde_json::json;
 
 use super::{assignment, existing, masked, name_of, nearest_rule, refusal, warn};
@@ -19,7 +19,7 @@ use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
 use crate::stderr;
-use crate::steps::check::Check;
+use crate::steps::check::WriteCheck;
 use crate::steps::{proposal, sealed};
 
 pub async fn run(
@@ -70,7 +70,7 @@ pub async fn run(
     if !is_idle {
         txn = txn.put_with_lease(key, definition, lease);
     }
-    let mut check = Check::of_txn(client, &txn, edit.intent.strict)?;
+    let mut check = WriteCheck::of_txn(client, &txn, edit.intent.strict)?;
     if edit.intent.proposes {
         stderr::hint(&printable(&format!("once this is published, {name} is {state}")));
         return proposal::propose(check, &txn, &edit.intent.comment, output).await;
@@ -139,18 +139,18 @@ async fn has_scheduled_changes(client: &Client, key: &str) -> bool {
 }
 
 /// Returns the warnings that the user of a terminal must confirm.
-fn questions(edit: &FlagEdit, is_new: bool) -> &'static [Kind] {
+fn questions(edit: &FlagEdit, is_new: bool) -> &'static [WarningKind] {
     if edit.off {
         // A pure kill switch must wait neither for the warnings nor for an answer.
         if changes_more(edit) {
-            &[Kind::FlagAudience]
+            &[WarningKind::FlagAudience]
         } else {
             &[]
         }
     } else if is_new {
-        &[Kind::BreaksSchedule]
+        &[WarningKind::BreaksSchedule]
     } else {
-        &[Kind::FlagAudience, Kind::BreaksSchedule]
+        &[WarningKind::FlagAudience, WarningKind::BreaksSchedule]
     }
 }
 
@@ -180,7 +180,7 @@ fn changes_form(edit: &FlagEdit) -> bool {
 }
 
 /// Applies the options for the form and for the switch to a definition, and checks the result.
-fn apply(edit: &FlagEdit, name: &str, mut definition: Vec<u8>, is_new: bool) -> Result<Vec<u8>, Invalid> {
+fn apply(edit: &FlagEdit, name: &str, mut definition: Vec<u8>, is_new: bool) -> Result<Vec<u8>, InvalidFlag> {
     if changes_form(edit) {
         definition = change_form(Form::read(&definition), edit)?.write(&definition)?;
     }
@@ -198,8 +198,8 @@ fn apply(edit: &FlagEdit, name: &str, mut definition: Vec<u8>, is_new: bool) -> 
     Ok(definition)
 }
 
-fn change_form(form: Option<Form>, edit: &FlagEdit) -> Result<Form, Invalid> {
-    let invalid = |cause| Invalid {
+fn change_form(form: Option<Form>, edit: &FlagEdit) -> Result<Form, InvalidFlag> {
+    let invalid = |cause| InvalidFlag {
         place: String::new(),
         cause,
     };

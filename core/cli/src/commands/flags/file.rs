@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use cfgstore_client::{Apply, Client, Txn, cause};
 use cfgstore_common::printable;
-use cfgstore_flags::{FOLDER, Flag, Invalid, MAX_DEFINITION_BYTES};
+use cfgstore_flags::{FOLDER, Flag, InvalidFlag, MAX_DEFINITION_BYTES};
 use serde_json::{Map, Value, json};
 
 use super::{StoredFlag, refusal, warn};
@@ -17,7 +17,7 @@ use crate::clients::seals;
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
-use crate::steps::check::Check;
+use crate::steps::check::WriteCheck;
 use crate::steps::proposal;
 use crate::value;
 
@@ -62,7 +62,7 @@ pub async fn import(
     let changed = HashSet::<&[u8]>::from_iter(preview.changes.iter().map(|change| &change.key[..]));
     let entries = apply.entries.iter().filter(|(key, _)| changed.contains(&key[..]));
     let txn = entries.fold(Txn::new(), |txn, (key, value)| txn.put(key, value.clone()));
-    let check = Check::of_txn(client, &txn, intent.strict)?;
+    let check = WriteCheck::of_txn(client, &txn, intent.strict)?;
     if intent.proposes && !txn.is_empty() {
         return proposal::propose(check, &txn, &apply.comment, output).await;
     }
@@ -108,8 +108,8 @@ fn by_name(flags: &Value) -> Result<Map<String, Value>, String> {
 }
 
 /// Copies into a flag what it shares with the other flags of its file. Returns its definition and its compiled form.
-fn standalone(name: &str, mut flag: Value, file: &Value) -> Result<(String, Flag), Invalid> {
-    let invalid = |place: &str, cause| Invalid {
+fn standalone(name: &str, mut flag: Value, file: &Value) -> Result<(String, Flag), InvalidFlag> {
+    let invalid = |place: &str, cause| InvalidFlag {
         place: place.to_owned(),
         cause,
     };

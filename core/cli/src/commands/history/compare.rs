@@ -13,8 +13,8 @@ use crate::prefixes::{check_prefix, is_open_ended};
 use crate::print::difference::{JsonDifference, counts};
 use crate::print::leased;
 use crate::print::secrets::for_log;
-use crate::print::show::Style;
-use crate::steps::check::{Check, temporary, unless_refused};
+use crate::print::show::DifferenceStyle;
+use crate::steps::check::{WriteCheck, temporary, unless_refused};
 use crate::steps::proposal::report_proposed;
 use crate::value::to_line;
 
@@ -52,7 +52,7 @@ pub async fn diff(client: &Client, arguments: &Diff, output: &mut Output) -> Res
 }
 
 fn show(differences: &[KeyDifference], output: &mut Output) -> Result<(), Failure> {
-    let style = Style::of_stdout();
+    let style = DifferenceStyle::of_stdout();
     for difference in differences {
         style.change(output, difference)?;
     }
@@ -110,7 +110,7 @@ pub async fn rollback(
     let changes = unless_refused(preview.clone())?
         .map(|it| it.changes)
         .unwrap_or_default();
-    let mut check = Check::of_stored(client, &changes, *strict);
+    let mut check = WriteCheck::of_stored(client, &changes, *strict);
     if !changes.is_empty() {
         let is_copied = |sale: &KeyDifference| changes.iter().any(|it| it.key == sale.key);
         check.temporary = temporary(client, &range, *to, is_copied).await;

@@ -11,7 +11,7 @@ use crate::output::Output;
 use crate::print::author::{JsonAuthor, author_text};
 use crate::print::difference::JsonDifference;
 use crate::print::secrets::mask_history;
-use crate::print::show::Style;
+use crate::print::show::DifferenceStyle;
 use crate::time::{Since, utc};
 use crate::value::to_line;
 
@@ -84,7 +84,7 @@ fn print_all(
     keyring: Option<&Keyring>,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let style = Style::of_stdout();
+    let style = DifferenceStyle::of_stdout();
     mask_history(&mut changes, keyring);
     for change in &changes {
         print(change, &style, output)?;
@@ -92,7 +92,7 @@ fn print_all(
     Ok(())
 }
 
-fn print(change: &HistoryChange, style: &Style, output: &mut Output) -> Result<(), Failure> {
+fn print(change: &HistoryChange, style: &DifferenceStyle, output: &mut Output) -> Result<(), Failure> {
     let is_put = change.kind == ChangeKind::Put;
     let difference = KeyDifference {
         key: change.key.clone(),

@@ -14,7 +14,7 @@ use crate::steps::proposal::UNDECIDED;
 const BATCH_BYTES: usize = 256 << 10;
 
 /// A key that a change set will still write, because it is open, being released or waiting for its end.
-pub struct Pending {
+pub struct PendingWrite {
     pub change_set: i64,
     /// What the user can do to close the change set.
     pub remedy: &'static str,
@@ -24,7 +24,7 @@ pub struct Pending {
 }
 
 /// Returns the pending changes below a prefix. The client must have no keyring.
-pub async fn pending(client: &Client, prefix: &str) -> Result<Vec<Pending>> {
+pub async fn pending(client: &Client, prefix: &str) -> Result<Vec<PendingWrite>> {
     let mut open = match client.change_sets(UNDECIDED, 0).await {
         Err(error) if error.kind == ErrorKind::Unsupported && !has_records(client).await => Vec::new(),
         listed => listed?,
@@ -45,7 +45,7 @@ pub async fn pending(client: &Client, prefix: &str) -> Result<Vec<Pending>> {
             } else {
                 &change.after
             };
-            found.push(Pending {
+            found.push(PendingWrite {
                 change_set: set.id,
                 remedy: match set.state {
                     ChangeSetState::Releasing => "wait until its release ends, or withdraw it",

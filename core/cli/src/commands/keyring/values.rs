@@ -7,7 +7,7 @@ use cfgstore_client::environment::without_variables;
 use cfgstore_client::seal::{Keyring, is_envelope, is_managed, key_id_of};
 use cfgstore_client::{Client, ErrorKind, KeyValue, PutOptions, Range};
 
-use super::proposals::{self, Pending, Proposer};
+use super::proposals::{self, PendingWrite, Proposer};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::is_server_key;
@@ -152,7 +152,7 @@ async fn reseal_one(
     client: &Client,
     keyring: &Keyring,
     mut kv: KeyValue,
-    pending: Option<&Pending>,
+    pending: Option<&PendingWrite>,
     proposer: Option<&mut Proposer>,
     done: &mut Resealed,
     output: &mut Output,
@@ -166,7 +166,7 @@ async fn reseal_one(
             done.current += 1;
             return Ok(());
         }
-        if let Some(Pending {
+        if let Some(PendingWrite {
             change_set, remedy, ..
         }) = pending
         {

@@ -7,7 +7,7 @@ use cfgstore_client::{Client, Error, ErrorKind, PathOptions};
 use crate::arguments::{Intent, PathWrite};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::steps::check::Check;
+use crate::steps::check::WriteCheck;
 use crate::steps::paths::NameReader;
 use crate::steps::proposal;
 use crate::value;
@@ -56,7 +56,7 @@ pub async fn write(
         let txn = client
             .path_txn(b"", path.as_bytes(), json.as_deref(), &options)
             .await?;
-        Ok::<_, Error>((Check::of_txn(client, &txn, strict)?.named(&path), txn))
+        Ok::<_, Error>((WriteCheck::of_txn(client, &txn, strict)?.named(&path), txn))
     };
     if proposes {
         let (check, txn) = prepare.await?;

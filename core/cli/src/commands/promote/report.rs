@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use cfgstore_client::{ChangeSet, KeyDifference};
-use cfgstore_promotion::{Plan, Reason};
+use cfgstore_promotion::{Comparison, SkipReason};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::difference::{JsonDifference, counts};
 use crate::print::secrets::{HIDDEN, for_log};
-use crate::print::show::Style;
+use crate::print::show::DifferenceStyle;
 use crate::value::to_line;
 
 #[derive(Serialize)]
@@ -25,12 +25,12 @@ struct JsonReport {
 #[derive(Default)]
 struct ShownDifferences {
     changes: Vec<KeyDifference>,
-    skipped: Vec<(Bytes, Reason)>,
+    skipped: Vec<(Bytes, SkipReason)>,
 }
 
 /// Every value that is printed comes from here. The plan has a row for each field that differs. A secret gets only one change,
 /// without values, because the names of its fields are a part of the secret.
-fn shown_differences(plan: &Plan, sides: &Sides) -> ShownDifferences {
+fn shown_differences(plan: &Comparison, sides: &Sides) -> ShownDifferences {
     let mut shown = ShownDifferences::default();
     for key in &plan.keys {
         let key_name = key.key.slice(sides.target.prefix.len()..);
@@ -76,7 +76,7 @@ fn difference(key: Bytes, before: Option<Bytes>, after: Option<Bytes>) -> KeyDif
 
 /// Prints the differences. `set` is the change set that proposes them, and `outcome` begins the last line of text.
 pub fn print(
-    plan: &Plan,
+    plan: &Comparison,
     sides: &Sides,
     set: Option<&ChangeSet>,
     outcome: &str,
@@ -87,7 +87,7 @@ pub fn print(
     if output.is_json() {
         let [source, target] =
             both_sides.map(|side| json!({ "prefix": side.prefix, "revision": side.revision }));
-        let skip = |(name, Reason(code, _)): &(Bytes, Reason)| json!({ "key": String::from_utf8_lossy(name), "reason": code });
+        let skip = |(name, SkipReason(code, _)): &(Bytes, SkipReason)| json!({ "key": String::from_utf8_lossy(name), "reason": code });
         let rest = json!({
             "source": source, "target": target, "skipped": Vec::from_iter(skipped.iter().map(skip)),
             "change_set": set.map(|set| set.id), "keys": plan.changed().count(),
@@ -99,12 +99,12 @@ pub fn print(
 
     let [from, to] = both_sides.map(|side| format!("{} at revision {}", side.prefix, side.revision));
     output.line(&format!("from {from} to {to}"))?;
-    let style = Style::of_stdout();
+    let style = DifferenceStyle::of_stdout();
     for change in &changes {
         let prefix = sides.target.prefix.as_ref();
         style.change_below(output, prefix, &for_log(&sides.target.client, prefix, change))?;
     }
-    for (name, Reason(_, why)) in &skipped {
+    for (name, SkipReason(_, why)) in &skipped {
         output.line(&format!("skipped {}: it {why}", to_line(name)))?;
     }
     let counts = counts(&changes);

@@ -9,7 +9,7 @@ use cfgstore_client::environment::{Name, Stored, check_name};
 use cfgstore_client::environments::{ResultKind, Secrecy, VariableWrite, WriteVariablesRequest};
 use cfgstore_client::seal::is_managed;
 use cfgstore_client::{Client, Error, ErrorKind, KeyValue, LiveKeyring, Range};
-use cfgstore_promotion::{Entry, Plan, check_prefixes, outer_keys};
+use cfgstore_promotion::{Comparison, KeyWithValue, check_prefixes, outer_keys};
 
 use crate::arguments::{Connection, Environments};
 use crate::clients::{connect_as_stored, live_keyring, options_for};
@@ -35,8 +35,8 @@ pub struct Side {
     pub content: cfgstore_promotion::Side,
 }
 
-fn entry(kv: KeyValue) -> Entry {
-    Entry {
+fn entry(kv: KeyValue) -> KeyWithValue {
+    KeyWithValue {
         key: kv.key,
         value: kv.value,
         revision: kv.mod_revision,
@@ -116,7 +116,7 @@ impl Side {
     pub async fn encrypt(
         &self,
         writes: &mut BTreeMap<Bytes, Option<Vec<u8>>>,
-        plan: &Plan,
+        plan: &Comparison,
     ) -> Result<(), Error> {
         for (environment, variables) in self.variables_by_environment(writes, plan)? {
             let request = WriteVariablesRequest {
@@ -150,7 +150,7 @@ impl Side {
     fn variables_by_environment(
         &self,
         writes: &BTreeMap<Bytes, Option<Vec<u8>>>,
-        plan: &Plan,
+        plan: &Comparison,
     ) -> Result<BTreeMap<Name, Vec<VariableWrite>>, Error> {
         let mut by_environment = BTreeMap::<_, Vec<_>>::new();
         for planned in plan.changed() {
@@ -184,7 +184,7 @@ impl Side {
     }
 
     /// Reads the lists of what is not promoted that the folders above this prefix may have.
-    pub async fn read_outer(&self) -> Result<Vec<(Bytes, Option<Entry>)>, Failure> {
+    pub async fn read_outer(&self) -> Result<Vec<(Bytes, Option<KeyWithValue>)>, Failure> {
         let mut outer = Vec::new();
         for key in outer_keys(self.prefix.as_bytes()) {
             match self.client.get(key).await {

@@ -19,7 +19,7 @@ use crate::output::Output;
 use crate::print::author::author_text;
 use crate::print::rules::{rule_line, violation_line};
 use crate::print::secrets::{for_log, masked};
-use crate::print::show::{Style, shown_bytes};
+use crate::print::show::{DifferenceStyle, shown_bytes};
 use crate::time::utc;
 use crate::value::to_line;
 
@@ -293,7 +293,7 @@ fn print_requirements(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
 
 fn print_changes(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
     // A reviewer must see all that is approved.
-    let style = Style::of_stdout().unabridged();
+    let style = DifferenceStyle::of_stdout().unabridged();
     let is_json = |value: &[u8]| Format::Json.parse(value).is_ok();
     for difference in &set.differences {
         let change = &difference.change;

@@ -8,7 +8,7 @@ use cfgstore_client::Error;
 use cfgstore_client::environments::VariableResult;
 use cfgstore_common::listed;
 use cfgstore_os::User;
-use cfgstore_site::link::{Verdict, WrittenLinks};
+use cfgstore_site::link::{LinkVerdict, WrittenLinks};
 use cfgstore_site::php::jobs;
 use cfgstore_site::setup::{MovePlan, MoveWarning, NextStep, Proven};
 use cfgstore_site::wording::{list_paths, name_of_framework};
@@ -141,7 +141,7 @@ fn wrapped(words: &[&str]) -> Vec<String> {
 
 /// What a dry run has found.
 pub struct Foreseen {
-    pub verdict: Verdict,
+    pub verdict: LinkVerdict,
     pub refusal: Option<Error>,
     pub gaps: Vec<MoveWarning>,
 }

@@ -11,18 +11,18 @@ use pb::change_set_step::Kind;
 use tonic::Status;
 
 use super::forecast::Forecast;
-use super::proposal::{Checks, Draft};
-use super::view::View;
-use super::{Plan, period, records, revert, steps};
+use super::proposal::{ChangeSetDraft, Checks};
+use super::view::ChangeSetView;
+use super::{PlannedStep, period, records, revert, steps};
 
 const MAX_AHEAD_MS: i64 = 366 * 24 * 3_600_000;
 
 /// Plans the amendment of the change set in `view`.
 pub fn plan(
-    view: &View<'_>,
+    view: &ChangeSetView<'_>,
     request: &pb::AmendChangeSetRequest,
     checks: &impl Checks,
-) -> Result<Plan, Status> {
+) -> Result<PlannedStep, Status> {
     let forecast = Forecast::of(view.state);
     view.check_writer()?;
     steps::amendable(&forecast, view.set.id)?;
@@ -57,7 +57,7 @@ pub fn plan(
         .into_iter()
         .map(|(key, value)| forecast.difference(&key, value))
         .collect();
-    let mut draft = Draft::new(
+    let mut draft = ChangeSetDraft::new(
         checks,
         view.state,
         view.caller,
@@ -80,7 +80,7 @@ pub fn plan(
 }
 
 /// Returns the period of the amendment, which starts now. Without a new end, it keeps that of the amended change set.
-fn new_period(view: &View<'_>, request: &pb::AmendChangeSetRequest) -> Result<pb::Period, Status> {
+fn new_period(view: &ChangeSetView<'_>, request: &pb::AmendChangeSetRequest) -> Result<pb::Period, Status> {
     let now = view.now_unix_ms;
     let old_end = records::end_unix_ms(&view.set);
     let end_unix_ms = if request.end_unix_ms == 0 {
@@ -103,8 +103,8 @@ fn new_period(view: &View<'_>, request: &pb::AmendChangeSetRequest) -> Result<pb
 }
 
 /// Finds the open change set that supplies the new values. The amendment discards it, so the caller needs that right.
-fn find_source<'a>(view: &View<'a>, id: i64) -> Result<View<'a>, Status> {
-    let source = View::find(view.state, view.caller, id)?;
+fn find_source<'a>(view: &ChangeSetView<'a>, id: i64) -> Result<ChangeSetView<'a>, Status> {
+    let source = ChangeSetView::find(view.state, view.caller, id)?;
     source.check_writer()?;
     source.check_discarder()?;
     steps::check_open(&source.set)?;
@@ -113,7 +113,7 @@ fn find_source<'a>(view: &View<'a>, id: i64) -> Result<View<'a>, Status> {
 }
 
 /// Makes the command that stores the amendment also discard the change set whose values it takes.
-fn discard_source(view: &View<'_>, mut source: pb::ChangeSet, amendment: &mut Draft) {
+fn discard_source(view: &ChangeSetView<'_>, mut source: pb::ChangeSet, amendment: &mut ChangeSetDraft) {
     source.set_state(pb::change_set::State::Discarded);
     source.schedule = None;
     source.scheduler = None;

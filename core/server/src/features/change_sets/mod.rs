@@ -38,7 +38,7 @@ use crate::grpc::unread::bounded;
 use crate::host::mirror::Mirror;
 pub(crate) use approvals::void_approvals;
 pub(crate) use confidential::change_auth;
-use view::View;
+use view::ChangeSetView;
 
 type Reply = Result<Response<pb::ChangeSetResponse>, Status>;
 
@@ -68,7 +68,7 @@ enum Occasion {
 }
 
 /// One step of a change set that is planned, but not yet proposed.
-pub(super) struct Plan {
+pub(super) struct PlannedStep {
     /// The change set after the step, without its differences.
     pub set: pb::ChangeSet,
     /// `None` if the step has been taken already.
@@ -79,10 +79,10 @@ pub(super) struct Plan {
     pub comment: Option<String>,
 }
 
-impl Plan {
+impl PlannedStep {
     /// Returns the plan for a step that has been taken already.
-    pub fn unchanged(set: pb::ChangeSet) -> Plan {
-        Plan {
+    pub fn unchanged(set: pb::ChangeSet) -> PlannedStep {
+        PlannedStep {
             set,
             command: None,
             cost_bytes: 0,
@@ -91,10 +91,10 @@ impl Plan {
     }
 
     /// Returns the plan that stores a change set's new state, also in a full store.
-    pub fn even_if_full(state: &State, set: pb::ChangeSet) -> Plan {
-        Plan {
+    pub fn even_if_full(state: &State, set: pb::ChangeSet) -> PlannedStep {
+        PlannedStep {
             command: Some(steps::even_if_full(state, records::rewrite(set.clone()))),
-            ..Plan::unchanged(set)
+            ..PlannedStep::unchanged(set)
         }
     }
 
@@ -168,7 +168,7 @@ impl ChangeSets {
             Verdict::Approve => {
                 request.describe(|_| format!("change set {}, step approved", review.id));
                 let plan = move |state: &State, caller: &Caller| {
-                    steps::approve(&View::find(state, caller, review.id)?, &review)
+                    steps::approve(&ChangeSetView::find(state, caller, review.id)?, &review)
                 };
                 let stored = self.run(&caller, plan).await?;
                 Ok(self.confirm(caller, stored).await)
@@ -199,8 +199,9 @@ impl ChangeSets {
         request.describe(|_| format!("change set {id}, amendment"));
 
         let ctx = self.ctx.clone();
-        let plan =
-            move |state: &State, caller: &Caller| amend::plan(&View::find(state, caller, id)?, &asked, &*ctx);
+        let plan = move |state: &State, caller: &Caller| {
+            amend::plan(&ChangeSetView::find(state, caller, id)?, &asked, &*ctx)
+        };
         let stored = self.run_in_turn(&caller, plan).await?;
         let response = self.confirm(caller, stored).await;
         self.wait_for_mirror(&request, response).await
@@ -229,7 +230,7 @@ impl ChangeSets {
 
         let ctx = self.ctx.clone();
         let plan = move |state: &State, caller: &Caller| {
-            revert::plan(&View::find(state, caller, id)?, &asked, &*ctx)
+            revert::plan(&ChangeSetView::find(state, caller, id)?, &asked, &*ctx)
         };
         let stored = self.run_in_turn(&caller, plan).await?;
         let response = self.confirm(caller, stored).await;
@@ -284,7 +285,7 @@ impl ChangeSets {
         let ctx = self.ctx.clone();
         let state = self.ctx.member.state();
         let preview = move || {
-            let reverted = View::find(&state, &caller, asked.id)?;
+            let reverted = ChangeSetView::find(&state, &caller, asked.id)?;
             let (draft, note_on_kept) = revert::draft(&reverted, &asked.comment, &*ctx)?;
             let view = revert::view_of(&draft, &reverted);
 
@@ -317,7 +318,7 @@ impl ChangeSets {
         let caller = request.caller();
         let comment = comment.to_owned();
         let plan = move |state: &State, caller: &Caller| {
-            steps::plan(&View::find(state, caller, id)?, kind, &comment)
+            steps::plan(&ChangeSetView::find(state, caller, id)?, kind, &comment)
         };
         let stored = self.run(&caller, plan).await?;
         Ok(self.confirm(caller, stored).await)
@@ -328,7 +329,7 @@ impl ChangeSets {
     pub(super) async fn run_in_turn(
         &self,
         caller: &Caller,
-        plan: impl Fn(&State, &Caller) -> Result<Plan, Status> + Send + Sync + 'static,
+        plan: impl Fn(&State, &Caller) -> Result<PlannedStep, Status> + Send + Sync + 'static,
     ) -> Result<pb::ChangeSet, Status> {
         // Without a quorum, the callers fail here together, and not one after the other.
         self.ctx.linearizable().await?;
@@ -340,7 +341,7 @@ impl ChangeSets {
     pub(super) async fn run(
         &self,
         caller: &Caller,
-        plan: impl Fn(&State, &Caller) -> Result<Plan, Status> + Send + Sync + 'static,
+        plan: impl Fn(&State, &Caller) -> Result<PlannedStep, Status> + Send + Sync + 'static,
     ) -> Result<pb::ChangeSet, Status> {
         let planner = Arc::new(plan);
         for _ in 0..MAX_PROPOSAL_ATTEMPTS {
@@ -410,7 +411,12 @@ impl ChangeSets {
         let ctx = self.ctx.clone();
         let state = self.ctx.member.state();
         let respond = move || {
-            let set = describe(&ctx, View::find(&state, &caller, request.id)?, request, occasion);
+            let set = describe(
+                &ctx,
+                ChangeSetView::find(&state, &caller, request.id)?,
+                request,
+                occasion,
+            );
             bounded(response(&ctx, &state, set), occasion == Occasion::Read)
         };
         match occasion {
@@ -423,7 +429,7 @@ impl ChangeSets {
 /// Returns the whole message of a change set, with its timelines, warnings and violations. This must run on a worker.
 fn describe(
     ctx: &Context,
-    view: View<'_>,
+    view: ChangeSetView<'_>,
     request: pb::GetChangeSetRequest,
     occasion: Occasion,
 ) -> pb::ChangeSet {

@@ -13,7 +13,7 @@ use cfgstore_store::KeyRange;
 use tonic::Status;
 
 use super::forecast::{Forecast, are_neighbours, before_and_after, have_same_author, left_by, shares_field};
-use super::view::View;
+use super::view::ChangeSetView;
 use super::{records, seen, wording};
 
 const MAX_WARNINGS: usize = 10;
@@ -55,28 +55,28 @@ pub struct KeptField<'a> {
 }
 
 /// Returns the other change sets that may have one of its keys.
-fn neighbours<'a>(view: &'a View<'_>) -> impl Iterator<Item = pb::ChangeSet> + 'a {
+fn neighbours<'a>(view: &'a ChangeSetView<'_>) -> impl Iterator<Item = pb::ChangeSet> + 'a {
     records::newest_first(view.state).filter(|other| are_neighbours(&view.set, other))
 }
 
 /// Returns the differences of `other` for the keys that the view's change set has too, with their indexes in the view.
-fn common(view: &View<'_>, other: &pb::ChangeSet) -> Vec<(usize, pb::Difference)> {
+fn common(view: &ChangeSetView<'_>, other: &pb::ChangeSet) -> Vec<(usize, pb::Difference)> {
     Forecast::of(view.state).common(&view.differences, other.id)
 }
 
 /// Returns the differences as they were proposed. Those of the view are merged, and so no longer show a field that
 /// happens to have its new value already.
-pub fn as_proposed(view: &View<'_>) -> Vec<pb::Difference> {
+pub fn as_proposed(view: &ChangeSetView<'_>) -> Vec<pb::Difference> {
     records::differences(view.state, view.set.id).unwrap_or_else(|| view.differences.clone())
 }
 
 /// Merges an open change set with the present values. Returns roughly how many bytes it has examined.
-pub fn rebase(view: &mut View<'_>) -> usize {
+pub fn rebase(view: &mut ChangeSetView<'_>) -> usize {
     Forecast::of(view.state).merge(&view.set, &mut view.differences)
 }
 
 /// Returns the changes that undo a published change set, and a note on the fields that keep a later value, if any do.
-pub fn undo(view: &View<'_>) -> (Vec<pb::Difference>, Option<String>) {
+pub fn undo(view: &ChangeSetView<'_>) -> (Vec<pb::Difference>, Option<String>) {
     let forecast = Forecast::of(view.state);
     let mut differences = Vec::new();
     let mut kept = KeptFields::default();
@@ -111,7 +111,7 @@ pub fn undo(view: &View<'_>) -> (Vec<pb::Difference>, Option<String>) {
 /// Fails if another change set for which `is_concurrent` holds sets one of the `proposed` fields. The later of two ends
 /// would otherwise restore the temporary value of the other for good.
 pub fn check_alone(
-    view: &View<'_>,
+    view: &ChangeSetView<'_>,
     proposed: &[pb::Difference],
     is_concurrent: impl Fn(&pb::ChangeSet) -> bool,
 ) -> Result<(), Status> {
@@ -136,7 +136,7 @@ pub fn is_during(period: pb::Period, other: &pb::ChangeSet) -> bool {
 
 /// Fails if a running temporary change has one of the keys that a gradual release is to get. A release freezes its
 /// keys, so it could hold off that change's end for good, even for other, protected keys.
-pub fn check_releasable(view: &View<'_>) -> Result<(), Status> {
+pub fn check_releasable(view: &ChangeSetView<'_>) -> Result<(), Status> {
     let would_be_blocked = |other: &pb::ChangeSet| {
         other.awaits_end && other.id != view.set.reverts && !common(view, other).is_empty()
     };
@@ -152,7 +152,7 @@ pub fn check_releasable(view: &View<'_>) -> Result<(), Status> {
 }
 
 /// Checks that a change set with a period may be published now.
-pub fn check_start(view: &View<'_>, period: pb::Period, emergency: bool) -> Result<(), Status> {
+pub fn check_start(view: &ChangeSetView<'_>, period: pb::Period, emergency: bool) -> Result<(), Status> {
     let id = view.set.id;
     let now = view.now_unix_ms;
     if (1..=now).contains(&period.end_unix_ms) {
@@ -180,7 +180,7 @@ pub fn check_start(view: &View<'_>, period: pb::Period, emergency: bool) -> Resu
 
 /// Describes the collisions with scheduled change sets and with kill switches, if the view's change set is published at
 /// `at_unix_ms`. `merges` says whether it will have a period then.
-pub fn warnings(view: &View<'_>, at_unix_ms: i64, merges: bool) -> Vec<String> {
+pub fn warnings(view: &ChangeSetView<'_>, at_unix_ms: i64, merges: bool) -> Vec<String> {
     let proposed = as_proposed(view);
     let collisions = neighbours(view)
         .filter(|other| records::is_scheduled(other) && other.id != view.set.amends)
@@ -209,7 +209,7 @@ fn revives_killed_flag(forecast: &Forecast<'_>, difference: &pb::Difference) -> 
 
 /// Returns how a publication at `at_unix_ms` collides with the next step of the scheduled change set `other`.
 fn find_collision(
-    view: &View<'_>,
+    view: &ChangeSetView<'_>,
     proposed: &[pb::Difference],
     at_unix_ms: i64,
     merges: bool,

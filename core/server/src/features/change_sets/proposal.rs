@@ -1,7 +1,7 @@
 //! Plans the first step of a change set, its proposal.
 //!
 //! A request names puts, rollbacks and deletions. They become one *difference* for each key, with its present and its
-//! proposed value. A [`Draft`] checks those, takes the next id, and has the transaction that stores them.
+//! proposed value. A [`ChangeSetDraft`] checks those, takes the next id, and has the transaction that stores them.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -17,7 +17,7 @@ use tonic::Status;
 
 use super::forecast::Forecast;
 use super::room::Author;
-use super::{Plan, confidential, records, room, steps};
+use super::{PlannedStep, confidential, records, room, steps};
 use crate::context::Context;
 use crate::features::history::edit;
 use crate::violations::{refusal, violations};
@@ -77,10 +77,10 @@ pub fn plan(
     caller: &Caller,
     request: &pb::ProposeChangeSetRequest,
     checks: &impl Checks,
-) -> Result<Plan, Status> {
+) -> Result<PlannedStep, Status> {
     check_request(state, caller, request)?;
     let differences = differences(state, request)?;
-    Draft::new(
+    ChangeSetDraft::new(
         checks,
         state,
         caller,
@@ -88,11 +88,11 @@ pub fn plan(
         differences,
         Intent::Ordinary,
     )
-    .map(Draft::into_plan)
+    .map(ChangeSetDraft::into_plan)
 }
 
 /// A change set that has passed the checks of a proposal.
-pub struct Draft {
+pub struct ChangeSetDraft {
     pub set: pb::ChangeSet,
     pub differences: Vec<pb::Difference>,
     /// The transaction takes the id, makes room and stores the differences. It does not store `set` yet.
@@ -100,7 +100,7 @@ pub struct Draft {
     pub cost_bytes: usize,
 }
 
-impl Draft {
+impl ChangeSetDraft {
     /// Checks differences that are ordered by key, within the limits that apply to the caller.
     pub fn new(
         checks: &impl Checks,
@@ -109,12 +109,12 @@ impl Draft {
         description: &str,
         differences: Vec<pb::Difference>,
         intent: Intent,
-    ) -> Result<Draft, Status> {
+    ) -> Result<ChangeSetDraft, Status> {
         let author = author_of(state, caller)?;
-        Draft::by(author, checks, state, caller, description, differences, intent)
+        ChangeSetDraft::by(author, checks, state, caller, description, differences, intent)
     }
 
-    /// Like [`Draft::new`], within the limits of `author`.
+    /// Like [`ChangeSetDraft::new`], within the limits of `author`.
     pub fn by(
         author: Author<'_>,
         checks: &impl Checks,
@@ -123,7 +123,7 @@ impl Draft {
         description: &str,
         differences: Vec<pb::Difference>,
         intent: Intent,
-    ) -> Result<Draft, Status> {
+    ) -> Result<ChangeSetDraft, Status> {
         let Some((first, last)) = differences.first().zip(differences.last()) else {
             return Err(invalid("nothing would change, so there is nothing to propose"));
         };
@@ -160,7 +160,7 @@ impl Draft {
             success,
             failure: Vec::new(),
         };
-        Ok(Draft {
+        Ok(ChangeSetDraft {
             set,
             differences,
             txn,
@@ -169,12 +169,12 @@ impl Draft {
     }
 
     /// Returns the plan that stores the draft as an open change set.
-    pub fn into_plan(mut self) -> Plan {
+    pub fn into_plan(mut self) -> PlannedStep {
         self.txn.success.push(records::put_state(self.set.clone()));
-        Plan {
+        PlannedStep {
             command: Some(Command::ServerTxn(self.txn)),
             cost_bytes: self.cost_bytes,
-            ..Plan::unchanged(self.set)
+            ..PlannedStep::unchanged(self.set)
         }
     }
 }

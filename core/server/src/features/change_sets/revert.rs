@@ -8,17 +8,17 @@ use pb::change_set_step::Kind;
 use tonic::{Code, Status};
 
 use super::forecast::Forecast;
-use super::proposal::{Checks, Draft};
-use super::view::View;
-use super::{Plan, period, records, steps};
+use super::proposal::{ChangeSetDraft, Checks};
+use super::view::ChangeSetView;
+use super::{PlannedStep, period, records, steps};
 use crate::errors;
 
 /// Returns the revert of the view's change set as it would be stored, and a note on the fields that it leaves alone.
 pub fn draft(
-    view: &View<'_>,
+    view: &ChangeSetView<'_>,
     comment: &str,
     checks: &impl Checks,
-) -> Result<(Draft, Option<String>), Status> {
+) -> Result<(ChangeSetDraft, Option<String>), Status> {
     let id = view.set.id;
     view.check_writer()?;
     steps::check_comment(comment)?;
@@ -43,7 +43,7 @@ pub fn draft(
         note_on_kept.as_deref().unwrap_or_default(),
     ];
     lines.retain(|line| !line.is_empty());
-    let mut draft = Draft::new(
+    let mut draft = ChangeSetDraft::new(
         checks,
         view.state,
         view.caller,
@@ -56,7 +56,7 @@ pub fn draft(
 }
 
 /// Fails unless the view's change set is published, and undoing it would bring back values that are fit to return.
-fn check_revertible(view: &View<'_>) -> Result<(), Status> {
+fn check_revertible(view: &ChangeSetView<'_>) -> Result<(), Status> {
     let id = view.set.id;
     if view.set.state() != pb::change_set::State::Published {
         return Err(Status::failed_precondition(format!(
@@ -93,7 +93,7 @@ fn check_revertible(view: &View<'_>) -> Result<(), Status> {
 }
 
 /// If a running temporary change has set the same fields, this adds to the note that a revert can work after its end.
-fn with_advice_to_wait(view: &View<'_>, note: String) -> String {
+fn with_advice_to_wait(view: &ChangeSetView<'_>, note: String) -> String {
     let forecast = Forecast::of(view.state);
     match forecast.overlapping(&view.set, &view.differences, |other| other.awaits_end) {
         Some(other) => format!("{note} Change set {other} is only temporary, so revert again after its end."),
@@ -108,8 +108,8 @@ pub fn title(action: &str, set: &pb::ChangeSet) -> String {
 }
 
 /// Returns the view of a change set that is not stored yet, for the same caller and state as `original`.
-pub fn view_of<'a>(draft: &Draft, original: &View<'a>) -> View<'a> {
-    View {
+pub fn view_of<'a>(draft: &ChangeSetDraft, original: &ChangeSetView<'a>) -> ChangeSetView<'a> {
+    ChangeSetView {
         set: draft.set.clone(),
         differences: draft.differences.clone(),
         ..*original
@@ -118,17 +118,21 @@ pub fn view_of<'a>(draft: &Draft, original: &View<'a>) -> View<'a> {
 
 /// Plans the revert of the view's change set.
 pub fn plan(
-    view: &View<'_>,
+    view: &ChangeSetView<'_>,
     request: &pb::RevertChangeSetRequest,
     checks: &impl Checks,
-) -> Result<Plan, Status> {
+) -> Result<PlannedStep, Status> {
     let (draft, _) = draft(view, &request.comment, checks)?;
     publish_or_propose(draft, view, request.propose)
 }
 
 /// Plans one command that both stores and publishes a draft. If a rule of protection covers one of its keys, or if the
 /// caller asks for a proposal, the command only stores it for review.
-pub fn publish_or_propose(mut draft: Draft, original: &View<'_>, proposes: bool) -> Result<Plan, Status> {
+pub fn publish_or_propose(
+    mut draft: ChangeSetDraft,
+    original: &ChangeSetView<'_>,
+    proposes: bool,
+) -> Result<PlannedStep, Status> {
     let view = view_of(&draft, original);
     if proposes || !view.rules().is_empty() {
         return Ok(draft.into_plan());

@@ -22,7 +22,7 @@ use tonic::Status;
 
 use super::forecast::{Forecast, are_neighbours};
 use super::records;
-use super::view::View;
+use super::view::ChangeSetView;
 use crate::auth;
 
 /// An approval stores no more digests. A start's own reviewers need only one digest for all its keys.
@@ -163,7 +163,7 @@ pub fn has_other_audience(merged: &pb::Difference, original: &pb::Difference) ->
 }
 
 /// Fails if publishing now would write a value that lacks its approvals.
-pub fn check(view: &View<'_>) -> Result<(), Status> {
+pub fn check(view: &ChangeSetView<'_>) -> Result<(), Status> {
     match unseen(&Forecast::of(view.state), &view.set, &view.differences).first() {
         None => Ok(()),
         Some(UnseenResult { key, .. }) => Err(ErrorCode::Protected.attach(Status::failed_precondition(format!(

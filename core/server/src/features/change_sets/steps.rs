@@ -17,8 +17,8 @@ use tonic::Status;
 
 use super::forecast::Forecast;
 use super::seen::MAX_DIGESTS;
-use super::view::View;
-use super::{Plan, period, records, timeline};
+use super::view::ChangeSetView;
+use super::{PlannedStep, period, records, timeline};
 use crate::context::{Context, PUT_COST_BYTES};
 use crate::features::history;
 use crate::{auth, errors};
@@ -74,7 +74,7 @@ pub fn violations(ctx: &Context, state: &Store, differences: &[pb::Difference]) 
 }
 
 /// Fails if publishing would violate a schema. The caller must be on a worker.
-pub fn check_schemas(ctx: &Context, view: &View<'_>) -> Result<(), Status> {
+pub fn check_schemas(ctx: &Context, view: &ChangeSetView<'_>) -> Result<(), Status> {
     let violations = violations(ctx, view.state, &view.differences);
     if violations.count > 0 {
         return Err(crate::violations::refusal(violations));
@@ -89,7 +89,7 @@ pub fn because(effect: &str, cause: &Status) -> String {
 }
 
 /// Returns what writing the proposed values adds to the store, for the quota.
-pub fn cost_of_values(view: &View<'_>) -> usize {
+pub fn cost_of_values(view: &ChangeSetView<'_>) -> usize {
     let cost = |difference: &pb::Difference| PUT_COST_BYTES + difference.encoded_len();
     view.differences.iter().map(cost).sum()
 }
@@ -136,9 +136,9 @@ pub fn check_no_period(set: &pb::ChangeSet, step: &str) -> Result<(), Status> {
 }
 
 /// Returns the comparisons which require that no key has changed since the proposal.
-pub fn bases(view: &View<'_>, effect_of_conflict: &str) -> Result<Vec<Compare>, Status> {
+pub fn bases(view: &ChangeSetView<'_>, effect_of_conflict: &str) -> Result<Vec<Compare>, Status> {
     let require_base = |difference: &pb::Difference| {
-        if View::has_changed(view.state, difference) {
+        if ChangeSetView::has_changed(view.state, difference) {
             return Err(conflict(
                 &difference.key,
                 difference.base_revision,
@@ -165,7 +165,7 @@ pub fn replaced_by(id: i64) -> String {
 }
 
 /// Plans an approval of the times and values that the reviewer has seen.
-pub fn approve(view: &View<'_>, review: &pb::ReviewChangeSetRequest) -> Result<Plan, Status> {
+pub fn approve(view: &ChangeSetView<'_>, review: &pb::ReviewChangeSetRequest) -> Result<PlannedStep, Status> {
     let id = view.set.id;
     let names_timelines = !review.timelines_digest.is_empty() && !records::is_closed(&view.set);
     let timelines = timeline::of_change_set(view, 0);
@@ -198,12 +198,17 @@ pub fn approve(view: &View<'_>, review: &pb::ReviewChangeSetRequest) -> Result<P
 }
 
 /// Plans a rejection, a discarding or a publication. An approval goes through [`approve`].
-pub fn plan(view: &View<'_>, kind: Kind, comment: &str) -> Result<Plan, Status> {
+pub fn plan(view: &ChangeSetView<'_>, kind: Kind, comment: &str) -> Result<PlannedStep, Status> {
     plan_with(view, kind, comment, &[])
 }
 
 /// Plans a step of any kind. If it is an approval, it covers the merged values with the digests `seen`.
-fn plan_with(view: &View<'_>, kind: Kind, comment: &str, seen: &[Bytes]) -> Result<Plan, Status> {
+fn plan_with(
+    view: &ChangeSetView<'_>,
+    kind: Kind,
+    comment: &str,
+    seen: &[Bytes],
+) -> Result<PlannedStep, Status> {
     let next = check_caller(view, kind)?;
     check_comment(comment)?;
     let is_emergency = kind == Kind::Emergency;
@@ -212,7 +217,7 @@ fn plan_with(view: &View<'_>, kind: Kind, comment: &str, seen: &[Bytes]) -> Resu
     }
 
     let set = &view.set;
-    let mut plan = Plan {
+    let mut plan = PlannedStep {
         set: set.clone(),
         command: None,
         cost_bytes: PUT_COST_BYTES + set.encoded_len(),
@@ -296,7 +301,7 @@ fn append_step(set: &mut pb::ChangeSet, mut step: pb::ChangeSetStep) {
 /// Checks the start of a change set with a period, and adds what that start writes besides the values to `txn`. Returns
 /// the size of the differences that it stores.
 fn add_start(
-    view: &View<'_>,
+    view: &ChangeSetView<'_>,
     period: pb::Period,
     is_emergency: bool,
     txn: &mut Txn,
@@ -341,7 +346,7 @@ pub fn even_if_full(state: &Store, mut txn: Txn) -> Command {
 }
 
 /// Checks that the caller may take a step, and returns the state after it.
-fn check_caller(view: &View<'_>, kind: Kind) -> Result<State, Status> {
+fn check_caller(view: &ChangeSetView<'_>, kind: Kind) -> Result<State, Status> {
     let (allowed, next) = match kind {
         Kind::Approved => (view.check_approver(), State::Open),
         Kind::Rejected => (view.check_rejecter(), State::Rejected),
@@ -359,7 +364,7 @@ fn check_caller(view: &View<'_>, kind: Kind) -> Result<State, Status> {
 
 /// Returns the command that writes the proposed values together with `txn`. The store checks the bases and the
 /// approvals again when it applies the command.
-fn publication(view: &View<'_>, mut txn: Txn, emergency: bool) -> Result<Command, Status> {
+fn publication(view: &ChangeSetView<'_>, mut txn: Txn, emergency: bool) -> Result<Command, Status> {
     txn.compare.extend(bases(view, "nothing was published")?);
     let consent = Consent {
         emergency,

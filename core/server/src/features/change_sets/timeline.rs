@@ -16,7 +16,7 @@ use prost::Message;
 
 use super::forecast::{Forecast, before_and_after};
 use super::seen::UnseenResult;
-use super::view::View;
+use super::view::ChangeSetView;
 use super::{period, records, seen};
 
 /// These two limits bound the work and the response. No approval covers the steps beyond them.
@@ -164,7 +164,7 @@ pub fn of_writes(state: &State, access: Access<'_>, request: &pb::TimelinesReque
 }
 
 /// Returns the timelines of a change set that is published at a time. With 0, that is as scheduled, or else now.
-pub fn of_change_set(view: &View<'_>, at_unix_ms: i64) -> Timelines {
+pub fn of_change_set(view: &ChangeSetView<'_>, at_unix_ms: i64) -> Timelines {
     let set = &view.set;
     let forecast = Forecast::of(view.state);
     let mut differences = period::as_proposed(view);
@@ -198,7 +198,11 @@ pub fn of_change_set(view: &View<'_>, at_unix_ms: i64) -> Timelines {
 }
 
 /// Returns the step that publishes an undecided change set: a start if its time is still to come, and else a write now.
-fn assumed_publication(view: &View<'_>, differences: &[pb::Difference], asked_unix_ms: i64) -> PendingStep {
+fn assumed_publication(
+    view: &ChangeSetView<'_>,
+    differences: &[pb::Difference],
+    asked_unix_ms: i64,
+) -> PendingStep {
     let set = &view.set;
     let time = if asked_unix_ms != 0 {
         Some(asked_unix_ms)

@@ -1,6 +1,6 @@
 //! Shows a stored change set to one caller, and decides which steps that caller may take.
 //!
-//! A change set is only visible to a caller who may read all its keys. Every step is planned from such a [`View`].
+//! A change set is only visible to a caller who may read all its keys. Every step is planned from such a [`ChangeSetView`].
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ const MAX_LISTED_MERGE_BYTES: usize = 64 << 10;
 const LISTING_BUDGET_BYTES: usize = 1 << 20;
 
 /// A change set as one caller finds it in one state of the store.
-pub struct View<'a> {
+pub struct ChangeSetView<'a> {
     pub state: &'a State,
     pub caller: &'a Caller,
     pub access: Access<'a>,
@@ -43,20 +43,25 @@ fn denied(text: impl Into<Message>) -> Result<(), Status> {
     Err(crate::errors::refusal(Code::PermissionDenied, text))
 }
 
-impl<'a> View<'a> {
+impl<'a> ChangeSetView<'a> {
     /// Finds a change set that the caller may see. An open one with a period is merged with the keys' present values.
-    pub fn find(state: &'a State, caller: &'a Caller, id: i64) -> Result<View<'a>, Status> {
+    pub fn find(state: &'a State, caller: &'a Caller, id: i64) -> Result<ChangeSetView<'a>, Status> {
         let access = state.auth().access(caller).map_err(errors::of_auth)?;
-        let found = records::get(state, id).and_then(|set| View::of(state, caller, access, set));
+        let found = records::get(state, id).and_then(|set| ChangeSetView::of(state, caller, access, set));
         let mut view = found.ok_or_else(|| not_found(id))?;
         period::rebase(&mut view);
         Ok(view)
     }
 
     /// Returns `None` if the change set's values are erased, or if the caller may not read one of its keys.
-    fn of(state: &'a State, caller: &'a Caller, access: Access<'a>, set: pb::ChangeSet) -> Option<View<'a>> {
+    fn of(
+        state: &'a State,
+        caller: &'a Caller,
+        access: Access<'a>,
+        set: pb::ChangeSet,
+    ) -> Option<ChangeSetView<'a>> {
         let differences = records::differences(state, set.id)?;
-        let view = View {
+        let view = ChangeSetView {
             state,
             caller,
             access,
@@ -218,7 +223,8 @@ impl<'a> View<'a> {
 
             // A merge has marked the conflicts of a change set with a period. For any other, each write is one.
             for difference in &mut self.differences {
-                if difference.conflict || (set.period.is_none() && View::has_changed(self.state, difference))
+                if difference.conflict
+                    || (set.period.is_none() && ChangeSetView::has_changed(self.state, difference))
                 {
                     difference.conflict = true;
                     difference.current = self.state.get(&difference.key).map(Record::value_bytes);
@@ -294,14 +300,14 @@ pub fn list(
     let mut views = records::newest_first(state)
         .filter(|set| request.before_id == 0 || set.id < request.before_id)
         .filter(is_in_wanted_state)
-        .filter_map(|set| View::of(state, caller, access, set))
+        .filter_map(|set| ChangeSetView::of(state, caller, access, set))
         .filter(|view| request.key.is_empty() || view.keys().any(|key| keys.contains(key)));
 
     // Writers and the console's open key pages ask for all scheduled change sets again and again, and need no
     // conflicts.
     let is_lookup = request.scheduled && request.limit == 0;
     let mut budget = if is_lookup { 0 } else { LISTING_BUDGET_BYTES };
-    let summary = |mut view: View<'_>| {
+    let summary = |mut view: ChangeSetView<'_>| {
         if budget > 0 && view.set.period.is_some() && view.merged_bytes() <= MAX_LISTED_MERGE_BYTES {
             budget = budget.saturating_sub(period::rebase(&mut view));
         }

@@ -6,17 +6,17 @@ use cfgstore_client::environment::{MAX_VARIABLES, Name, Stored};
 use cfgstore_client::environments::Variables;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{KeyRange, Write};
-use cfgstore_write_warnings::Typed;
+use cfgstore_write_warnings::TypedVariable;
 
 use super::import;
 use super::wording::ReviewWarning;
 use crate::context::Context;
 use crate::context::variables::VariableWriter;
-use crate::features::change_sets::view::View;
+use crate::features::change_sets::view::ChangeSetView;
 use crate::features::hosts::Hosts;
 
 /// Returns the warnings about an open change set, if the caller could have written it or may approve it.
-pub fn warnings(ctx: &Context, hosts: &Hosts, view: &View<'_>) -> Vec<pb::VariableWarning> {
+pub fn warnings(ctx: &Context, hosts: &Hosts, view: &ChangeSetView<'_>) -> Vec<pb::VariableWarning> {
     let is_concerned = view.check_writer().is_ok() || view.check_approver().is_ok();
     if !is_concerned || view.set.state() != pb::change_set::State::Open {
         return Vec::new();
@@ -59,7 +59,11 @@ fn name_of(key: &[u8]) -> Option<&str> {
     str::from_utf8(name).ok()
 }
 
-fn of_values(view: &View<'_>, writer: &VariableWriter<'_>, writes: &[Write<'_>]) -> Vec<pb::VariableWarning> {
+fn of_values(
+    view: &ChangeSetView<'_>,
+    writer: &VariableWriter<'_>,
+    writes: &[Write<'_>],
+) -> Vec<pb::VariableWarning> {
     // A warning may name another variable, so only those that the caller may read are compared.
     let stored: Variables = (view.state.variables(writer.environment).into_iter())
         .filter(|record| view.access.may_read(KeyRange::Single(record.key())))
@@ -77,7 +81,7 @@ fn of_values(view: &View<'_>, writer: &VariableWriter<'_>, writes: &[Write<'_>])
             continue;
         };
         let mut texts = match writer.open(name, proposed) {
-            Ok(text) => Typed {
+            Ok(text) => TypedVariable {
                 name,
                 text: &text.as_literal().map_or_else(|| text.template(), str::to_owned),
                 stored: &stored,

@@ -22,7 +22,7 @@ use cfgstore_store::{Caller, Command, KeyRange, State, prefix_range_end};
 use tonic::{Response, Status};
 
 use super::change_sets::ChangeSets;
-use super::change_sets::view::View;
+use super::change_sets::view::ChangeSetView;
 use super::history::edit;
 use super::hosts::Hosts;
 use super::reveals::Reveals;
@@ -237,7 +237,7 @@ impl Environments {
 
         let examine = move || {
             let caller = request.caller();
-            let view = View::find(&state, &caller, request.get_ref().change_set)?;
+            let view = ChangeSetView::find(&state, &caller, request.get_ref().change_set)?;
             let warnings = examine::warnings(&ctx, &hosts, &view);
             bounded(pb::ExamineResponse { warnings }, true)
         };

@@ -25,7 +25,7 @@ use super::{contention, declaration, other_keys};
 use crate::context::variables::{VariableWriter, allowed_names, refusal};
 use crate::context::{Context, PUT_COST_BYTES};
 use crate::features::change_sets::forecast::Forecast;
-use crate::features::change_sets::proposal::{Draft, check_description};
+use crate::features::change_sets::proposal::{ChangeSetDraft, check_description};
 use crate::features::change_sets::{self, records};
 use crate::secrets::LackingKeys;
 use crate::{auth, errors};
@@ -477,7 +477,7 @@ impl VariablesPlan {
         state: &State,
         caller: &Caller,
         description: &str,
-    ) -> Result<change_sets::Plan, Status> {
+    ) -> Result<change_sets::PlannedStep, Status> {
         let is_outdated = self
             .revisions
             .iter()
@@ -490,7 +490,7 @@ impl VariablesPlan {
         let differences = (self.writes.iter())
             .map(|(key, value)| forecast.difference(key, value.clone()))
             .collect();
-        let mut draft = Draft::new(ctx, state, caller, description, differences, Intent::Explicit)?;
+        let mut draft = ChangeSetDraft::new(ctx, state, caller, description, differences, Intent::Explicit)?;
 
         let own = self.transaction(Some(draft.set.id))?;
         draft.txn.compare.extend(own.compare);

@@ -34,11 +34,11 @@ use crate::grpc::{Reply, Request, Streaming};
 use crate::host::mirror::Mirror;
 use crate::host::pools::series::last_step;
 use crate::host::report::HostIdentity;
-use crate::host::usage::{Gist, gist};
+use crate::host::usage::{UsageGist, gist};
 use crate::tasks::Tasks;
 use availability::Availability;
 use roster::UrgentReports;
-pub(super) use table::Entry;
+pub(super) use table::ReceivedReport;
 use table::Table;
 use traffic::ClusterTraffic;
 
@@ -157,7 +157,7 @@ impl Hosts {
 
 impl Hosts {
     /// Returns the last report of each host, including this member's own.
-    pub(super) fn entries(&self, now: Instant) -> Vec<Arc<Entry>> {
+    pub(super) fn entries(&self, now: Instant) -> Vec<Arc<ReceivedReport>> {
         let mut entries = self.table.lock().ignore_poison().entries(now);
         if self.ctx.config.node.is_some() {
             // Nothing should wait for a machine after `cfgctl cluster remove`, which takes away its user or membership.
@@ -177,13 +177,13 @@ impl Hosts {
 
     /// Like [`Hosts::entries`], but the report of this member's own host lists all unix users that now read from it.
     /// This blocks, because it looks up accounts.
-    pub(super) fn with_local_readers(&self, now: Instant) -> Vec<Arc<Entry>> {
+    pub(super) fn with_local_readers(&self, now: Instant) -> Vec<Arc<ReceivedReport>> {
         self.mirror.look_up_accounts();
         let mut own = self.own.report(&self.mirror);
         own.local_readers = self.own.local_readers(&self.mirror);
         let mut entries = self.entries(now);
         entries.retain(|entry| entry.user.is_some() || entry.report.instance != own.instance);
-        entries.push(Arc::new(Entry::new(None, own, now)));
+        entries.push(Arc::new(ReceivedReport::new(None, own, now)));
         entries
     }
 
@@ -248,7 +248,7 @@ impl Hosts {
     }
 
     /// Returns one report of each user whose hosts have found no room in the table.
-    pub(super) fn missing(&self, now: Instant) -> Vec<Arc<Entry>> {
+    pub(super) fn missing(&self, now: Instant) -> Vec<Arc<ReceivedReport>> {
         self.table.lock().ignore_poison().missing(now)
     }
 
@@ -268,14 +268,14 @@ impl Hosts {
     }
 
     /// Returns the report of this member's own host, unless it keeps no mirror and so serves no application.
-    fn own_entry(&self, now: Instant) -> Option<Entry> {
+    fn own_entry(&self, now: Instant) -> Option<ReceivedReport> {
         if !self.mirror.is_kept() {
             return None;
         }
-        Some(Entry::new(None, self.own.report(&self.mirror), now))
+        Some(ReceivedReport::new(None, self.own.report(&self.mirror), now))
     }
 
-    fn count_traffic(&self, entry: &Entry) {
+    fn count_traffic(&self, entry: &ReceivedReport) {
         self.traffic.lock().ignore_poison().record(entry, last_step());
     }
 
@@ -298,7 +298,7 @@ impl Hosts {
         &self,
         traffic: Option<pb::Traffic>,
         with_states: bool,
-        mut select: impl FnMut(&Entry) -> Option<pb::HostReport> + Send + 'static,
+        mut select: impl FnMut(&ReceivedReport) -> Option<pb::HostReport> + Send + 'static,
     ) -> Reply<pb::HostsResponse> {
         let ctx = self.ctx.clone();
         let now = Instant::now();
@@ -371,7 +371,7 @@ struct AgentSession {
     /// Whether the last report named a pool. `None` before the first.
     had_pools: Option<bool>,
     /// The essence of what the last report said about the host's processes.
-    usage: Option<Gist>,
+    usage: Option<UsageGist>,
     /// The revision that the agent was asked for and has not reported yet.
     prompted: Option<i64>,
 }
@@ -399,7 +399,7 @@ impl AgentSession {
             || (self.prompted.is_some() && self.hosts.relays());
         self.prompted.take_if(|awaited| report.revision >= *awaited);
 
-        let entry = Entry::new(self.user.clone(), report, Instant::now());
+        let entry = ReceivedReport::new(self.user.clone(), report, Instant::now());
         self.hosts.count_traffic(&entry);
         self.hosts.table.lock().ignore_poison().record(entry)?;
         if is_urgent {

@@ -30,7 +30,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::Hosts;
-use super::table::{Entry, MAX_AWAITED_AGE, MAX_HOSTS};
+use super::table::{MAX_AWAITED_AGE, MAX_HOSTS, ReceivedReport};
 use crate::runtime::ticks;
 use crate::workers::Workers;
 
@@ -77,7 +77,7 @@ struct NoticeBudget {
 
 impl NoticeBudget {
     /// Returns as much of a report as is worth sending and fits.
-    fn part_of(&mut self, entry: &Entry, now: Instant) -> pb::HostReport {
+    fn part_of(&mut self, entry: &ReceivedReport, now: Instant) -> pb::HostReport {
         if now - entry.received <= 2 * REPORT_INTERVAL && self.detailed_bytes < MAX_DETAILED_BYTES {
             self.detailed_bytes += entry.report.encoded_len();
             return entry.report.clone();
@@ -191,10 +191,10 @@ impl Roster {
         self.post(&self.reports(entries));
     }
 
-    fn reports(&self, entries: Vec<Arc<Entry>>) -> pb::HostsResponse {
+    fn reports(&self, entries: Vec<Arc<ReceivedReport>>) -> pb::HostsResponse {
         let now = Instant::now();
         let mut budget = NoticeBudget::default();
-        let to_wire = |entry: &Arc<Entry>| entry.to_wire(budget.part_of(entry, now), now);
+        let to_wire = |entry: &Arc<ReceivedReport>| entry.to_wire(budget.part_of(entry, now), now);
         pb::HostsResponse {
             cluster_id: self.hosts.ctx.cluster_id(),
             hosts: entries.iter().map(to_wire).collect(),
@@ -278,7 +278,7 @@ impl Roster {
         }
 
         let entries = roster.hosts.into_iter().filter_map(|host| {
-            Some(Entry {
+            Some(ReceivedReport {
                 user: Some(host.user).filter(|user| !user.is_empty()),
                 report: host.report?,
                 received: now.checked_sub(age + Duration::from_millis(host.silent_ms))?,
@@ -311,7 +311,7 @@ mod tests {
         };
         let now = Instant::now();
         let mut budget = NoticeBudget::default();
-        let entry = Entry::new(None, report, now);
+        let entry = ReceivedReport::new(None, report, now);
         let silent = budget.part_of(&entry, now + 3 * REPORT_INTERVAL);
         assert_eq!(
             (silent.pools.len(), silent.labels.len(), silent.releases.len()),

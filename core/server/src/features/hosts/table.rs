@@ -31,14 +31,14 @@ const OVERFLOW_PERIOD: Duration = Duration::from_secs(30);
 /// Limits how often new agents cause a pass over the table.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(crate) struct Entry {
+pub(crate) struct ReceivedReport {
     pub user: Option<String>,
     pub report: HostReport,
     pub received: Instant,
 }
 
-impl Entry {
-    pub fn new(user: Option<String>, mut report: HostReport, received: Instant) -> Entry {
+impl ReceivedReport {
+    pub fn new(user: Option<String>, mut report: HostReport, received: Instant) -> ReceivedReport {
         for (text, max) in [
             (&mut report.name, MAX_NAME_BYTES),
             (&mut report.container_name, MAX_NAME_BYTES),
@@ -54,7 +54,7 @@ impl Entry {
             traffic.pools.truncate(MAX_SERIES);
             traffic.pools.shrink_to_fit();
         }
-        Entry {
+        ReceivedReport {
             user,
             report,
             received,
@@ -95,20 +95,20 @@ impl Entry {
 /// The reports of one user.
 #[derive(Default)]
 struct Share {
-    by_instance: HashMap<u64, Arc<Entry>>,
+    by_instance: HashMap<u64, Arc<ReceivedReport>>,
     /// A report for which there was no room, and the time until which such a host counts as missing.
-    missing: Option<(Arc<Entry>, Instant)>,
+    missing: Option<(Arc<ReceivedReport>, Instant)>,
 }
 
 impl Share {
-    fn note_missing(&mut self, entry: Arc<Entry>, period: Duration) {
+    fn note_missing(&mut self, entry: Arc<ReceivedReport>, period: Duration) {
         let until = entry.received + period;
         if self.missing_at(until).is_none() {
             self.missing = Some((entry, until));
         }
     }
 
-    fn missing_at(&self, now: Instant) -> Option<Arc<Entry>> {
+    fn missing_at(&self, now: Instant) -> Option<Arc<ReceivedReport>> {
         let (entry, until) = self.missing.as_ref()?;
         (now < *until).then(|| entry.clone())
     }
@@ -135,7 +135,7 @@ pub(super) struct Table {
 }
 
 impl Table {
-    pub fn record(&mut self, entry: Entry) -> Result<(), Status> {
+    pub fn record(&mut self, entry: ReceivedReport) -> Result<(), Status> {
         let report = &entry.report;
         if report.pools.len() > MAX_REPORTED_POOLS || report.encoded_len() > MAX_REPORT_BYTES {
             return Err(Status::invalid_argument(format!(
@@ -184,8 +184,8 @@ impl Table {
     }
 
     /// Records a report from a roster, unless it is known. A report that circulates thus never becomes younger.
-    pub fn record_copy(&mut self, entry: Entry) {
-        let order = |entry: &Entry| (entry.report.uptime_ms, entry.report.stopped);
+    pub fn record_copy(&mut self, entry: ReceivedReport) {
+        let order = |entry: &ReceivedReport| (entry.report.uptime_ms, entry.report.stopped);
         let knows = |share: &Share| {
             let known = share.by_instance.get(&entry.report.instance);
             known.is_some_and(|known| order(known) >= order(&entry))
@@ -208,7 +208,7 @@ impl Table {
     }
 
     /// A full table evicts from the user with the most reports, so that no user can lock out the others.
-    fn make_room(&mut self, entry: &Entry) -> bool {
+    fn make_room(&mut self, entry: &ReceivedReport) -> bool {
         self.sweep(entry.received);
         if self.len() < MAX_HOSTS {
             return true;
@@ -250,11 +250,11 @@ impl Table {
     }
 
     /// Returns the last report of an agent.
-    pub fn get(&self, user: &Option<String>, instance: u64) -> Option<&Arc<Entry>> {
+    pub fn get(&self, user: &Option<String>, instance: u64) -> Option<&Arc<ReceivedReport>> {
         self.shares.get(user)?.by_instance.get(&instance)
     }
 
-    pub fn entries(&self, now: Instant) -> Vec<Arc<Entry>> {
+    pub fn entries(&self, now: Instant) -> Vec<Arc<ReceivedReport>> {
         self.shares
             .values()
             .flat_map(|share| share.by_instance.values())
@@ -264,7 +264,7 @@ impl Table {
     }
 
     /// Returns one report of each user whose running agents may be missing for lack of room.
-    pub fn missing(&self, now: Instant) -> Vec<Arc<Entry>> {
+    pub fn missing(&self, now: Instant) -> Vec<Arc<ReceivedReport>> {
         self.shares
             .values()
             .filter_map(|share| share.missing_at(now))
@@ -276,8 +276,8 @@ impl Table {
 mod tests {
     use super::*;
 
-    fn entry(user: &str, instance: u64, uptime_ms: u64, received: Instant) -> Entry {
-        Entry {
+    fn entry(user: &str, instance: u64, uptime_ms: u64, received: Instant) -> ReceivedReport {
+        ReceivedReport {
             user: Some(user.to_owned()),
             report: HostReport {
                 instance,
@@ -344,7 +344,7 @@ mod tests {
             |table: &Table| Vec::from_iter(table.entries(later).iter().map(|entry| entry.received));
         table.record(entry("a", 1, 5, now)).unwrap();
         table.record_copy(entry("a", 1, 5, later));
-        table.record_copy(Entry {
+        table.record_copy(ReceivedReport {
             user: None,
             ..entry("", 1, 4, later)
         });
@@ -358,7 +358,7 @@ mod tests {
         let (mut table, now) = (Table::default(), Instant::now());
         for (uptime_ms, user) in [(1, Some("a")), (2, None), (3, Some("a"))] {
             table
-                .record(Entry {
+                .record(ReceivedReport {
                     user: user.map(str::to_owned),
                     ..entry("", 1, uptime_ms, now)
                 })

@@ -12,7 +12,7 @@ use std::collections::HashMap;
 
 use cfgstore_proto::cfgstore::v1 as pb;
 
-use super::table::{Entry, MAX_HOSTS};
+use super::table::{MAX_HOSTS, ReceivedReport};
 use crate::host::pools::series::{REPORTED_STEPS, STEP_SECS, Series};
 
 const KEPT_STEPS: u64 = 30 * 60 / STEP_SECS;
@@ -43,7 +43,7 @@ impl ClusterTraffic {
     }
 
     /// Adds those steps of a host's report that have not been counted yet.
-    pub fn record(&mut self, entry: &Entry, now: u64) {
+    pub fn record(&mut self, entry: &ReceivedReport, now: u64) {
         let Some(traffic) = &entry.report.traffic else {
             return;
         };
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
     use crate::host::pools::series::MAX_SERIES;
 
-    fn report(instance: u64, pool: &str, last: u64, requests: &[u32]) -> Entry {
+    fn report(instance: u64, pool: &str, last: u64, requests: &[u32]) -> ReceivedReport {
         let pools = vec![pb::PoolTraffic {
             name: pool.to_owned(),
             requests: requests.to_vec(),
@@ -110,7 +110,7 @@ mod tests {
             end_unix_secs: last * STEP_SECS,
             pools,
         });
-        Entry::new(
+        ReceivedReport::new(
             None,
             pb::HostReport {
                 instance,

@@ -8,13 +8,13 @@ use cfgstore_store::{AuthCommand, AuthTxn, Caller, State};
 use tonic::{Code, Response, Status};
 
 use super::Invitations;
-use super::records::{self, Record, Stage};
+use super::records::{self, InvitationRecord, InvitationStage};
 use crate::errors;
 use crate::features::change_sets::void_approvals;
 use crate::grpc::{Reply, Request};
 
 /// Returns the invitation under `key` if it can be accepted now, and otherwise tells the person why not.
-fn find_usable(state: &State, cluster_id: u64, key: &[u8]) -> Result<Record, Status> {
+fn find_usable(state: &State, cluster_id: u64, key: &[u8]) -> Result<InvitationRecord, Status> {
     let ask = "ask an administrator for a new one";
     let Some(record) = records::get(state, cluster_id, key) else {
         let message = cause!("this invitation is unknown").hint(format!("copy the whole link, or {ask}"));
@@ -22,20 +22,22 @@ fn find_usable(state: &State, cluster_id: u64, key: &[u8]) -> Result<Record, Sta
     };
 
     let message = match record.stage {
-        Stage::Accepted => cause!("this invitation has already been used")
+        InvitationStage::Accepted => cause!("this invitation has already been used")
             .hint("log in with your password, or tell an administrator if that was not you"),
-        Stage::Revoked => cause!("this invitation was revoked").hint(ask),
-        Stage::Expired => cause!("this invitation has expired").hint(ask),
-        Stage::Restored => cause!("this invitation was revoked when the store was restored").hint(ask),
-        Stage::Open if state.auth().user(&record.user).is_some() => cause!(
+        InvitationStage::Revoked => cause!("this invitation was revoked").hint(ask),
+        InvitationStage::Expired => cause!("this invitation has expired").hint(ask),
+        InvitationStage::Restored => {
+            cause!("this invitation was revoked when the store was restored").hint(ask)
+        }
+        InvitationStage::Open if state.auth().user(&record.user).is_some() => cause!(
             "this invitation is for the user {}, which exists by now",
             record.user
         )
         .hint(format!("log in if it is yours, or {ask}")),
-        Stage::Open if record.roles.iter().any(|role| state.auth().role(role).is_none()) => {
+        InvitationStage::Open if record.roles.iter().any(|role| state.auth().role(role).is_none()) => {
             cause!("the role of this invitation was deleted").hint(ask)
         }
-        Stage::Open => return Ok(record),
+        InvitationStage::Open => return Ok(record),
     };
     Err(errors::refusal(Code::PermissionDenied, message))
 }
@@ -73,7 +75,7 @@ impl Invitations {
         // One command uses up the invitation, and adds the user with its roles.
         let accept = |state: &State, command: &mut AuthTxn| {
             let mut record = find_usable(state, ctx.cluster_id(), &key)?;
-            record.set_stage(Stage::Accepted, &mut command.txn);
+            record.set_stage(InvitationStage::Accepted, &mut command.txn);
             let grant = |role: &String| AuthCommand::UserGrantRole {
                 name: record.user.clone(),
                 role: role.clone(),

@@ -19,7 +19,7 @@ use cfgstore_store::{
 };
 use tonic::{Code, Response, Status};
 
-use self::records::{Record, Stage};
+use self::records::{InvitationRecord, InvitationStage};
 use super::change_sets::records::{unchanged, write};
 use super::join::Join;
 use super::ready_roles::{self, ReadyRole};
@@ -42,7 +42,7 @@ pub(crate) struct Invitations {
 }
 
 /// Returns the address of the team's console. A member that does not serve it knows it from the last invitation.
-pub(super) fn console_url(ctx: &Context, newest_first: &[Record]) -> Option<String> {
+pub(super) fn console_url(ctx: &Context, newest_first: &[InvitationRecord]) -> Option<String> {
     let supervisor = ctx.config.supervisor.as_ref();
     let served_here = supervisor.and_then(|supervisor| supervisor.console_url.borrow().clone());
     served_here.or_else(|| newest_first.first().map(|newest| newest.console_url.clone()))
@@ -94,12 +94,15 @@ fn check_request(state: &State, asked: &pb::CreateInvitationRequest) -> Result<(
 /// Makes room for a new invitation of `user`, and revokes those that are open for the same user.
 fn replace_earlier(
     state: &State,
-    newest_first: Vec<Record>,
+    newest_first: Vec<InvitationRecord>,
     user: &str,
     txn: &mut Txn,
 ) -> Result<(), Status> {
     if newest_first.len() >= MAX_RECORDS {
-        let Some(oldest_ended) = newest_first.iter().rfind(|record| record.stage != Stage::Open) else {
+        let Some(oldest_ended) = newest_first
+            .iter()
+            .rfind(|record| record.stage != InvitationStage::Open)
+        else {
             let message = cause!("{MAX_RECORDS} invitations are open").hint("revoke some");
             return Err(errors::refusal(Code::FailedPrecondition, message));
         };
@@ -107,8 +110,8 @@ fn replace_earlier(
     }
 
     for mut record in newest_first {
-        if record.stage == Stage::Open && record.user == user {
-            record.set_stage(Stage::Revoked, txn);
+        if record.stage == InvitationStage::Open && record.user == user {
+            record.set_stage(InvitationStage::Revoked, txn);
         }
     }
 
@@ -164,7 +167,7 @@ impl Invitations {
             };
             replace_earlier(state, earlier, &asked.user, txn)?;
 
-            let mut record = Record {
+            let mut record = InvitationRecord {
                 key: records::key_of(&secret),
                 user: asked.user.clone(),
                 role: role.name.to_owned(),
@@ -174,9 +177,9 @@ impl Invitations {
                 console_url: origin_of(&url).map_err(invalid)?.to_owned(),
                 expires: now() + ttl_secs,
                 cluster_id: self.ctx.cluster_id(),
-                ..Record::default()
+                ..InvitationRecord::default()
             };
-            record.set_stage(Stage::Open, txn);
+            record.set_stage(InvitationStage::Open, txn);
             *changes = ready_roles::missing(state.auth(), &scope);
             Ok((record, role, scope))
         };
@@ -202,7 +205,7 @@ impl Invitations {
         });
         Ok(Response::new(pb::ListInvitationsResponse {
             console_url: console_url(&self.ctx, &all).unwrap_or_default(),
-            invitations: all.into_iter().map(Record::into_wire).collect(),
+            invitations: all.into_iter().map(InvitationRecord::into_wire).collect(),
             roles: roles.into(),
         }))
     }
@@ -219,13 +222,13 @@ impl Invitations {
                 let message = cause!("no invitation is for this user").hint("see `cfgctl invite list`");
                 return Err(errors::refusal(Code::NotFound, message));
             };
-            if record.stage == Stage::Accepted {
+            if record.stage == InvitationStage::Accepted {
                 let message = cause!("the invitation has already been used").hint("delete the user instead");
                 return Err(errors::refusal(Code::NotFound, message));
             }
 
             // Even an expired invitation is revoked, because the clock of another member may be behind.
-            record.set_stage(Stage::Revoked, &mut command.txn);
+            record.set_stage(InvitationStage::Revoked, &mut command.txn);
             Ok(record)
         };
         let record = self.update(&request.caller(), revoke).await?;
@@ -242,14 +245,14 @@ impl Invitations {
         ) {
             return Ok(());
         }
-        let is_affected = |record: &Record| match command {
+        let is_affected = |record: &InvitationRecord| match command {
             AuthCommand::UserDelete { name } => record.user == *name,
             AuthCommand::RoleDelete { role } => record.roles.contains(role),
             _ => false,
         };
         let affected = |state: &State| {
             let mut all = records::newest_first(state, self.ctx.cluster_id());
-            all.retain(|record| record.stage == Stage::Open && is_affected(record));
+            all.retain(|record| record.stage == InvitationStage::Open && is_affected(record));
             all
         };
 
@@ -261,7 +264,7 @@ impl Invitations {
 
         let revoke = |state: &State, AuthTxn { txn, .. }: &mut AuthTxn| {
             for mut record in affected(state) {
-                record.set_stage(Stage::Revoked, txn);
+                record.set_stage(InvitationStage::Revoked, txn);
             }
             Ok(())
         };

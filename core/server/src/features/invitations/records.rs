@@ -15,7 +15,7 @@ use crate::features::change_sets::records::{unchanged, write};
 /// Whether an invitation can still be accepted. `Expired` and `Restored` are never stored: [`get`] derives them.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Stage {
+pub enum InvitationStage {
     #[default]
     Open,
     Accepted,
@@ -27,7 +27,7 @@ pub enum Stage {
 
 /// A stored invitation. `key` and `revision` say where and when it was stored.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub struct Record {
+pub struct InvitationRecord {
     #[serde(skip)]
     pub key: Bytes,
     #[serde(skip)]
@@ -46,7 +46,7 @@ pub struct Record {
     pub expires: u64,
     /// The cluster that has created the invitation. A restored one has another id.
     pub cluster_id: u64,
-    pub stage: Stage,
+    pub stage: InvitationStage,
 }
 
 /// Returns the key of the invitation whose link has this secret.
@@ -56,20 +56,20 @@ pub fn key_of(secret: &str) -> Bytes {
 }
 
 /// Returns the invitation under a key, with the stage that it has now.
-pub fn get(state: &State, cluster_id: u64, key: &[u8]) -> Option<Record> {
+pub fn get(state: &State, cluster_id: u64, key: &[u8]) -> Option<InvitationRecord> {
     let stored = state.get(key)?;
     // Until the cluster's feature level reserves the key for the server, any client could have written it.
     if !state.is_server_key(key) {
         return None;
     }
 
-    let record: Record = serde_json::from_slice(stored.value()).ok()?;
+    let record: InvitationRecord = serde_json::from_slice(stored.value()).ok()?;
     let stage = match record.stage {
-        Stage::Open if record.expires <= now() => Stage::Expired,
-        Stage::Open if record.cluster_id != cluster_id => Stage::Restored,
+        InvitationStage::Open if record.expires <= now() => InvitationStage::Expired,
+        InvitationStage::Open if record.cluster_id != cluster_id => InvitationStage::Restored,
         stage => stage,
     };
-    Some(Record {
+    Some(InvitationRecord {
         key: stored.key_bytes(),
         revision: stored.mod_revision(),
         stage,
@@ -77,7 +77,7 @@ pub fn get(state: &State, cluster_id: u64, key: &[u8]) -> Option<Record> {
     })
 }
 
-pub fn newest_first(state: &State, cluster_id: u64) -> Vec<Record> {
+pub fn newest_first(state: &State, cluster_id: u64) -> Vec<InvitationRecord> {
     let range = Range {
         key: INVITE_PREFIX.into(),
         range_end: prefix_range_end(INVITE_PREFIX),
@@ -96,9 +96,9 @@ pub fn newest_first(state: &State, cluster_id: u64) -> Vec<Record> {
         .collect()
 }
 
-impl Record {
+impl InvitationRecord {
     /// Adds the write of a new stage to `txn`, which then fails if somebody else was faster.
-    pub fn set_stage(&mut self, stage: Stage, txn: &mut Txn) {
+    pub fn set_stage(&mut self, stage: InvitationStage, txn: &mut Txn) {
         self.stage = stage;
         txn.compare.push(unchanged(self.key.clone(), self.revision));
         txn.success.push(write(
@@ -110,10 +110,10 @@ impl Record {
     /// Returns the invitation as clients see it.
     pub fn into_wire(self) -> pb::Invitation {
         let state = match self.stage {
-            Stage::Open => "open",
-            Stage::Accepted => "accepted",
-            Stage::Revoked | Stage::Restored => "revoked",
-            Stage::Expired => "expired",
+            InvitationStage::Open => "open",
+            InvitationStage::Accepted => "accepted",
+            InvitationStage::Revoked | InvitationStage::Restored => "revoked",
+            InvitationStage::Expired => "expired",
         };
         pb::Invitation {
             user: self.user,

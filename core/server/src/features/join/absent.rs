@@ -13,7 +13,7 @@ use cfgstore_store::State;
 
 use super::Join;
 use super::enrollment::MAX_HOSTS;
-use super::records::{Identity, Records};
+use super::records::{Identity, JoinRecords};
 use crate::features::status::processes::Processes;
 
 /// After an outage, ephemeral hosts have this long to report before they are forgotten.
@@ -66,7 +66,7 @@ impl Join {
     /// Returns the keys of the hosts that are overdue, and of the oldest absent containers if there are too many.
     pub(super) fn hosts_to_forget(
         &self,
-        records: &Records,
+        records: &JoinRecords,
         state: &State,
         leading_secs: u64,
     ) -> HashSet<String> {

@@ -17,7 +17,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tonic::{Response, Status};
 
-use super::records::{self, Records};
+use super::records::{self, JoinRecords};
 use super::{Join, kind_of, status_of};
 use crate::grpc::{Reply, Request};
 use crate::runtime::ticks;
@@ -315,7 +315,7 @@ impl Join {
 
         // The new key is saved before the records name its CA.
         let with_new_ca = self.change_keychain(Keychain::prepare_rotation).await?;
-        let begin = |current: &mut Records| {
+        let begin = |current: &mut JoinRecords| {
             if current.authorities.newest() != records.authorities.newest()
                 || current.awaited_members().len() != awaited.len()
             {

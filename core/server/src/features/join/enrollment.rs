@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use tokio::io::AsyncReadExt;
 use tonic::{Response, Status};
 
-use super::records::{self, Identity, Records, Stage, TokenRecord};
+use super::records::{self, Identity, JoinRecords, JoinStage, TokenRecord};
 use super::{Join, status_of};
 use crate::errors;
 use crate::features::sign_on;
@@ -37,7 +37,7 @@ pub(super) fn unknown_token() -> Status {
 
 /// Adds the identity of a key, or finds that of an earlier attempt. The token's secret must have been verified.
 fn register(
-    records: &mut Records,
+    records: &mut JoinRecords,
     token_id: &str,
     key: &str,
     request: &pb::JoinRequest,
@@ -55,7 +55,7 @@ fn register(
 
     if let Some(earlier) = records.identities.get(key) {
         let has_same_options = earlier.kind == kind && earlier.name == name && earlier.address == address;
-        if !has_same_options || earlier.stage == Stage::Removed {
+        if !has_same_options || earlier.stage == JoinStage::Removed {
             return Err(Status::already_exists(format!(
                 "this host began to join as {0} with other options; repeat those, or run `cfgctl cluster remove {0}` on a member",
                 earlier.name
@@ -75,9 +75,9 @@ fn register(
         token: token_id.to_owned(),
         token_roles: Some(token.roles.clone()),
         stage: if kind == Kind::User {
-            Stage::Joined
+            JoinStage::Joined
         } else {
-            Stage::Joining
+            JoinStage::Joining
         },
         address,
         certificate_expires: now() + records.authorities.certificate_secs,
@@ -94,7 +94,7 @@ fn register(
 }
 
 /// Fails unless a new machine has a free name and address, and the cluster has room for it. A login always finds room.
-pub(super) fn make_room(records: &mut Records, new: &Identity) -> Result<(), Status> {
+pub(super) fn make_room(records: &mut JoinRecords, new: &Identity) -> Result<(), Status> {
     if new.kind == Kind::User {
         make_room_for_login(records, &new.token);
         return Ok(());
@@ -124,7 +124,7 @@ pub(super) fn make_room(records: &mut Records, new: &Identity) -> Result<(), Sta
 }
 
 /// Ends the login of a token that was seen longest ago, if that token has too many.
-fn make_room_for_login(records: &mut Records, token_id: &str) {
+fn make_room_for_login(records: &mut JoinRecords, token_id: &str) {
     let logins = records
         .identities
         .iter()
@@ -298,23 +298,23 @@ impl Join {
             let token_id = token_id.to_owned();
             let fingerprint = fingerprint.clone();
             let request = request.clone();
-            move |records: &mut Records| register(records, &token_id, &fingerprint, &request)
+            move |records: &mut JoinRecords| register(records, &token_id, &fingerprint, &request)
         };
         let identity = self.update_in_batch(Box::new(begin)).await?;
 
         // The identity is only valid once these steps are done. If one fails, a further attempt continues here.
-        if identity.stage == Stage::Joining {
+        if identity.stage == JoinStage::Joining {
             let roles = token.roles.iter().cloned().collect();
             sign_on::update_user(&self.ctx, (caller, "join"), &identity.user(), &roles).await?;
             self.add_member(identity.address.as_ref()).await?;
 
-            let finish = move |records: &mut Records| {
+            let finish = move |records: &mut JoinRecords| {
                 let identity = records
                     .identities
                     .get_mut(&fingerprint)
                     .ok_or_else(records::removed)?;
-                if identity.stage == Stage::Joining {
-                    identity.stage = Stage::Joined;
+                if identity.stage == JoinStage::Joining {
+                    identity.stage = JoinStage::Joined;
                 }
                 Ok(identity.clone())
             };

@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex};
 
 use cfgstore_client::{Error, ErrorKind};
 use cfgstore_common::IgnorePoison;
-use cfgstore_join::{Folder, Keychain, Node};
+use cfgstore_join::{IdentityFolder, Keychain, Node};
 use cfgstore_store::{AuthCommand, Caller, Command};
 use tonic::{Code, Status};
 
@@ -36,7 +36,7 @@ const JOINS_PER_ADDRESS: usize = 8;
 pub(crate) struct Join {
     ctx: Arc<Context>,
     /// The directory with this member's key, certificate and keychain.
-    folder: Folder,
+    folder: IdentityFolder,
     mirror: Mirror,
     hosts: Arc<Hosts>,
     /// The CAs with their private keys, read on first use. A change is written to the file before it appears here.
@@ -58,7 +58,7 @@ pub(crate) struct Join {
 pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, hosts: &Arc<Hosts>, tasks: &mut Tasks) -> Arc<Join> {
     let join = Arc::new(Join {
         ctx: ctx.clone(),
-        folder: Folder::of_host(&ctx.config.data_dir),
+        folder: IdentityFolder::of_host(&ctx.config.data_dir),
         mirror: mirror.clone(),
         hosts: hosts.clone(),
         keychain: Mutex::default(),

@@ -13,7 +13,7 @@ use cfgstore_store::{AuthCommand, Caller, ROOT, State};
 use futures_util::future::join_all;
 use tonic::{Response, Status};
 
-use super::records::{self, Identity, Records, Stage, TokenRecord};
+use super::records::{self, Identity, JoinRecords, JoinStage, TokenRecord};
 use super::tokens::DAY_SECS;
 use super::{Join, absent, status_of};
 use crate::errors;
@@ -25,7 +25,7 @@ use crate::secrets::grants::Grant;
 #[derive(Clone, Copy, PartialEq)]
 enum FateOfRecord {
     Deleted,
-    /// The record stays with the stage [`Stage::Removed`], so that the node does not join again by itself.
+    /// The record stays with the stage [`JoinStage::Removed`], so that the node does not join again by itself.
     MarkedAsRemoved,
 }
 
@@ -111,7 +111,7 @@ impl Join {
     async fn roles_of_founder(
         &self,
         node: &Node,
-        records: &Records,
+        records: &JoinRecords,
         state: &State,
     ) -> Result<BTreeSet<String>, Status> {
         let mut roles = BTreeSet::from([self.ensure_role_for(None).await?]);
@@ -319,7 +319,7 @@ impl Join {
 
     /// Returns whether an identity is that of a member which Raft's membership no longer has.
     fn has_left(&self, identity: &Identity) -> bool {
-        identity.stage == Stage::Joined
+        identity.stage == JoinStage::Joined
             && !identity.is_changing
             && identity.address.is_some()
             && self.member_of(identity).is_none()
@@ -344,7 +344,7 @@ impl Join {
         // A full store can only delete.
         if fate == FateOfRecord::MarkedAsRemoved && self.ctx.member.state().alarms().is_empty() {
             return self
-                .update_identity(key, |stored| stored.stage = Stage::Removed)
+                .update_identity(key, |stored| stored.stage = JoinStage::Removed)
                 .await;
         }
         self.update(|records| Ok(records.identities.remove(key))).await?;
@@ -383,8 +383,8 @@ impl Join {
         }
     }
 
-    fn prune_logins_and_tokens(&self, records: &mut Records, is_overdue: impl Fn(&Identity) -> bool) {
-        let Records {
+    fn prune_logins_and_tokens(&self, records: &mut JoinRecords, is_overdue: impl Fn(&Identity) -> bool) {
+        let JoinRecords {
             tokens, identities, ..
         } = records;
         let state = self.ctx.member.state();
@@ -395,7 +395,7 @@ impl Join {
                 !is_overdue(identity) && token.is_some_and(|token| token.admits_logins(&state))
             } else {
                 // The mark of a removed host is needed only as long as the token with which it could return.
-                identity.stage != Stage::Removed || token.is_some()
+                identity.stage != JoinStage::Removed || token.is_some()
             }
         });
 

@@ -9,7 +9,7 @@
 //! | `unheard/NAME` | A machine that has not reported since a restore. |
 //! | `successor` | The restored cluster that has replaced this one. |
 //!
-//! A change reads all [`Records`], edits them in memory, and commits the difference unless somebody else was faster.
+//! A change reads all [`JoinRecords`], edits them in memory, and commits the difference unless somebody else was faster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -35,7 +35,7 @@ const MAX_BATCH: usize = 16;
 const BUSY: &str = "too many hosts join at once; repeat the command";
 
 /// A change of the records for one join, which returns the identity that it concerns.
-type JoinStep = Box<dyn Fn(&mut Records) -> Result<Identity, Status> + Send + Sync>;
+type JoinStep = Box<dyn Fn(&mut JoinRecords) -> Result<Identity, Status> + Send + Sync>;
 
 /// A step that waits to be committed in a batch.
 pub(super) struct QueuedJoin {
@@ -130,7 +130,7 @@ pub(crate) struct Identity {
     pub name: String,
     /// The id of the token with which it joined.
     pub token: String,
-    pub stage: Stage,
+    pub stage: JoinStage,
     /// The roles of that token, whose own record is soon deleted. An identity from version 0.3.0 lacks them.
     #[serde(default)]
     pub token_roles: Option<Vec<String>>,
@@ -151,7 +151,7 @@ pub(crate) struct Identity {
 /// How far an identity has come. Only one that has joined may connect.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Stage {
+pub(crate) enum JoinStage {
     /// Its user or its membership may be missing.
     Joining,
     #[default]
@@ -182,7 +182,7 @@ impl Identity {
 /// All records of one state. Tokens are found by id, identities by their key's fingerprint, and unheard machines by
 /// name.
 #[derive(Clone, Default, PartialEq)]
-pub(crate) struct Records {
+pub(crate) struct JoinRecords {
     pub authorities: Authorities,
     pub tokens: BTreeMap<String, TokenRecord>,
     pub identities: BTreeMap<String, Identity>,
@@ -240,7 +240,7 @@ pub(super) fn valid_identity(state: &State, key: &str) -> Result<Identity, Statu
             "the cluster does not know this host or login, which may have been removed; use a new token",
         )
     })?;
-    if identity.stage != Stage::Joined {
+    if identity.stage != JoinStage::Joined {
         return Err(removed());
     }
     if identity.kind == Kind::User
@@ -255,12 +255,13 @@ pub(super) fn valid_identity(state: &State, key: &str) -> Result<Identity, Statu
 
 /// Returns the members' names and addresses, and the ids of the permanent identities and the reusable tokens.
 pub fn permanent_records(state: &State) -> (Vec<(String, Address)>, Vec<String>) {
-    let Records {
+    let JoinRecords {
         mut tokens,
         mut identities,
         ..
-    } = Records::of(state);
-    identities.retain(|_, identity| identity.stage == Stage::Joined && identity.forget_after_secs.is_none());
+    } = JoinRecords::of(state);
+    identities
+        .retain(|_, identity| identity.stage == JoinStage::Joined && identity.forget_after_secs.is_none());
     tokens.retain(|_, token| token.max_uses.is_none());
 
     let ids = identities.keys().chain(tokens.keys()).cloned().collect();
@@ -271,9 +272,9 @@ pub fn permanent_records(state: &State) -> (Vec<(String, Address)>, Vec<String>)
     (members, ids)
 }
 
-impl Records {
-    pub fn of(state: &State) -> Records {
-        Records {
+impl JoinRecords {
+    pub fn of(state: &State) -> JoinRecords {
+        JoinRecords {
             authorities: authorities(state).unwrap_or_default(),
             tokens: read_all(state, "token/"),
             identities: read_all(state, "key/"),
@@ -285,7 +286,7 @@ impl Records {
     pub fn nodes(&self) -> impl Iterator<Item = (&String, &Identity)> {
         self.identities
             .iter()
-            .filter(|(_, identity)| identity.kind != Kind::User && identity.stage != Stage::Removed)
+            .filter(|(_, identity)| identity.kind != Kind::User && identity.stage != JoinStage::Removed)
     }
 
     /// Returns the members that keep a rotation of the CA from ending.
@@ -303,7 +304,7 @@ impl Records {
     }
 
     /// Returns the transaction that turns the records of `state` into `new`, unless somebody else was faster.
-    fn change_to(&self, new: &Records, state: &State) -> Txn {
+    fn change_to(&self, new: &JoinRecords, state: &State) -> Txn {
         let mut changes = differences("token/", &self.tokens, &new.tokens);
         changes.extend(differences("key/", &self.identities, &new.identities));
         changes.extend(differences("unheard/", &self.unheard, &new.unheard));
@@ -364,20 +365,20 @@ fn differences<T: PartialEq + Serialize>(
 
 impl Join {
     /// Returns the current records, and the state that has them.
-    pub(super) async fn records(&self) -> Result<(Records, std::sync::Arc<State>), Status> {
+    pub(super) async fn records(&self) -> Result<(JoinRecords, std::sync::Arc<State>), Status> {
         self.node()?;
         self.ctx.linearizable().await?;
         let state = self.ctx.member.state();
         self.ctx
             .short_work
-            .run(move || (Records::of(&state), state))
+            .run(move || (JoinRecords::of(&state), state))
             .await
     }
 
     /// Changes the records atomically. `change` may run several times.
     pub(super) async fn update<T>(
         &self,
-        change: impl Fn(&mut Records) -> Result<T, Status>,
+        change: impl Fn(&mut JoinRecords) -> Result<T, Status>,
     ) -> Result<T, Status> {
         let _turn = self.updating.lock().await;
         for attempt in 0..MAX_ATTEMPTS {
@@ -422,7 +423,7 @@ impl Join {
     /// Commits several steps at once, and sends each caller its result.
     async fn commit_batch(&self, batch: Vec<QueuedJoin>) {
         // Each step works on a copy, so that one that fails leaves nothing behind.
-        let apply = |records: &mut Records, join: &QueuedJoin| {
+        let apply = |records: &mut JoinRecords, join: &QueuedJoin| {
             let mut changed = records.clone();
             let identity = (join.step)(&mut changed)?;
             *records = changed;

@@ -13,7 +13,7 @@ use cfgstore_store::{AuthCommand, Caller, ROOT, State};
 use tonic::{Code, Status};
 
 use super::enrollment::{make_room, unknown_token};
-use super::records::{self, Identity, Records, TokenRecord};
+use super::records::{self, Identity, JoinRecords, TokenRecord};
 use super::tokens::ALL_KEYS_ROLE;
 use super::{Join, status_of};
 use crate::errors::{self, refusal};
@@ -132,7 +132,7 @@ fn refuse_if_lacking(missing_options: &[String]) -> Result<(), Status> {
 }
 
 /// Takes one use of the new token, unless an earlier attempt has, and marks the identity as changing.
-fn begin_change(records: &mut Records, key: &str, new: &Identity) -> Result<(), Status> {
+fn begin_change(records: &mut JoinRecords, key: &str, new: &Identity) -> Result<(), Status> {
     // The record is taken out for the moment, so that it is no rival for its own name and address.
     let mut old = records.identities.remove(key).ok_or_else(records::removed)?;
     let token = records.tokens.get_mut(&new.token).ok_or_else(unknown_token)?;

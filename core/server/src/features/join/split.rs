@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use super::Join;
-use super::records::{Records, key_of};
+use super::records::{JoinRecords, key_of};
 use super::tokens::DAY_SECS;
 use crate::context::split::{SUCCESSOR_KEY, Successor};
 
@@ -89,7 +89,12 @@ impl Join {
     async fn find_successor(&self) -> Option<Successor> {
         let state = self.ctx.member.state();
         let ancestors = &state.ancestors().to_vec();
-        let records = self.ctx.short_work.run(move || Records::of(&state)).await.ok()?;
+        let records = self
+            .ctx
+            .short_work
+            .run(move || JoinRecords::of(&state))
+            .await
+            .ok()?;
 
         // Only members that have started are called, because a machine that is joining still runs its previous store.
         let started = &self.members();

@@ -16,7 +16,7 @@ use cfgstore_store::{AuthCommand, Caller, Permission, PermissionKind, ROOT, Stat
 use tonic::{Code, Response, Status};
 
 use super::Join;
-use super::records::{Records, TokenRecord};
+use super::records::{JoinRecords, TokenRecord};
 use crate::features::{secrets, sign_on};
 use crate::grpc::{Reply, Request};
 use crate::secrets::grants::Grant;
@@ -115,7 +115,7 @@ fn roles_for_login(state: &State, name: &str, asked: BTreeSet<String>) -> Result
 }
 
 /// Makes room for a new token. The tokens that a person has created for themselves count apart from all others.
-fn make_room_for_token(records: &mut Records, new: &TokenRecord) -> Result<(), Status> {
+fn make_room_for_token(records: &mut JoinRecords, new: &TokenRecord) -> Result<(), Status> {
     let is_personal = new.signed_in_at.is_some();
     let shares_limit = |other: &TokenRecord| {
         if is_personal {
@@ -264,7 +264,7 @@ impl Join {
             .or(caller.address)
             .unwrap_or_default();
 
-        let add = |records: &mut Records| {
+        let add = |records: &mut JoinRecords| {
             if !record.outlives_rotation() && (records.authorities.is_rotating || may_be_forged) {
                 return Err(Status::failed_precondition(
                     "this kind of token must wait until the rotation of the CA has finished; `cfgctl cluster status` \
@@ -312,7 +312,7 @@ impl Join {
     pub async fn extend_token(&self, request: Request<pb::ExtendTokenRequest>) -> Reply<pb::TokenInfo> {
         self.ctx.read_as_root(&request.caller()).await?;
         let pb::ExtendTokenRequest { id, ttl_secs } = request.get_ref();
-        let extend = |records: &mut Records| {
+        let extend = |records: &mut JoinRecords| {
             let token = records.tokens.get_mut(id).ok_or_else(no_such_token)?;
             if !(1..=MAX_TTL_SECS).contains(ttl_secs) {
                 return Err(Status::invalid_argument("--ttl must be between 1s and 3650d"));

@@ -14,7 +14,7 @@ use cfgstore_join::{Node, Unheard, check_name, now};
 use cfgstore_store::{KeyRange, State};
 
 use super::Join;
-use super::records::{Identity, Records, Stage};
+use super::records::{Identity, JoinRecords, JoinStage};
 use super::tokens::DAY_SECS;
 use crate::features::hosts::may_read_any;
 use crate::features::status::processes::Processes;
@@ -34,7 +34,7 @@ fn record_of(identity: &Identity, state: &State) -> Option<Unheard> {
         .environments()
         .filter(|name| could_serve(identity, name, state));
     let names = Vec::from_iter(served.map(Name::to_string));
-    if names.is_empty() || identity.stage != Stage::Joined {
+    if names.is_empty() || identity.stage != JoinStage::Joined {
         return None;
     }
 
@@ -67,10 +67,10 @@ fn could_serve(identity: &Identity, environment: &Name, state: &State) -> bool {
 
 /// Returns the members and hosts for which a restored cluster would wait, by their names.
 pub fn known_machines(state: &State) -> BTreeMap<String, Unheard> {
-    Records::of(state).machines(state)
+    JoinRecords::of(state).machines(state)
 }
 
-impl Records {
+impl JoinRecords {
     /// Returns the machines that are unheard already, and every node that could serve an environment.
     fn machines(&self, state: &State) -> BTreeMap<String, Unheard> {
         let mut machines = self.unheard.clone();
@@ -109,7 +109,7 @@ impl Records {
 
 impl Join {
     /// Deletes the records of the machines that have reported, or whose time is over.
-    pub(super) fn forget_heard(&self, records: &mut Records) {
+    pub(super) fn forget_heard(&self, records: &mut JoinRecords) {
         let entries = self.hosts.entries(Instant::now());
         let processes = Processes::new(&self.ctx, &entries);
 

@@ -14,7 +14,7 @@ use cfgstore_common::printable;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::comparison::compare;
-use cfgstore_releases::judge::{Counts, Facts, Silent, Tally, Verdict, evidence, judge};
+use cfgstore_releases::judge::{Counts, Observations, SilentHost, Tally, Verdict, evidence, judge};
 use cfgstore_releases::subjects::{MAX_LISTED, Marks, Subject};
 use cfgstore_releases::{Group, Host, Running, Share, Target, cutoff, release_key};
 use cfgstore_store::KeyRange;
@@ -22,8 +22,8 @@ use pb::release_progress::Verdict as WireVerdict;
 
 use super::plan::ReleasePlan;
 use super::wording;
-use crate::features::change_sets::view::View;
-use crate::features::hosts::{Entry, Hosts, caller_of};
+use crate::features::change_sets::view::ChangeSetView;
+use crate::features::hosts::{Hosts, ReceivedReport, caller_of};
 use crate::host::releases::counts_to_wire;
 
 /// A host that has been silent for longer is not alive.
@@ -66,11 +66,11 @@ struct SubjectCounts {
 /// The hosts that take part in a release.
 pub struct Fleet {
     /// The last report of each host. Clones of a machine can have one identity.
-    hosts: Vec<Arc<Entry>>,
+    hosts: Vec<Arc<ReceivedReport>>,
     /// The last report of each [run](run_of) of a host, because a container that starts again counts from zero.
-    runs: Vec<Arc<Entry>>,
+    runs: Vec<Arc<ReceivedReport>>,
     /// The last reports of the processes that a restart within one run has replaced.
-    replaced: Vec<Arc<Entry>>,
+    replaced: Vec<Arc<ReceivedReport>>,
     /// The running step, as the hosts read it.
     step: Option<Running>,
     /// Whether this member has listened for long enough to know every host.
@@ -96,7 +96,7 @@ impl Fleet {
 
     /// Collects the reports for the release of a change set. A host could falsify its counts, so a report only counts
     /// if its user may read a key of the release.
-    pub fn of(hosts: &Hosts, view: &View<'_>, cluster_id: u64) -> Fleet {
+    pub fn of(hosts: &Hosts, view: &ChangeSetView<'_>, cluster_id: u64) -> Fleet {
         let now = Instant::now();
         let may_read = |user: &Option<String>| {
             let caller = caller_of(user.clone());
@@ -131,17 +131,17 @@ impl Fleet {
     }
 
     /// Returns the hosts that have reported `within` this time, and have not stopped.
-    fn alive(&self, within: Duration) -> impl Iterator<Item = &Entry> {
+    fn alive(&self, within: Duration) -> impl Iterator<Item = &ReceivedReport> {
         let entries = self.hosts.iter().map(Arc::as_ref);
         entries.filter(move |entry| self.is_alive(entry, within))
     }
 
-    fn is_alive(&self, entry: &Entry, within: Duration) -> bool {
+    fn is_alive(&self, entry: &ReceivedReport, within: Duration) -> bool {
         !entry.report.stopped && self.now - entry.received <= within
     }
 
     /// Returns whether the running step gives the candidates to any request of a host.
-    fn has_candidates(&self, entry: &Entry) -> bool {
+    fn has_candidates(&self, entry: &ReceivedReport) -> bool {
         let host = Host {
             identity: entry.report.identity,
             labels: entry.report.labels.clone(),
@@ -236,7 +236,7 @@ impl Fleet {
     }
 
     /// Writes the counts of the running step into `release`, and returns what the judge needs.
-    pub fn observe(&self, id: i64, release: &mut pb::ReleaseProgress, plan: &ReleasePlan) -> Facts {
+    pub fn observe(&self, id: i64, release: &mut pb::ReleaseProgress, plan: &ReleasePlan) -> Observations {
         let step = release.steps.len();
         let requests = self.sum(id, step, |counts| tally(counts.stable, counts.canary));
         let subjects = self.subjects(id, step);
@@ -250,7 +250,7 @@ impl Fleet {
         }
 
         let tallies = release.steps.iter().map(|step| tally(step.stable, step.canary));
-        let mut facts = Facts {
+        let mut facts = Observations {
             id,
             is_held: plan.is_manual || release.paused,
             steps: plan.steps.iter().cloned().zip(tallies).collect(),
@@ -261,7 +261,7 @@ impl Fleet {
             users: subjects.listed.users(),
             has_late_subjects: subjects.has_late_subjects,
             is_last_comparison: plan.steps.iter().skip(step).all(|later| later.lot().is_none()),
-            ..Facts::default()
+            ..Observations::default()
         };
 
         self.compare_responses(step, &mut facts);
@@ -277,7 +277,7 @@ impl Fleet {
     }
 
     /// Adds the hosts' responses to `facts`, and how those of the two groups differ.
-    fn compare_responses(&self, step: usize, facts: &mut Facts) {
+    fn compare_responses(&self, step: usize, facts: &mut Observations) {
         // A restarted host reports some responses again, so those of its earlier process are left out.
         let id = facts.id;
         let reports = self
@@ -299,10 +299,10 @@ impl Fleet {
     }
 
     /// Returns the hosts that take part in the running step, but are no longer alive.
-    fn silent_hosts(&self, facts: &Facts) -> Vec<Silent> {
+    fn silent_hosts(&self, facts: &Observations) -> Vec<SilentHost> {
         self.awaited(facts)
             .filter(|entry| !self.is_alive(entry, ALIVE))
-            .map(|entry| Silent {
+            .map(|entry| SilentHost {
                 name: printable(&entry.report.name).into_owned(),
                 silence: (self.now - entry.received).min(self.listened),
                 has_candidates: self.has_candidates(entry),
@@ -312,7 +312,7 @@ impl Fleet {
 
     /// Returns the hosts that take part in the running step. One that was alive when the step began may have fallen
     /// silent because of it.
-    fn awaited(&self, facts: &Facts) -> impl Iterator<Item = &Entry> {
+    fn awaited(&self, facts: &Observations) -> impl Iterator<Item = &ReceivedReport> {
         let id = facts.id;
         let step = facts.steps.len();
         self.alive(facts.elapsed + ALIVE)
@@ -320,8 +320,8 @@ impl Fleet {
     }
 
     /// Names a live host that takes part in the running step, and whose last report is older than `max_age`.
-    pub fn missing(&self, facts: &Facts, max_age: Duration) -> Option<String> {
-        let is_late = |entry: &&Entry| self.is_alive(entry, ALIVE) && !self.is_alive(entry, max_age);
+    pub fn missing(&self, facts: &Observations, max_age: Duration) -> Option<String> {
+        let is_late = |entry: &&ReceivedReport| self.is_alive(entry, ALIVE) && !self.is_alive(entry, max_age);
         if let Some(entry) = self.awaited(facts).find(is_late) {
             return Some(format!("host {}", printable(&entry.report.name)));
         }
@@ -348,7 +348,12 @@ impl Fleet {
     }
 
     /// Writes the judge's verdict into `release`, and returns it.
-    pub fn judge(&self, release: &mut pb::ReleaseProgress, facts: &Facts, plan: &ReleasePlan) -> Verdict {
+    pub fn judge(
+        &self,
+        release: &mut pb::ReleaseProgress,
+        facts: &Observations,
+        plan: &ReleasePlan,
+    ) -> Verdict {
         let (verdict, reason) = judge(facts, &plan.limits);
         release.reason = reason;
         if let Some((target, _)) = facts.steps.last()
@@ -375,14 +380,14 @@ impl Fleet {
 }
 
 /// Tells the *runs* of a host apart. Each start of its container begins a new one.
-fn run_of(entry: &Entry) -> Reporter {
+fn run_of(entry: &ReceivedReport) -> Reporter {
     Reporter {
         identity: entry.report.identity,
         container: entry.report.container,
     }
 }
 
-fn host_of(entry: &Entry) -> Reporter {
+fn host_of(entry: &ReceivedReport) -> Reporter {
     Reporter {
         identity: entry.report.identity,
         container: 0,
@@ -392,10 +397,10 @@ fn host_of(entry: &Entry) -> Reporter {
 /// Returns the reports that precede a later start of their host, and the others. Processes with one identity that
 /// have run at the same time are clones, and so separate hosts.
 fn split_replaced(
-    entries: Vec<Arc<Entry>>,
+    entries: Vec<Arc<ReceivedReport>>,
     now: Instant,
-    reporter_of: fn(&Entry) -> Reporter,
-) -> (Vec<Arc<Entry>>, Vec<Arc<Entry>>) {
+    reporter_of: fn(&ReceivedReport) -> Reporter,
+) -> (Vec<Arc<ReceivedReport>>, Vec<Arc<ReceivedReport>>) {
     // Find the process of each reporter that has started last.
     let mut latest_starts = HashMap::new();
     for entry in &entries {
@@ -415,7 +420,7 @@ fn split_replaced(
 }
 
 /// Returns what a host has reported for one step of the release `id`.
-fn counts_of(entry: &Entry, id: i64, step: usize) -> Option<&pb::ReleaseCounts> {
+fn counts_of(entry: &ReceivedReport, id: i64, step: usize) -> Option<&pb::ReleaseCounts> {
     let mut all = entry.report.releases.iter();
     all.find(|counts| (counts.id, counts.step as usize) == (id, step))
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cfgstore_releases::Group;
-use cfgstore_releases::judge::{CEILING_PERIOD, Counts, Facts, Tally, Verdict};
+use cfgstore_releases::judge::{CEILING_PERIOD, Counts, Observations, Tally, Verdict};
 use cfgstore_replica::Mandate;
 use cfgstore_store::{Caller, State};
 use tonic::{Code, Status};
@@ -19,8 +19,8 @@ use super::fleet::Fleet;
 use super::plan::ReleasePlan;
 use super::steps::{ReleasePlanner, running};
 use crate::features::change_sets::steps::{because, check_schemas};
-use crate::features::change_sets::view::View;
-use crate::features::change_sets::{Plan, confidential};
+use crate::features::change_sets::view::ChangeSetView;
+use crate::features::change_sets::{PlannedStep, confidential};
 use crate::workers::Workers;
 
 /// The time between two looks while a release runs. It adds to the time until a withdrawal.
@@ -96,7 +96,7 @@ impl StepMemory {
     }
 
     /// Remembers the facts of this look, and adds those that only several looks can show.
-    fn complete(&mut self, facts: &mut Facts, fleet: &Fleet, plan: &ReleasePlan) {
+    fn complete(&mut self, facts: &mut Observations, fleet: &Fleet, plan: &ReleasePlan) {
         let canary_requests = facts.steps.last().map_or(0, |(_, sum)| sum.canary.requests);
         let is_canary_overdue = facts.overdue[Group::Canary as usize] > 0;
         facts.recent = self.add(facts.steps.len(), facts.counted(), fleet.now);
@@ -185,9 +185,9 @@ fn decide(
     state: &State,
     id: i64,
     memory: &mut StepMemory,
-) -> Result<Option<Plan>, Status> {
+) -> Result<Option<PlannedStep>, Status> {
     let caller = caller();
-    let view = View::find(state, &caller, id)?;
+    let view = ChangeSetView::find(state, &caller, id)?;
     let fleet = Fleet::of(&releases.hosts, &view, releases.ctx.cluster_id());
     let planner = ReleasePlanner {
         view: &view,
@@ -233,7 +233,7 @@ fn advance_or_withdraw(
     planner: &ReleasePlanner<'_>,
     is_last_step: bool,
     reason: &str,
-) -> Result<Plan, Status> {
+) -> Result<PlannedStep, Status> {
     let advance = || {
         if is_last_step {
             check_schemas(&releases.ctx, planner.view)?;
@@ -251,7 +251,7 @@ fn advance_or_withdraw(
 }
 
 /// Proposes a decision, and logs and counts it if it has taken effect.
-async fn enact(releases: &Releases, mandate: Mandate, plan: Plan) -> Result<(), Status> {
+async fn enact(releases: &Releases, mandate: Mandate, plan: PlannedStep) -> Result<(), Status> {
     plan.check_quota(&releases.ctx).await?;
     let release = plan.set.id;
     if let Some(step) = plan.enact(&releases.ctx, mandate, caller()).await? {

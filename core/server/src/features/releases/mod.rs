@@ -21,8 +21,8 @@ use cfgstore_store::{AlarmKind, Caller, State};
 use pb::change_set_step::Kind;
 use tonic::{Response, Status};
 
-use super::change_sets::view::View;
-use super::change_sets::{self, ChangeSets, Plan, records};
+use super::change_sets::view::ChangeSetView;
+use super::change_sets::{self, ChangeSets, PlannedStep, records};
 use super::hosts::Hosts;
 use crate::context::Context;
 use crate::grpc::Request;
@@ -163,7 +163,7 @@ impl Releases {
         self: &Arc<Self>,
         id: i64,
         plan: &Option<pb::ReleasePlan>,
-    ) -> Result<impl Fn(&State, &Caller) -> Result<Plan, Status> + use<>, Status> {
+    ) -> Result<impl Fn(&State, &Caller) -> Result<PlannedStep, Status> + use<>, Status> {
         let plan = ReleasePlan::read(plan)?;
         let this = self.clone();
         Ok(self.with_planner(id, move |planner| {
@@ -182,7 +182,7 @@ impl Releases {
         request: &Request<T>,
         id: i64,
         name: &str,
-        plan: impl Fn(&ReleasePlanner<'_>) -> Result<Plan, Status> + Send + Sync + 'static,
+        plan: impl Fn(&ReleasePlanner<'_>) -> Result<PlannedStep, Status> + Send + Sync + 'static,
     ) -> Reply {
         request.describe(|_| format!("release {id}, {name}"));
         let caller = request.caller();
@@ -192,14 +192,14 @@ impl Releases {
 
     /// Turns `plan` into the kind of function that [`ChangeSets::run`] takes, which finds the release `id` in a state.
     /// `plan` must check that the caller may take the step.
-    fn with_planner<F: Fn(&ReleasePlanner<'_>) -> Result<Plan, Status>>(
+    fn with_planner<F: Fn(&ReleasePlanner<'_>) -> Result<PlannedStep, Status>>(
         self: &Arc<Self>,
         id: i64,
         plan: F,
-    ) -> impl Fn(&State, &Caller) -> Result<Plan, Status> + use<F> {
+    ) -> impl Fn(&State, &Caller) -> Result<PlannedStep, Status> + use<F> {
         let this = self.clone();
         move |state: &State, caller: &Caller| {
-            let view = View::find(state, caller, id)?;
+            let view = ChangeSetView::find(state, caller, id)?;
             plan(&ReleasePlanner {
                 fleet: &Fleet::of(&this.hosts, &view, this.ctx.cluster_id()),
                 view: &view,
@@ -233,7 +233,7 @@ impl Releases {
     /// Returns a change set with the live counts of its release. The caller must be on a worker.
     fn describe(&self, caller: &Caller, id: i64) -> Reply {
         let state = self.ctx.member.state();
-        let view = View::find(&state, caller, id)?;
+        let view = ChangeSetView::find(&state, caller, id)?;
         let fleet = Fleet::of(&self.hosts, &view, self.ctx.cluster_id());
         let mut set = view.into_message();
         set.differences.clear();
@@ -257,7 +257,7 @@ impl Releases {
 
     /// Fails if the final publication would not fit into the log. It names each key three times, so it is larger than
     /// the start.
-    fn check_size(&self, view: &View<'_>) -> Result<(), Status> {
+    fn check_size(&self, view: &ChangeSetView<'_>) -> Result<(), Status> {
         let size = |difference: &pb::Difference| {
             3 * difference.key.len()
                 + difference.proposed.as_ref().map_or(0, |value| value.len())

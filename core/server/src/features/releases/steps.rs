@@ -23,8 +23,8 @@ use super::fleet::Fleet;
 use super::plan::ReleasePlan;
 use crate::context::PUT_COST_BYTES;
 use crate::errors;
-use crate::features::change_sets::view::View;
-use crate::features::change_sets::{Plan, confidential, period, records, steps};
+use crate::features::change_sets::view::ChangeSetView;
+use crate::features::change_sets::{PlannedStep, confidential, period, records, steps};
 
 /// A release with this many recorded steps can no longer be paused, which bounds its record. It can still advance and
 /// end.
@@ -45,14 +45,14 @@ pub fn running(state: &Store) -> Vec<i64> {
 
 /// Plans the next step in the release of one change set.
 pub struct ReleasePlanner<'a> {
-    pub view: &'a View<'a>,
+    pub view: &'a ChangeSetView<'a>,
     pub fleet: &'a Fleet,
     pub cluster_id: u64,
 }
 
 impl ReleasePlanner<'_> {
     /// Plans the start, which writes the candidates and begins the first step. Repeating it changes nothing.
-    pub fn start(&self, plan: &ReleasePlan) -> Result<Plan, Status> {
+    pub fn start(&self, plan: &ReleasePlan) -> Result<PlannedStep, Status> {
         let view = self.view;
         let is_same_plan = |release: &pb::ReleaseProgress| release.plan == Some(plan.to_wire());
         if view.set.state() == State::Releasing && view.set.release.as_ref().is_some_and(is_same_plan) {
@@ -148,7 +148,7 @@ impl ReleasePlanner<'_> {
 
     /// Plans the end of the step `step`, or of the running one for 0. The next step follows, or after the last one the
     /// publication. `reason` is that of the judge, and is empty if a person advances the release.
-    pub fn advance(&self, step: u32, reason: &str) -> Result<Plan, Status> {
+    pub fn advance(&self, step: u32, reason: &str) -> Result<PlannedStep, Status> {
         let view = self.view;
         let begun = self.begun();
         let has_step_ended = view.set.state() == State::Releasing && (1..begun).contains(&(step as usize));
@@ -182,7 +182,7 @@ impl ReleasePlanner<'_> {
     }
 
     /// Plans the publication, which deletes the release's keys and writes the values to the real ones.
-    fn publish(&self, mut release: pb::ReleaseProgress, reason: &str) -> Result<Plan, Status> {
+    fn publish(&self, mut release: pb::ReleaseProgress, reason: &str) -> Result<PlannedStep, Status> {
         let view = self.view;
         let compare = steps::bases(view, "nothing was published")?;
         let shown_reason = if reason.is_empty() {
@@ -200,7 +200,7 @@ impl ReleasePlanner<'_> {
     }
 
     /// Plans a pause or its end. The judge does not advance a paused release, but can still withdraw it.
-    pub fn pause(&self, is_paused: bool) -> Result<Plan, Status> {
+    pub fn pause(&self, is_paused: bool) -> Result<PlannedStep, Status> {
         let mut release = self.stored()?;
         if release.paused == is_paused {
             return Ok(self.unchanged());
@@ -217,7 +217,7 @@ impl ReleasePlanner<'_> {
     }
 
     /// Plans the withdrawal, which deletes the release's keys and leaves the real ones as they are.
-    pub fn withdraw(&self, reason: &str) -> Result<Plan, Status> {
+    pub fn withdraw(&self, reason: &str) -> Result<PlannedStep, Status> {
         steps::check_comment(reason)?;
         if self.view.set.state() == State::Withdrawn {
             return Ok(self.unchanged());
@@ -313,8 +313,8 @@ impl ReleasePlanner<'_> {
         keys.map(|key| records::write(Bytes::from(key), None))
     }
 
-    fn unchanged(&self) -> Plan {
-        Plan::unchanged(self.view.set.clone())
+    fn unchanged(&self) -> PlannedStep {
+        PlannedStep::unchanged(self.view.set.clone())
     }
 
     /// Returns the plan that records a step of the kind `kind` with the new state of `release`, together with other
@@ -326,7 +326,7 @@ impl ReleasePlanner<'_> {
         release: pb::ReleaseProgress,
         mut compare: Vec<Compare>,
         mut success: Vec<TxnOp>,
-    ) -> Plan {
+    ) -> PlannedStep {
         let mut set = self.view.set.clone();
         compare.push(records::unchanged(records::state_key(set.id), set.revision));
         set.release = Some(release);
@@ -346,7 +346,7 @@ impl ReleasePlanner<'_> {
             success,
             failure: Vec::new(),
         };
-        Plan {
+        PlannedStep {
             cost_bytes: PUT_COST_BYTES + set.encoded_len(),
             set,
             command: Some(Command::Release(Publication {

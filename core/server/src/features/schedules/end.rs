@@ -13,8 +13,8 @@ use tonic::Status;
 
 use crate::context::PUT_COST_BYTES;
 use crate::errors;
-use crate::features::change_sets::view::View;
-use crate::features::change_sets::{Plan, period, records, steps};
+use crate::features::change_sets::view::ChangeSetView;
+use crate::features::change_sets::{PlannedStep, period, records, steps};
 
 /// At most this many delays in a row are noted, in case a start or an end stays blocked for changing reasons.
 const MAX_REPORTED_DELAYS: usize = 10;
@@ -34,7 +34,7 @@ fn with_step(set: &pb::ChangeSet, step: pb::ChangeSetStep) -> pb::ChangeSet {
 }
 
 /// Plans the end as the leader, and replaces the view's differences with those that it writes.
-pub fn plan(view: &mut View<'_>) -> Result<Plan, Status> {
+pub fn plan(view: &mut ChangeSetView<'_>) -> Result<PlannedStep, Status> {
     let state = view.state;
     let (mut differences, note_on_kept) = period::undo(view);
     let revert = records::newest_first(state).find(|other| reverted_by(other) == Some(view.set.id));
@@ -63,7 +63,7 @@ pub fn plan(view: &mut View<'_>) -> Result<Plan, Status> {
     });
     txn.success.extend(steps::writes(&view.differences));
 
-    Ok(Plan {
+    Ok(PlannedStep {
         cost_bytes: PUT_COST_BYTES + set.encoded_len() + steps::cost_of_values(view),
         comment: Some(format!("end of {}", steps::history_comment(&set))),
         command: Some(publication(txn, view.consent())),
@@ -84,7 +84,7 @@ fn publication(txn: Txn, mut consent: Consent) -> Command {
 
 /// Checks the rules of protection in place of the store. The end is refused only by a rule that was set after the
 /// start, or by a running release that has frozen a key.
-fn check_rules(view: &View<'_>) -> Result<(), ProtectionError> {
+fn check_rules(view: &ChangeSetView<'_>) -> Result<(), ProtectionError> {
     let state = view.state;
     let consent = view.consent();
     let is_newer_than_start = |rule: &Protection| {
@@ -103,7 +103,7 @@ fn check_rules(view: &View<'_>) -> Result<(), ProtectionError> {
 }
 
 /// Records why the start or the end has to wait, unless that is known already.
-pub fn delay(state: &State, set: pb::ChangeSet, leader: &Caller, reason: &str) -> Plan {
+pub fn delay(state: &State, set: pb::ChangeSet, leader: &Caller, reason: &str) -> PlannedStep {
     let comment = if set.awaits_end {
         format!("The end is delayed, and follows as soon as possible. {reason}")
     } else {
@@ -118,16 +118,16 @@ pub fn delay(state: &State, set: pb::ChangeSet, leader: &Caller, reason: &str) -
     let has_too_many = recent_delays.clone().count() >= MAX_REPORTED_DELAYS;
     let is_known = recent_delays.next().is_some_and(|last| last.comment == comment);
     if has_too_many || is_known {
-        return Plan::unchanged(set);
+        return PlannedStep::unchanged(set);
     }
-    Plan::even_if_full(
+    PlannedStep::even_if_full(
         state,
         with_step(&set, steps::step(Kind::Missed, leader, &comment)),
     )
 }
 
 /// Plans the cancellation of an end, which makes a running temporary change permanent.
-pub fn cancel(view: &View<'_>, comment: &str) -> Result<Plan, Status> {
+pub fn cancel(view: &ChangeSetView<'_>, comment: &str) -> Result<PlannedStep, Status> {
     let id = view.set.id;
     view.check_writer()?;
     if view.needs_approval() && !view.access.is_root() {
@@ -148,5 +148,5 @@ pub fn cancel(view: &View<'_>, comment: &str) -> Result<Plan, Status> {
     );
     set.awaits_end = false;
     set.period.get_or_insert_default().end_unix_ms = 0;
-    Ok(Plan::even_if_full(view.state, set))
+    Ok(PlannedStep::even_if_full(view.state, set))
 }

@@ -23,8 +23,8 @@ use pb::change_set_step::Kind;
 use prost::Message;
 use tonic::Status;
 
-use super::change_sets::view::View;
-use super::change_sets::{ChangeSets, Plan, records, steps};
+use super::change_sets::view::ChangeSetView;
+use super::change_sets::{ChangeSets, PlannedStep, records, steps};
 use super::releases::Releases;
 use crate::context::{Context, PUT_COST_BYTES};
 use crate::grpc::{Reply, Request};
@@ -71,8 +71,9 @@ impl Schedules {
         let schedule = schedule.unwrap_or_default();
 
         let this = self.clone();
-        let plan =
-            move |state: &State, caller: &Caller| this.set_time(&View::find(state, caller, id)?, &schedule);
+        let plan = move |state: &State, caller: &Caller| {
+            this.set_time(&ChangeSetView::find(state, caller, id)?, &schedule)
+        };
         let stored = self.change_sets.run(&caller, plan).await?;
         Ok(self.change_sets.confirm(caller, stored).await)
     }
@@ -88,7 +89,7 @@ impl Schedules {
 
         let ctx = self.ctx.clone();
         let plan = move |state: &State, caller: &Caller| {
-            let mut view = View::find(state, caller, asked.id)?;
+            let mut view = ChangeSetView::find(state, caller, asked.id)?;
             let plan = period::plan(&mut view, asked, ctx.config.max_request_bytes, ctx.cluster_id())?;
             steps::check_schemas(&ctx, &view)?;
             Ok(plan)
@@ -107,7 +108,7 @@ impl Schedules {
         request.describe(|_| format!("change set {id}, step unscheduled"));
 
         let plan = move |state: &State, caller: &Caller| {
-            let view = View::find(state, caller, id)?;
+            let view = ChangeSetView::find(state, caller, id)?;
             view.check_stopper()?;
             steps::check_comment(&comment)?;
             if end {
@@ -128,7 +129,11 @@ impl Schedules {
 
 impl Schedules {
     /// Plans the step that `schedule` stands for as if its time had come, with all checks. This must run on a worker.
-    fn plan_scheduled_step(&self, view: &View<'_>, schedule: &pb::Schedule) -> Result<Plan, Status> {
+    fn plan_scheduled_step(
+        &self,
+        view: &ChangeSetView<'_>,
+        schedule: &pb::Schedule,
+    ) -> Result<PlannedStep, Status> {
         steps::check_open(&view.set)?;
         if schedule.release.is_some() {
             let plan_start = self.releases.start_planner(view.set.id, &schedule.release)?;
@@ -142,7 +147,7 @@ impl Schedules {
     }
 
     /// Fails if the command of a plan does not fit into the log.
-    fn check_size(&self, view: &View<'_>, plan: &Plan) -> Result<(), Status> {
+    fn check_size(&self, view: &ChangeSetView<'_>, plan: &PlannedStep) -> Result<(), Status> {
         let mut encoded = Vec::new();
         if let Some(command) = &plan.command {
             encode_command(view.caller, command, &mut encoded);
@@ -156,7 +161,7 @@ impl Schedules {
     }
 
     /// Plans the step that stores a schedule. It fails unless the scheduled step could be taken now.
-    fn set_time(&self, view: &View<'_>, schedule: &pb::Schedule) -> Result<Plan, Status> {
+    fn set_time(&self, view: &ChangeSetView<'_>, schedule: &pb::Schedule) -> Result<PlannedStep, Status> {
         check_caller(view)?;
         steps::check_open(&view.set)?;
         steps::check_no_period(&view.set, "this schedule")?;
@@ -180,11 +185,11 @@ impl Schedules {
 
 /// Returns the plan that stores a schedule with the caller as its scheduler. Repeating it changes nothing.
 fn store_schedule(
-    view: &View<'_>,
+    view: &ChangeSetView<'_>,
     schedule: pb::Schedule,
     comment: &str,
     cluster_id: u64,
-) -> Result<Plan, Status> {
+) -> Result<PlannedStep, Status> {
     let scheduler = scheduler_of(view.caller, view.state, cluster_id);
     let mut set = view.set.clone();
 
@@ -195,7 +200,7 @@ fn store_schedule(
     };
     let is_same_scheduler = set.scheduler.as_ref().map(without_address) == Some(without_address(&scheduler));
     if set.schedule.as_ref() == Some(&schedule) && is_same_scheduler {
-        return Ok(Plan::unchanged(set));
+        return Ok(PlannedStep::unchanged(set));
     }
     let times = set.steps.iter().filter(|step| step.kind() == Kind::Scheduled);
     if times.count() >= MAX_TIMES {
@@ -211,7 +216,7 @@ fn store_schedule(
         .is_some_and(|plan| plan.compare_responses);
     set.schedule = Some(schedule);
     set.scheduler = Some(scheduler);
-    Ok(Plan {
+    Ok(PlannedStep {
         cost_bytes: PUT_COST_BYTES + set.encoded_len(),
         command: Some(Command::Publish(Publication {
             txn: records::rewrite(set.clone()),
@@ -220,13 +225,13 @@ fn store_schedule(
             sets_period: set.period.is_some(),
             ..Publication::default()
         })),
-        ..Plan::unchanged(set)
+        ..PlannedStep::unchanged(set)
     })
 }
 
 /// Refuses a local process that has its rights from an access rule of its host. The leader could not tell later whether
 /// the host still has that rule.
-fn check_caller(view: &View<'_>) -> Result<(), Status> {
+fn check_caller(view: &ChangeSetView<'_>) -> Result<(), Status> {
     if view.caller.roles.is_some() {
         return Err(Status::permission_denied(
             "cfgstore: scheduling needs a user with all its roles, not a local access rule; log in as a user",
@@ -261,13 +266,13 @@ fn checked_schedule(mut schedule: pb::Schedule) -> Result<pb::Schedule, Status> 
 }
 
 /// Returns the plan that removes the time of a change set, and records `step`. It also works in a full store.
-fn remove_time(state: &State, mut set: pb::ChangeSet, step: pb::ChangeSetStep) -> Plan {
+fn remove_time(state: &State, mut set: pb::ChangeSet, step: pb::ChangeSetStep) -> PlannedStep {
     if set.schedule.take().is_none() {
-        return Plan::unchanged(set);
+        return PlannedStep::unchanged(set);
     }
     set.scheduler = None;
     set.steps.push(step);
-    Plan::even_if_full(state, set)
+    PlannedStep::even_if_full(state, set)
 }
 
 /// Returns a caller as the record of a change set keeps it.

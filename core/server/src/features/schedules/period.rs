@@ -13,17 +13,17 @@ use tonic::Status;
 
 use super::{DAY_MS, MAX_DAYS_AHEAD, check_caller, checked_schedule, store_schedule};
 use crate::features::change_sets::forecast::{Forecast, left_by};
-use crate::features::change_sets::view::View;
-use crate::features::change_sets::{Plan, period, records, steps};
+use crate::features::change_sets::view::ChangeSetView;
+use crate::features::change_sets::{PlannedStep, period, records, steps};
 
 /// Plans the step that sets a period. It makes the checks of the publication, except those of the approvals and the
 /// schemas. Afterwards, the view has the period and the merged differences.
 pub fn plan(
-    view: &mut View<'_>,
+    view: &mut ChangeSetView<'_>,
     request: pb::SetPeriodRequest,
     max_bytes: usize,
     cluster_id: u64,
-) -> Result<Plan, Status> {
+) -> Result<PlannedStep, Status> {
     check_may_set_period(view)?;
     let new_period = request.period.unwrap_or_default();
     let schedule = schedule_of(new_period, request.grace_ms)?;
@@ -84,7 +84,7 @@ pub fn plan(
     Ok(plan)
 }
 
-fn check_may_set_period(view: &View<'_>) -> Result<(), Status> {
+fn check_may_set_period(view: &ChangeSetView<'_>) -> Result<(), Status> {
     check_caller(view)?;
     view.check_writer()?;
     steps::check_open(&view.set)?;
@@ -117,7 +117,7 @@ fn void_approvals(set: &mut pb::ChangeSet) -> bool {
 
 /// Restates a proposal against the values that its keys had without the temporary changes that were running then.
 /// Returns the new value of its entries key, if that differs.
-fn restate_without_temporary_changes(view: &mut View<'_>) -> Option<Bytes> {
+fn restate_without_temporary_changes(view: &mut ChangeSetView<'_>) -> Option<Bytes> {
     let forecast = Forecast::of(view.state);
     let proposed = view.differences.clone();
     let entries = view.state.get(&records::entries_key(view.set.id))?;

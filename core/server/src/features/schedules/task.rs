@@ -17,8 +17,8 @@ use tonic::{Code, Status};
 
 use super::{Schedules, caller_of, end, remove_time};
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
-use crate::features::change_sets::view::View;
-use crate::features::change_sets::{Plan, records, steps, turn};
+use crate::features::change_sets::view::ChangeSetView;
+use crate::features::change_sets::{PlannedStep, records, steps, turn};
 use crate::workers::Workers;
 
 /// The time between two looks at the clock. A step can be this much later than scheduled.
@@ -61,7 +61,7 @@ enum Progress {
 
 /// The leader's decision about a start whose time has come.
 struct StartDecision {
-    planned: Result<Plan, Obstacle>,
+    planned: Result<PlannedStep, Obstacle>,
     /// Whether the start keeps its time if it meets an obstacle.
     may_wait: bool,
 }
@@ -207,7 +207,7 @@ async fn attempt(
     ctx: &Context,
     mandate: Mandate,
     caller: Caller,
-    planned: Result<Plan, Obstacle>,
+    planned: Result<PlannedStep, Obstacle>,
 ) -> Result<Attempt, Status> {
     let plan = match planned {
         Ok(plan) => plan,
@@ -316,7 +316,7 @@ async fn start_or_report(
 
 /// Plans a start that is due, with all its checks. This must run on a worker.
 fn decide_start(schedules: &Schedules, state: &State, scheduler: &Caller, id: i64) -> StartDecision {
-    let Ok(view) = View::find(state, scheduler, id) else {
+    let Ok(view) = ChangeSetView::find(state, scheduler, id) else {
         return StartDecision::give_up(match scheduler.user {
             Some(_) => Obstacle::SchedulerLostAccess,
             None => Obstacle::SchedulerWithoutUser,
@@ -336,7 +336,7 @@ fn decide_start(schedules: &Schedules, state: &State, scheduler: &Caller, id: i6
 }
 
 /// Returns whether a refused start keeps its time, because an approval or the end of a release can still let it pass.
-pub(super) fn may_wait(view: &View<'_>) -> bool {
+pub(super) fn may_wait(view: &ChangeSetView<'_>) -> bool {
     if view.check_writer().is_err() {
         return false;
     }
@@ -380,9 +380,9 @@ async fn take_end(
 }
 
 /// Plans an end with the leader's own rights, and with all its checks. This must run on a worker.
-fn plan_end(schedules: &Schedules, state: &State, id: i64) -> Result<Plan, Obstacle> {
+fn plan_end(schedules: &Schedules, state: &State, id: i64) -> Result<PlannedStep, Obstacle> {
     let caller = leader();
-    let mut view = View::find(state, &caller, id).map_err(Obstacle::Refused)?;
+    let mut view = ChangeSetView::find(state, &caller, id).map_err(Obstacle::Refused)?;
     let plan = end::plan(&mut view).map_err(Obstacle::Refused)?;
     schedules.check_size(&view, &plan).map_err(Obstacle::Refused)?;
     steps::check_schemas(&schedules.ctx, &view).map_err(|_| Obstacle::EndViolatesSchema)?;

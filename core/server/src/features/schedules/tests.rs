@@ -5,7 +5,7 @@ use std::iter::successors;
 
 use bytes::Bytes;
 use cfgstore_flags::{Form, switch};
-use cfgstore_promotion::{Entry, Side, is_off, is_same};
+use cfgstore_promotion::{KeyWithValue, Side, is_off, is_same};
 use cfgstore_proto::cfgstore::v1::{self as pb, change_set_step::Kind, timeline_step::Outcome};
 use cfgstore_store::{AuthCommand, Caller, Command, Compact, KeyRange, Protection, Put, Record, Store, Txn};
 use rand::prelude::*;
@@ -13,8 +13,8 @@ use serde_json::json;
 use tonic::Status;
 
 use super::{end, period, remove_time, task};
-use crate::features::change_sets::view::View;
-use crate::features::change_sets::{Plan, amend, proposal, records, revert, steps, timeline};
+use crate::features::change_sets::view::ChangeSetView;
+use crate::features::change_sets::{PlannedStep, amend, proposal, records, revert, steps, timeline};
 use crate::features::history::edit::was_applied;
 use crate::features::releases::{fleet::Fleet, plan::ReleasePlan, steps::ReleasePlanner};
 
@@ -126,15 +126,15 @@ impl Shop {
         is_off(FLAG.as_bytes(), &self.get(FLAG))
     }
 
-    fn look<T>(&self, name: &str, id: i64, look: impl FnOnce(&mut View<'_>) -> T) -> T {
+    fn look<T>(&self, name: &str, id: i64, look: impl FnOnce(&mut ChangeSetView<'_>) -> T) -> T {
         let state = self.store.state();
         let caller = user(name);
-        let mut view = View::find(&state, &caller, id).unwrap();
+        let mut view = ChangeSetView::find(&state, &caller, id).unwrap();
         view.now_unix_ms = self.now;
         look(&mut view)
     }
 
-    fn apply(&mut self, plan: Plan) -> i64 {
+    fn apply(&mut self, plan: PlannedStep) -> i64 {
         if let Some(command) = plan.command {
             let applied = self.store.apply(0, &user("root"), &command).unwrap();
             assert!(was_applied(&applied).unwrap());
@@ -143,7 +143,11 @@ impl Shop {
         plan.set.id
     }
 
-    fn step(&mut self, id: i64, plan: impl FnOnce(&mut View<'_>) -> Result<Plan, Status>) -> Option<i64> {
+    fn step(
+        &mut self,
+        id: i64,
+        plan: impl FnOnce(&mut ChangeSetView<'_>) -> Result<PlannedStep, Status>,
+    ) -> Option<i64> {
         Some(self.apply(self.look("root", id, plan).ok()?))
     }
 
@@ -192,7 +196,7 @@ impl Shop {
             revealed: Default::default(),
             prefix: prefix.into(),
             keyring: None,
-            entries: vec![Entry {
+            entries: vec![KeyWithValue {
                 key: format!("{prefix}discount").into(),
                 value,
                 revision: 1,
@@ -202,7 +206,7 @@ impl Shop {
         let source = &side("/staging/", staging.to_string().into());
         let target = &side("/shop/", self.get(DISCOUNT)?);
 
-        let request = cfgstore_promotion::Request {
+        let request = cfgstore_promotion::ComparisonRequest {
             source,
             target,
             outer: &[],
@@ -211,7 +215,7 @@ impl Shop {
             secrets: false,
             budget: &|_| Ok(()),
         };
-        let plan = cfgstore_promotion::Plan::new(&request).unwrap();
+        let plan = cfgstore_promotion::Comparison::new(&request).unwrap();
         let promoted = plan.changed().next()?.merged(request.budget).unwrap()?;
         self.propose(vec![(DISCOUNT, promoted.into())])
     }
@@ -321,7 +325,7 @@ impl Shop {
     fn release(
         &mut self,
         id: i64,
-        plan: impl FnOnce(ReleasePlanner<'_>) -> Result<Plan, Status>,
+        plan: impl FnOnce(ReleasePlanner<'_>) -> Result<PlannedStep, Status>,
     ) -> Option<i64> {
         self.step(id, |view| {
             plan(ReleasePlanner {
@@ -559,7 +563,7 @@ fn a_start_that_an_older_version_approved_runs_unless_its_key_changes_after_the_
 
         for id in older_ids {
             shop.step(id, |view| {
-                Ok(Plan::even_if_full(
+                Ok(PlannedStep::even_if_full(
                     view.state,
                     pb::ChangeSet {
                         records_seen: false,

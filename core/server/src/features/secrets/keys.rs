@@ -17,7 +17,7 @@ use std::time::Duration;
 use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::master::{CHECKS_KEY, MasterKeys, lines};
-use cfgstore_join::{Folder, enroll, pb};
+use cfgstore_join::{IdentityFolder, enroll, pb};
 use cfgstore_replica::MemberInfo;
 use cfgstore_store::{
     Caller, CheckLimits, Command, Compare, CompareTarget, Outcome, Publication, Put, Record, State, Txn,
@@ -274,7 +274,7 @@ async fn fetch(ctx: &Context) -> Result<bool, Status> {
 async fn fetch_from(ctx: &Context, member: MemberInfo) -> Option<MasterKeys> {
     let endpoint = member.client_urls.first()?.strip_prefix("https://")?;
     cfgstore_join::dial(endpoint).await.ok()?;
-    let client = enroll::client(endpoint, Folder::of_host(&ctx.config.data_dir).tls()).ok()?;
+    let client = enroll::client(endpoint, IdentityFolder::of_host(&ctx.config.data_dir).tls()).ok()?;
     let file = client.master_keys(&pb::MasterKeysRequest {}).await.ok()?;
     MasterKeys::parse(file.content.as_bytes()).ok()
 }

@@ -29,7 +29,7 @@ use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
 use crate::secrets::grants::is_local;
-use crate::secrets::{SAVED_KEY, Seen, current_check, value};
+use crate::secrets::{SAVED_KEY, SeenKeys, current_check, value};
 use crate::tasks::Tasks;
 
 /// Keeps a busy store from waking [`announce`] for every write.
@@ -64,7 +64,7 @@ pub(super) fn start(
 /// anew.
 async fn announce(ctx: Arc<Context>) {
     let mut applied = ctx.member.applied();
-    let mut seen_keys = Seen::default();
+    let mut seen_keys = SeenKeys::default();
     let mut redaction = None;
     applied.mark_changed();
     while applied.changed().await.is_ok() {

@@ -14,14 +14,19 @@ use cfgstore_store::{Caller, ROOT, SiteRole, State};
 use pb::local_reader::Kind as ReaderKind;
 
 use crate::context::Context;
-use crate::features::hosts::Entry;
-use crate::features::invitations::records::{self as invitations, Stage};
-use crate::features::join::records::Records;
+use crate::features::hosts::ReceivedReport;
+use crate::features::invitations::records::{self as invitations, InvitationStage};
+use crate::features::join::records::JoinRecords;
 use crate::features::status::processes::Processes;
 use crate::secrets::grants::{Grant, group_may_read, is_granted_reveal, is_offered, member_decrypts};
 
 /// `entries` has the last report of each host.
-pub fn list(ctx: &Context, state: &State, environment: &Name, entries: &[Arc<Entry>]) -> pb::SecretReaders {
+pub fn list(
+    ctx: &Context,
+    state: &State,
+    environment: &Name,
+    entries: &[Arc<ReceivedReport>],
+) -> pb::SecretReaders {
     let auth = state.auth();
     let gives_secrets = |roles: &[String]| {
         roles.iter().any(|role| role == ROOT)
@@ -30,7 +35,7 @@ pub fn list(ctx: &Context, state: &State, environment: &Name, entries: &[Arc<Ent
     };
 
     // Whoever has one of these tokens or invitations can become a reader.
-    let records = Records::of(state);
+    let records = JoinRecords::of(state);
     let tokens = records
         .tokens
         .iter()
@@ -46,7 +51,8 @@ pub fn list(ctx: &Context, state: &State, environment: &Name, entries: &[Arc<Ent
             }
         });
     let mut invited = invitations::newest_first(state, ctx.cluster_id());
-    invited.retain(|invitation| invitation.stage == Stage::Open && gives_secrets(&invitation.roles));
+    invited
+        .retain(|invitation| invitation.stage == InvitationStage::Open && gives_secrets(&invitation.roles));
 
     // Each member and each host with a grant should report its unix users.
     let members = member_names(ctx);
@@ -66,7 +72,10 @@ pub fn list(ctx: &Context, state: &State, environment: &Name, entries: &[Arc<Ent
         members: members.into_iter().collect(),
         unix_users: on_hosts.unix_users,
         tokens: tokens.map(|(id, token)| token.info(id)).collect(),
-        invitations: invited.into_iter().map(invitations::Record::into_wire).collect(),
+        invitations: invited
+            .into_iter()
+            .map(invitations::InvitationRecord::into_wire)
+            .collect(),
         unreported_hosts: on_hosts.unreported_hosts.into_iter().collect(),
     }
 }
@@ -95,7 +104,7 @@ fn readers_on_hosts(
     ctx: &Context,
     state: &State,
     environment: &Name,
-    entries: &[Arc<Entry>],
+    entries: &[Arc<ReceivedReport>],
     expected_hosts: BTreeSet<String>,
 ) -> ReadersOnHosts {
     let mut unix_users = Vec::new();
@@ -143,7 +152,12 @@ struct ReportedHost<'a> {
 }
 
 impl<'a> ReportedHost<'a> {
-    fn of(ctx: &Context, state: &'a State, environment: &'a Name, entry: &Entry) -> ReportedHost<'a> {
+    fn of(
+        ctx: &Context,
+        state: &'a State,
+        environment: &'a Name,
+        entry: &ReceivedReport,
+    ) -> ReportedHost<'a> {
         let local = entry.report.local_readers.clone().unwrap_or_default();
         let is_member = entry.user.is_none() && !local.member.is_empty();
 

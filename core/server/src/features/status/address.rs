@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use cfgstore_join::{Address, Folder, dial};
+use cfgstore_join::{Address, IdentityFolder, dial};
 
 use crate::context::Context;
 use crate::features::hosts::Hosts;
@@ -40,7 +40,7 @@ pub(super) async fn watch(ctx: Arc<Context>, hosts: Arc<Hosts>, address: Address
 }
 
 async fn has_lost(ctx: &Context, address: &Address) -> bool {
-    let folder = Folder::of_host(&ctx.config.data_dir);
+    let folder = IdentityFolder::of_host(&ctx.config.data_dir);
     let tracked = address.clone();
     let is_absent = tokio::task::spawn_blocking(move || tracked.track_absence(&folder.0));
     if !is_absent.await.unwrap_or(false) {

@@ -4,7 +4,7 @@
 //! hand, the client ports may be closed to members on purpose.
 
 use cfgstore_client::TlsOptions;
-use cfgstore_join::{Folder, dial, enroll, now, pb};
+use cfgstore_join::{IdentityFolder, dial, enroll, now, pb};
 use cfgstore_replica::MemberInfo;
 use cfgstore_tls::CLOCK_TOLERANCE;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -25,7 +25,7 @@ pub(super) enum PortFault {
 /// Returns a fault if the port is closed, or if the member there shows why this one has no leader.
 pub(super) async fn check(ctx: &Context, member: &MemberInfo) -> Option<PortFault> {
     ctx.config.node.as_ref()?;
-    let folder = Folder::of_host(&ctx.config.data_dir);
+    let folder = IdentityFolder::of_host(&ctx.config.data_dir);
     let deadline = Instant::now() + PATIENCE;
     let mut addresses = folder.node().ok()?.members.into_iter();
     let address = addresses.find(|address| member.peer_urls.contains(&address.peer_url()))?;

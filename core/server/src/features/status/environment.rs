@@ -14,7 +14,7 @@ use cfgstore_join::{HOST_USER_PREFIX, now, pb};
 use cfgstore_link_usage::wording::{
     LOST, describe, describe_remark, ended_with_worker, is_warning, state_of_host,
 };
-use cfgstore_link_usage::{Cause, Fingerprint, Tag, Values, laggard};
+use cfgstore_link_usage::{Cause, Fingerprint, Tag, ValuesId, laggard};
 use cfgstore_os::Machine;
 use cfgstore_store::{KeyRange, State};
 use futures_util::future::join_all;
@@ -25,8 +25,8 @@ use super::processes::{OVERDUE, Processes, is_reporting};
 use super::wording::{self, UnknownBecause};
 use crate::context::Context;
 use crate::features::environments::exported;
-use crate::features::hosts::{Entry, Hosts, may_read_any, why_incomplete};
-use crate::features::join::records::Records;
+use crate::features::hosts::{Hosts, ReceivedReport, may_read_any, why_incomplete};
+use crate::features::join::records::JoinRecords;
 use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
 
@@ -83,8 +83,8 @@ pub(super) async fn status(
 ///
 /// A member without a report either keeps no mirror, and so serves no application, or has been down for so long that
 /// its report is forgotten. Asking it tells which.
-async fn absent_members(ctx: &Context, entries: &[Arc<Entry>]) -> Vec<String> {
-    let is_report_of = |entry: &Entry, name: &str| {
+async fn absent_members(ctx: &Context, entries: &[Arc<ReceivedReport>]) -> Vec<String> {
+    let is_report_of = |entry: &ReceivedReport, name: &str| {
         let readers = entry.report.local_readers.as_ref();
         entry.user.is_none()
             && (entry.report.name == name || readers.is_some_and(|readers| readers.member == name))
@@ -119,7 +119,7 @@ struct EnvironmentQuery<'a> {
 
 /// What one host's last report says about the environment.
 struct HostEvidence<'a> {
-    entry: &'a Entry,
+    entry: &'a ReceivedReport,
     /// The report's part about this environment. A host that does not use the environment has none.
     usage: Option<&'a pb::EnvironmentUsage>,
     /// The time since the report.
@@ -183,7 +183,7 @@ impl EnvironmentQuery<'_> {
             }
         }
 
-        let records = Records::of(self.state);
+        let records = JoinRecords::of(self.state);
         absent.extend(self.absent_hosts(ctx, &records, &processes));
         for name in BTreeSet::from_iter(absent) {
             let reason = if records.unheard.contains_key(&name) {
@@ -206,7 +206,7 @@ impl EnvironmentQuery<'_> {
     }
 
     /// Names the application hosts that may use the environment, but have no report.
-    fn absent_hosts(&self, ctx: &Context, records: &Records, processes: &Processes) -> Vec<String> {
+    fn absent_hosts(&self, ctx: &Context, records: &JoinRecords, processes: &Processes) -> Vec<String> {
         let members = ctx.member.members();
         let is_unreported_host = |name: &str| {
             processes.of_node(name).is_empty() && members.iter().all(|member| member.name != name)
@@ -249,7 +249,7 @@ impl EnvironmentQuery<'_> {
     }
 
     /// Adds a host that has reported, unless the environment does not concern it.
-    fn add_host(&self, name: &str, entry: &Entry, status: &mut pb::EnvironmentStatus) {
+    fn add_host(&self, name: &str, entry: &ReceivedReport, status: &mut pb::EnvironmentStatus) {
         let report = &entry.report;
         let evidence = self.evidence_in(entry);
         if evidence.usage.is_none() && !self.may_read(entry.user.clone()) {
@@ -309,10 +309,10 @@ impl EnvironmentQuery<'_> {
         });
     }
 
-    fn evidence_in<'e>(&self, entry: &'e Entry) -> HostEvidence<'e> {
+    fn evidence_in<'e>(&self, entry: &'e ReceivedReport) -> HostEvidence<'e> {
         let silence = entry.received.elapsed();
         let all_usage = entry.report.usage.as_ref();
-        let stored_values = Values {
+        let stored_values = ValuesId {
             tag: self.tag,
             fingerprint: self.stored,
         };
@@ -395,10 +395,10 @@ impl EnvironmentQuery<'_> {
     /// Returns a warning about a container that has recently ended, because its worker failed or left for a change.
     ///
     /// The container's engine keeps its restart delay after the values are corrected, and may not restart it at all.
-    fn ended_container(&self, name: &str, entry: &Entry) -> Option<pb::EnvironmentOnHost> {
+    fn ended_container(&self, name: &str, entry: &ReceivedReport) -> Option<pb::EnvironmentOnHost> {
         let report = &entry.report;
         let silence = entry.received.elapsed();
-        let is_of_environment = |values| Values::of_word(values).tag == self.tag;
+        let is_of_environment = |values| ValuesId::of_word(values).tag == self.tag;
         let has_failed = is_of_environment(report.failed_worker);
         let has_left = is_of_environment(report.left_worker);
         if silence >= MAX_RESTART_DELAY || !(has_failed || has_left) {

@@ -17,8 +17,8 @@ use cfgstore_store::State;
 
 use super::processes::{HostKey, OVERDUE, Processes, is_reporting, overlap};
 use super::wording::{HostFault, hosts_in_state};
-use crate::features::hosts::{Entry, Hosts};
-use crate::features::join::records::{Identity, Records, Stage};
+use crate::features::hosts::{Hosts, ReceivedReport};
+use crate::features::join::records::{Identity, JoinRecords, JoinStage};
 
 /// Limits the findings of each kind whose number the hosts can choose.
 const MAX_FINDINGS_OF_KIND: usize = 10;
@@ -30,11 +30,16 @@ struct ListedHost<'a> {
     name: &'a String,
     identity: Option<&'a Identity>,
     /// Its last report.
-    entry: Option<&'a Entry>,
+    entry: Option<&'a ReceivedReport>,
 }
 
 /// Adds the hosts to the status, and a finding for each state that needs attention. The members must be there already.
-pub(super) fn judge(records: &Records, known: &Hosts, processes: &Processes, status: &mut pb::ClusterStatus) {
+pub(super) fn judge(
+    records: &JoinRecords,
+    known: &Hosts,
+    processes: &Processes,
+    status: &mut pb::ClusterStatus,
+) {
     let mut hosts = if status.has_tokens {
         joined_hosts(records, processes, &status.members)
     } else {
@@ -60,7 +65,7 @@ pub(super) fn judge(records: &Records, known: &Hosts, processes: &Processes, sta
 
 /// Returns each host that has joined with a token and is no member.
 fn joined_hosts<'a>(
-    records: &'a Records,
+    records: &'a JoinRecords,
     processes: &'a Processes<'a>,
     members: &[pb::NodeStatus],
 ) -> Vec<ListedHost<'a>> {
@@ -103,7 +108,7 @@ impl ListedHost<'_> {
     fn state(&self, processes: &Processes, is_settled: bool) -> NodeState {
         if self
             .identity
-            .is_some_and(|identity| identity.stage == Stage::Joining)
+            .is_some_and(|identity| identity.stage == JoinStage::Joining)
         {
             return NodeState::Joining;
         }
@@ -172,7 +177,7 @@ struct FaultyHosts<'a> {
     failing_to_decrypt: Vec<HostKey<'a>>,
     unable_to_save: Vec<HostKey<'a>>,
     /// Each host comes with its report, which names the role.
-    lacking_role: Vec<(HostKey<'a>, &'a Entry)>,
+    lacking_role: Vec<(HostKey<'a>, &'a ReceivedReport)>,
     /// These are grouped by the environment and the list of overridden variables.
     overriding: BTreeMap<(Name, String), Vec<HostKey<'a>>>,
     /// These are grouped by an environment that they have linked, and whose keys they lack.
@@ -181,12 +186,12 @@ struct FaultyHosts<'a> {
 
 impl<'a> FaultyHosts<'a> {
     /// Notes the faults of one host. `machines` has a report of each machine that claims to be it, the youngest first.
-    fn examine(&mut self, host: HostKey<'a>, machines: &[&'a Entry]) {
+    fn examine(&mut self, host: HostKey<'a>, machines: &[&'a ReceivedReport]) {
         let mut running = machines.iter().copied().filter(|entry| is_reporting(entry));
         let Some(entry) = running.next() else { return };
         let report = &entry.report;
 
-        let ran_together = |pair: &[&Entry]| overlap(pair[1], pair[0]);
+        let ran_together = |pair: &[&ReceivedReport]| overlap(pair[1], pair[0]);
         if host.manual.is_none() && machines.windows(2).any(ran_together) {
             if running.next().is_some() {
                 self.cloned.push(host);

@@ -15,7 +15,7 @@ use super::client_port::PortFault;
 use super::processes::{Processes, is_reporting};
 use super::wording::{MajorityFault, MemberFault, MemberSituation};
 use crate::context::Context;
-use crate::features::join::records::{Identity, Records};
+use crate::features::join::records::{Identity, JoinRecords};
 
 /// What came of asking a member about itself.
 #[derive(Clone)]
@@ -33,7 +33,7 @@ pub(super) struct AskedMember<'a> {
 /// Adds the members and the findings about them to the status.
 pub(super) fn judge(
     ctx: &Context,
-    records: &Records,
+    records: &JoinRecords,
     processes: &Processes,
     members: Vec<AskedMember<'_>>,
     status: &mut pb::ClusterStatus,
@@ -109,7 +109,7 @@ fn reports<'a>(members: &'a [AskedMember<'_>]) -> impl Iterator<Item = &'a pb::M
 }
 
 /// Returns the record of a member that has joined with a token.
-fn identity_of<'a>(records: &'a Records, member: &MemberInfo) -> Option<&'a Identity> {
+fn identity_of<'a>(records: &'a JoinRecords, member: &MemberInfo) -> Option<&'a Identity> {
     let is_its_address = |address: &Address| member.peer_urls.contains(&address.peer_url());
     let mut identities = records.nodes().map(|(_, identity)| identity);
     identities.find(|identity| identity.address.as_ref().is_some_and(is_its_address))

@@ -29,7 +29,7 @@ use tokio::sync::Notify;
 use tonic::Response;
 
 use super::hosts::Hosts;
-use super::join::records::{Records, TokenRecord};
+use super::join::records::{JoinRecords, TokenRecord};
 use crate::context::Context;
 use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
@@ -168,9 +168,9 @@ impl StatusService {
         let has_tokens = ctx.config.node.is_some();
         // A cluster that is set up by hand may have the records of a restored snapshot. They do not count.
         let records = if has_tokens {
-            Records::of(&state)
+            JoinRecords::of(&state)
         } else {
-            Records::default()
+            JoinRecords::default()
         };
         let processes = Processes::new(ctx, &entries);
 
@@ -260,7 +260,7 @@ fn alarms<'a>(state: &State, members: &[MemberInfo]) -> Vec<ClusterFault<'a>> {
     faults
 }
 
-fn ca_fault<'a>(records: &Records, status: &pb::ClusterStatus) -> Option<ClusterFault<'a>> {
+fn ca_fault<'a>(records: &JoinRecords, status: &pb::ClusterStatus) -> Option<ClusterFault<'a>> {
     let awaited = records.awaited_members().join(", ");
     if !awaited.is_empty() {
         return Some(ClusterFault::RotationWaits { awaited });
@@ -273,7 +273,7 @@ fn ca_fault<'a>(records: &Records, status: &pb::ClusterStatus) -> Option<Cluster
 
 /// A join token has only the addresses of the members that existed when it was created. This finds the reusable tokens
 /// that no longer have those of a majority.
-fn outdated_tokens(records: &Records) -> Option<ClusterFault<'_>> {
+fn outdated_tokens(records: &JoinRecords) -> Option<ClusterFault<'_>> {
     let addresses = records.nodes().filter_map(|(_, node)| node.address.as_ref());
     let endpoints = Vec::from_iter(addresses.map(|address| address.endpoint()));
     let is_outdated = |token: &TokenRecord| {

@@ -13,7 +13,7 @@ use cfgstore_client::health::HostState;
 use cfgstore_join::HOST_USER_PREFIX;
 
 use crate::context::Context;
-use crate::features::hosts::Entry;
+use crate::features::hosts::ReceivedReport;
 
 /// A report is overdue after two intervals of reports, and one more in which another member passes it on.
 pub(super) const OVERDUE: Duration = REPORT_INTERVAL.saturating_mul(3);
@@ -40,7 +40,7 @@ impl<'a> HostKey<'a> {
         HostKey { name, manual: None }
     }
 
-    fn of(ctx: &Context, entry: &'a Entry) -> HostKey<'a> {
+    fn of(ctx: &Context, entry: &'a ReceivedReport) -> HostKey<'a> {
         let report = &entry.report;
         let user = entry.user.as_deref();
         // A member reports without a user. The user of a joined host contains its name.
@@ -65,20 +65,20 @@ impl<'a> HostKey<'a> {
 pub(crate) struct Processes<'a> {
     pub(super) ctx: &'a Context,
     /// For each host, the last process of each of its machines, the youngest first.
-    pub(super) by_host: BTreeMap<HostKey<'a>, Vec<&'a Entry>>,
+    pub(super) by_host: BTreeMap<HostKey<'a>, Vec<&'a ReceivedReport>>,
     /// The user and instance of each process that a later one has replaced.
     replaced: HashSet<(&'a Option<String>, u64)>,
 }
 
 /// Returns the time since a process started.
-fn age_ms(entry: &Entry, now: Instant) -> u64 {
+fn age_ms(entry: &ReceivedReport, now: Instant) -> u64 {
     let silent_ms = (now - entry.received).as_millis() as u64;
     silent_ms.saturating_add(entry.report.uptime_ms)
 }
 
 /// Returns whether `old` has reported since `new` started. The clocks of the members and the hosts must agree on that,
 /// because a delayed report would make a reboot look like a copy.
-pub(super) fn overlap(old: &Entry, new: &Entry) -> bool {
+pub(super) fn overlap(old: &ReceivedReport, new: &ReceivedReport) -> bool {
     let now = Instant::now();
     let old_silence_ms = (now - old.received).as_millis() as u64;
     let by_member_clock = old_silence_ms + SKEW_MS < age_ms(new, now);
@@ -90,19 +90,19 @@ pub(super) fn overlap(old: &Entry, new: &Entry) -> bool {
 }
 
 /// Returns whether a process has reported recently, and has not signed off.
-pub(super) fn is_reporting(entry: &Entry) -> bool {
+pub(super) fn is_reporting(entry: &ReceivedReport) -> bool {
     !entry.report.stopped && entry.received.elapsed() < OVERDUE
 }
 
 impl<'a> Processes<'a> {
     /// Goes through the reports once, from the youngest process to the oldest. A user can invent thousands of reports,
     /// so they are not compared in pairs.
-    pub fn new(ctx: &'a Context, entries: &'a [Arc<Entry>]) -> Processes<'a> {
+    pub fn new(ctx: &'a Context, entries: &'a [Arc<ReceivedReport>]) -> Processes<'a> {
         let mut entries = Vec::from_iter(entries);
         let now = Instant::now();
         entries.sort_by_key(|entry| age_ms(entry, now));
 
-        let mut by_host = BTreeMap::<HostKey, Vec<&Entry>>::new();
+        let mut by_host = BTreeMap::<HostKey, Vec<&ReceivedReport>>::new();
         let mut replaced = HashSet::new();
         let mut seen_machines = HashSet::new();
         let mut seen_hosts_on_machines = HashSet::new();
@@ -130,7 +130,7 @@ impl<'a> Processes<'a> {
             }
 
             // A copy that was shut down beside its original does no harm, so the original replaces it.
-            let has_left = |copy: &mut &Entry| copy.report.stopped && copy.received < entry.received;
+            let has_left = |copy: &mut &ReceivedReport| copy.report.stopped && copy.received < entry.received;
             while let Some(copy) = younger.pop_if(has_left) {
                 replaced.insert((&copy.user, copy.report.instance));
             }
@@ -144,7 +144,7 @@ impl<'a> Processes<'a> {
     }
 
     /// Returns the machines that report as one member or host with a token.
-    pub fn of_node(&self, name: &'a str) -> &[&'a Entry] {
+    pub fn of_node(&self, name: &'a str) -> &[&'a ReceivedReport] {
         self.by_host
             .get(&HostKey::joined(name))
             .map_or(&[], Vec::as_slice)
@@ -157,7 +157,7 @@ impl<'a> Processes<'a> {
     }
 
     /// Returns the number of revisions by which a report is behind, or `None` if the host has no data of this store.
-    pub(super) fn lag(&self, Entry { report, .. }: &Entry) -> Option<i64> {
+    pub(super) fn lag(&self, ReceivedReport { report, .. }: &ReceivedReport) -> Option<i64> {
         let has_data = report.cluster_id == self.ctx.cluster_id() && report.revision > 0;
         if !has_data {
             return None;
@@ -165,7 +165,7 @@ impl<'a> Processes<'a> {
         Some((self.ctx.member.state().revision() - report.revision).max(0))
     }
 
-    pub fn state(&self, entry: &Entry) -> HostState {
+    pub fn state(&self, entry: &ReceivedReport) -> HostState {
         if self.replaced.contains(&(&entry.user, entry.report.instance)) {
             return HostState::Replaced;
         }

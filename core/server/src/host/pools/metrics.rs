@@ -8,7 +8,7 @@ use cfgstore_replica::Histogram;
 
 use super::Scope;
 use super::totals::Pool;
-use crate::host::layout::Layout;
+use crate::host::layout::MirrorLayout;
 use crate::metrics::{Samples, catalog};
 
 static DURATION_BOUNDS: LazyLock<Vec<f64>> = LazyLock::new(|| DURATION_BOUNDS_US.map(seconds).into());
@@ -23,7 +23,7 @@ fn bytes(kib: u64) -> f64 {
 }
 
 /// Reads all pages and adds the metrics of their pools.
-pub(crate) fn collect(layout: &Layout, samples: &mut Samples) {
+pub(crate) fn collect(layout: &MirrorLayout, samples: &mut Samples) {
     for scope in Scope::all(layout) {
         for (name, pool) in &scope.scan().pools {
             add_pool(&scope.full_name(name), pool, samples);

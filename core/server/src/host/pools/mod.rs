@@ -20,7 +20,7 @@ use cfgstore_proto::cfgstore::v1::Traffic;
 pub(super) use self::metrics::collect;
 use self::series::{REPORTED_STEPS, STEP_SECS, Series, last_step};
 use self::totals::Totals;
-use super::layout::Layout;
+use super::layout::MirrorLayout;
 use super::mirror_writer::Reports;
 
 /// Limits on the named pools of a page. That of a rule is lower, because receivers cut off a long list of
@@ -68,11 +68,11 @@ impl Pools {
 struct Scope<'a> {
     rule: Option<String>,
     reports: Reports,
-    layout: &'a Layout,
+    layout: &'a MirrorLayout,
 }
 
 impl Scope<'_> {
-    fn all(layout: &Layout) -> impl Iterator<Item = Scope<'_>> {
+    fn all(layout: &MirrorLayout) -> impl Iterator<Item = Scope<'_>> {
         let rules = layout
             .rule_mirrors()
             .into_iter()
@@ -118,14 +118,14 @@ impl Scope<'_> {
 }
 
 /// Returns the pools as of the last scan.
-pub(super) fn status(layout: &Layout) -> Vec<PoolStatus> {
+pub(super) fn status(layout: &MirrorLayout) -> Vec<PoolStatus> {
     Scope::all(layout)
         .flat_map(|scope| scope.reports.pools.status.lock().ignore_poison().clone())
         .collect()
 }
 
 /// Returns [`Page::variables`] for all mirrors. This blocks.
-pub(super) fn variables(layout: &Layout) -> std::io::Result<Vec<(String, Option<u64>)>> {
+pub(super) fn variables(layout: &MirrorLayout) -> std::io::Result<Vec<(String, Option<u64>)>> {
     let mut workers = Vec::new();
     for reports in layout.mirrors() {
         if let Some(page) = &reports.pools.totals.lock().ignore_poison().page {
@@ -136,12 +136,12 @@ pub(super) fn variables(layout: &Layout) -> std::io::Result<Vec<(String, Option<
 }
 
 /// Returns the requests of the last steps.
-pub(super) fn traffic(layout: &Layout) -> Option<Traffic> {
+pub(super) fn traffic(layout: &MirrorLayout) -> Option<Traffic> {
     layout.main.pools.traffic.lock().ignore_poison().clone()
 }
 
 /// Scans all pages, and assigns their new requests to `step`. This blocks.
-fn end_step(layout: &Layout, mut series: Series, step: u64) -> Series {
+fn end_step(layout: &MirrorLayout, mut series: Series, step: u64) -> Series {
     let first = step.saturating_sub(REPORTED_STEPS - 1);
     series.retain(first, step);
     let (sealed, mut failures) = (EXCEPTIONS.iter().position(|it| *it == "Sealed"), 0_u64);
@@ -159,7 +159,7 @@ fn end_step(layout: &Layout, mut series: Series, step: u64) -> Series {
 }
 
 /// Keeps the [`status`] and the [`traffic`] current, and the pages intact while nothing collects metrics.
-pub(super) async fn scan_periodically(layout: Arc<Layout>) {
+pub(super) async fn scan_periodically(layout: Arc<MirrorLayout>) {
     // A member may never open its mirror.
     let _ = layout.main.directory.subscribe().wait_for(Option::is_some).await;
     let opened = layout.clone();
@@ -168,7 +168,7 @@ pub(super) async fn scan_periodically(layout: Arc<Layout>) {
 }
 
 /// A release ranks the hosts that run PHP, so the members should soon learn that this is one.
-async fn find_first_pools(layout: &Arc<Layout>) {
+async fn find_first_pools(layout: &Arc<MirrorLayout>) {
     loop {
         layout.first_worker.notified().await;
         let layout = layout.clone();
@@ -179,7 +179,7 @@ async fn find_first_pools(layout: &Arc<Layout>) {
     }
 }
 
-async fn end_steps(layout: &Arc<Layout>) {
+async fn end_steps(layout: &Arc<MirrorLayout>) {
     let mut series = Series::default();
     loop {
         let (now_ms, step_ms) = (cfgstore_os::now_unix_ms(), STEP_SECS * 1000);

@@ -14,26 +14,26 @@ use std::thread::JoinHandle;
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_common::IgnorePoison;
-use cfgstore_link_fallback::{Displaced, Folder, Lack, Readers, SavedCopy, SealedOverrides};
+use cfgstore_link_fallback::{Displaced, Lack, Readers, SavedEnvironment, SavedFolder, SealedOverrides};
 use tokio::runtime::Builder;
 use tokio::sync::watch;
 
 use super::displaced::Replacement;
-use super::{Authority, MirrorContent, MirrorPicture, PRIVATE, Picture};
-use crate::host::layout::Layout;
+use super::{MirrorContent, MirrorPicture, PRIVATE, Picture, SourceOfRights};
+use crate::host::layout::MirrorLayout;
 
 /// The files are read again after this many pictures, so that a damaged or deleted one is replaced.
 const PICTURES_BETWEEN_READS: u32 = 10;
 
 /// The handle of the thread that writes the copies.
 pub(super) struct Saver {
-    layout: Arc<Layout>,
+    layout: Arc<MirrorLayout>,
     /// The thread starts with the first picture, because a host without links needs none.
     running: Option<(watch::Sender<Picture>, JoinHandle<()>)>,
 }
 
 impl Saver {
-    pub fn new(layout: &Arc<Layout>) -> Saver {
+    pub fn new(layout: &Arc<MirrorLayout>) -> Saver {
         Saver {
             layout: layout.clone(),
             running: None,
@@ -70,7 +70,7 @@ impl Saver {
 
 /// The body of the thread. It ends when no more pictures can come, or when the data directory is no longer this
 /// server's.
-fn save_pictures(layout: &Layout, first: Picture, mut pictures: watch::Receiver<Picture>) {
+fn save_pictures(layout: &MirrorLayout, first: Picture, mut pictures: watch::Receiver<Picture>) {
     let runtime = Builder::new_current_thread()
         .build()
         .expect("a runtime without drivers needs no resources");
@@ -94,7 +94,7 @@ fn save_pictures(layout: &Layout, first: Picture, mut pictures: watch::Receiver<
 }
 
 /// Notes for the host's report whether saving fails, and logs the first failure in a row.
-fn note_result(layout: &Layout, result: io::Result<()>) {
+fn note_result(layout: &MirrorLayout, result: io::Result<()>) {
     let was_failing = layout.fails_to_save_copies.swap(result.is_err(), Relaxed);
     if let Err(error) = result
         && !was_failing
@@ -123,7 +123,7 @@ impl FirstError {
 /// What the files are known to hold, so that they need not be read for each picture.
 #[derive(Default)]
 struct Disk {
-    folders: BTreeMap<Folder, KnownFolder>,
+    folders: BTreeMap<SavedFolder, KnownFolder>,
     pictures_since_read: u32,
 }
 
@@ -133,14 +133,14 @@ struct KnownFolder {
     /// Whom the folder admits. `None` means that this must be set again.
     readers: Option<Readers>,
     /// An environment has `None` if it is known to have no copy, and no entry if its file must be read.
-    copies: BTreeMap<Name, Option<Arc<SavedCopy>>>,
+    copies: BTreeMap<Name, Option<Arc<SavedEnvironment>>>,
     displaced: BTreeMap<Name, Arc<Displaced>>,
 }
 
 /// The application of one picture to one folder.
 struct FolderUpdate<'a> {
     paths: &'a HostPaths,
-    folder: &'a Folder,
+    folder: &'a SavedFolder,
     mirror: &'a MirrorPicture,
     picture: &'a Picture,
     /// The environments that had a file when the update began.
@@ -168,14 +168,14 @@ impl Disk {
             .collect()
     }
 
-    fn follow(&mut self, layout: &Layout, picture: &Picture) -> io::Result<()> {
+    fn follow(&mut self, layout: &MirrorLayout, picture: &Picture) -> io::Result<()> {
         self.pictures_since_read = (self.pictures_since_read + 1) % PICTURES_BETWEEN_READS;
         let mut errors = FirstError::default();
 
         // The copies of a mirror that no longer exists are removed.
         self.folders
             .retain(|folder, _| picture.mirrors.contains_key(folder));
-        for folder in Folder::all(&layout.paths) {
+        for folder in SavedFolder::all(&layout.paths) {
             if !picture.mirrors.contains_key(&folder) {
                 errors.note(folder.remove_all());
             }
@@ -203,7 +203,7 @@ impl KnownFolder {
     fn follow(
         &mut self,
         paths: &HostPaths,
-        folder: &Folder,
+        folder: &SavedFolder,
         mirror: &MirrorPicture,
         picture: &Picture,
     ) -> io::Result<()> {
@@ -300,9 +300,9 @@ impl KnownFolder {
         &mut self,
         update: &mut FolderUpdate<'_>,
         name: &Name,
-        old: Option<Arc<SavedCopy>>,
-        new: Arc<SavedCopy>,
-    ) -> io::Result<Arc<SavedCopy>> {
+        old: Option<Arc<SavedEnvironment>>,
+        new: Arc<SavedEnvironment>,
+    ) -> io::Result<Arc<SavedEnvironment>> {
         let folder = update.folder;
         match old {
             Some(old) if old.is_like(&new) && old.ancestors == new.ancestors => return Ok(old),
@@ -330,7 +330,7 @@ impl KnownFolder {
     }
 
     /// Lets exactly these readers into the folder.
-    fn admit(&mut self, folder: &Folder, readers: Readers) -> io::Result<()> {
+    fn admit(&mut self, folder: &SavedFolder, readers: Readers) -> io::Result<()> {
         if self.readers != Some(readers) {
             folder.admit(readers)?;
             self.readers = Some(readers);
@@ -342,10 +342,10 @@ impl KnownFolder {
 /// Notes in a copy from which stores' backups its own store descends. That later tells the restore of an older backup
 /// from the host's move to another cluster.
 fn with_ancestors(
-    mut copy: Arc<SavedCopy>,
-    old: Option<&Arc<SavedCopy>>,
+    mut copy: Arc<SavedEnvironment>,
+    old: Option<&Arc<SavedEnvironment>>,
     picture: &Picture,
-) -> Arc<SavedCopy> {
+) -> Arc<SavedEnvironment> {
     let ancestors = match (&picture.restore, old) {
         (Some(restore), _) if restore.cluster_id == copy.cluster_id => {
             restore.backups.iter().map(|backup| backup.cluster_id).collect()
@@ -366,7 +366,7 @@ fn with_ancestors(
 
 /// Returns the same copy without the mark by which it stands in for the store, so that programs prefer a current
 /// mirror.
-fn behind_the_mirror(copy: &SavedCopy) -> Arc<SavedCopy> {
+fn behind_the_mirror(copy: &SavedEnvironment) -> Arc<SavedEnvironment> {
     let mut unmarked = copy.clone();
     unmarked.stands_in = None;
     Arc::new(unmarked)
@@ -383,16 +383,16 @@ enum Fate {
 
 /// Returns a copy as it must remain, or `None` if it is to follow its mirror.
 fn kept_copy(
-    copy: &Arc<SavedCopy>,
+    copy: &Arc<SavedEnvironment>,
     content: &MirrorContent,
     mirror: &MirrorPicture,
     picture: &Picture,
-) -> Option<Arc<SavedCopy>> {
+) -> Option<Arc<SavedEnvironment>> {
     match fate_of(copy, content, mirror, picture) {
         Fate::FollowsMirror => None,
         Fate::Stays => Some(copy.clone()),
         Fate::StandsIn(lack) => {
-            let mut marked = SavedCopy::clone(copy);
+            let mut marked = SavedEnvironment::clone(copy);
             marked.stands_in = Some(lack);
             Some(Arc::new(marked))
         }
@@ -400,11 +400,16 @@ fn kept_copy(
 }
 
 /// Decides whether a copy is better than what its mirror has.
-fn fate_of(copy: &SavedCopy, content: &MirrorContent, mirror: &MirrorPicture, picture: &Picture) -> Fate {
+fn fate_of(
+    copy: &SavedEnvironment,
+    content: &MirrorContent,
+    mirror: &MirrorPicture,
+    picture: &Picture,
+) -> Fate {
     let stays_if = |stays| if stays { Fate::Stays } else { Fate::FollowsMirror };
 
     // A host that the cluster refuses keeps nothing.
-    if picture.authority == Authority::Refusal {
+    if picture.authority == SourceOfRights::Refusal {
         return Fate::FollowsMirror;
     }
     // A copy from an earlier store stays until the present store has a usable environment of that name.
@@ -425,7 +430,7 @@ fn fate_of(copy: &SavedCopy, content: &MirrorContent, mirror: &MirrorPicture, pi
         MirrorContent::Keyless if copy.keys.is_empty() => Fate::Stays,
         // The readers have lost a right. That counts unless the rights may be older than the copy.
         MirrorContent::Denied | MirrorContent::Keyless => {
-            stays_if(!is_mirror_newer && picture.authority != Authority::Members)
+            stays_if(!is_mirror_newer && picture.authority != SourceOfRights::Members)
         }
     }
 }

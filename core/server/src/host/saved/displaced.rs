@@ -8,11 +8,11 @@
 use std::io::{self, ErrorKind};
 
 use cfgstore_client::environment::Name;
-use cfgstore_link_fallback::{Displaced, Folder, Lack, SavedCopy};
+use cfgstore_link_fallback::{Displaced, Lack, SavedEnvironment, SavedFolder};
 use cfgstore_proto::cfgstore::v1::{Restore, RestoredBackup};
 use cfgstore_store::State;
 
-use super::{Authority, MirrorContent, Picture};
+use super::{MirrorContent, Picture, SourceOfRights};
 
 /// Tells a host about the restores from which a store comes. Returns `None` if there was none.
 pub(crate) fn last_restore(state: &State, cluster_id: u64) -> Option<Restore> {
@@ -30,12 +30,12 @@ pub(crate) fn last_restore(state: &State, cluster_id: u64) -> Option<Restore> {
 
 /// What is about to happen to one saved copy.
 pub(super) struct Replacement<'a> {
-    pub folder: &'a Folder,
+    pub folder: &'a SavedFolder,
     pub name: &'a Name,
     /// The copy that is on disk.
-    pub old: Option<&'a SavedCopy>,
+    pub old: Option<&'a SavedEnvironment>,
     /// The copy that is to take its place, or `None` if it is to be removed.
-    pub wanted: Option<&'a SavedCopy>,
+    pub wanted: Option<&'a SavedEnvironment>,
     pub content: &'a MirrorContent,
     pub picture: &'a Picture,
 }
@@ -62,7 +62,7 @@ impl Replacement<'_> {
     }
 
     /// `doomed` is the old copy, if this replacement would lose its values.
-    fn try_follow(&self, doomed: Option<&SavedCopy>) -> io::Result<Displacement> {
+    fn try_follow(&self, doomed: Option<&SavedEnvironment>) -> io::Result<Displacement> {
         let earlier = self.read_unexpired()?;
         let newly_displaced = match doomed {
             Some(old) => self.displace(old, earlier.as_ref())?,
@@ -94,7 +94,7 @@ impl Replacement<'_> {
     }
 
     /// Merges the old copy with the values from an `earlier` restore. Returns `None` if the store has all of them.
-    fn displace(&self, old: &SavedCopy, earlier: Option<&Displaced>) -> io::Result<Option<Displaced>> {
+    fn displace(&self, old: &SavedEnvironment, earlier: Option<&Displaced>) -> io::Result<Option<Displaced>> {
         let mut displaced = Displaced::of(self.name, old, earlier).map_err(io::Error::other)?;
         if let Some(present) = self.present() {
             displaced.note_equal(self.name, present);
@@ -138,14 +138,14 @@ impl Replacement<'_> {
         self.picture.restore.as_ref()
     }
 
-    fn is_from_before_restore(&self, copy: &SavedCopy) -> bool {
+    fn is_from_before_restore(&self, copy: &SavedEnvironment) -> bool {
         self.restore()
             .is_some_and(|restore| restore.cluster_id != copy.cluster_id)
     }
 
     /// Returns whether a copy comes from an ancestor of the restored store, or from another restore of one. Otherwise
     /// it is from an unrelated store, which the host has left.
-    fn is_related(&self, copy: &SavedCopy) -> bool {
+    fn is_related(&self, copy: &SavedEnvironment) -> bool {
         // A container has a folder for each token, so all copies in it are related. Its exported copy names no
         // ancestors.
         if self.picture.is_of_container {
@@ -167,7 +167,7 @@ impl Replacement<'_> {
     }
 
     /// Returns what the restored store has, once the mirror shows it.
-    fn present(&self) -> Option<&SavedCopy> {
+    fn present(&self) -> Option<&SavedEnvironment> {
         match self.content {
             MirrorContent::Present(copy) if self.restore()?.cluster_id == copy.cluster_id => Some(copy),
             _ => None,
@@ -175,7 +175,7 @@ impl Replacement<'_> {
     }
 
     /// Returns whether this replacement drops an old copy whose values may be newer than the restored backup.
-    fn loses_values_of(&self, old: &SavedCopy) -> bool {
+    fn loses_values_of(&self, old: &SavedEnvironment) -> bool {
         if !self.is_from_before_restore(old) || !self.is_related(old) {
             return false;
         }
@@ -187,7 +187,8 @@ impl Replacement<'_> {
 
         // An agent gets the keys of the restored store before its values, and they may not open the old secrets. So a
         // copy that becomes unusable counts as replaced too.
-        let is_replacement = |wanted: &SavedCopy| wanted.cluster_id != old.cluster_id || !wanted.is_usable();
+        let is_replacement =
+            |wanted: &SavedEnvironment| wanted.cluster_id != old.cluster_id || !wanted.is_usable();
         self.wanted.is_none_or(is_replacement) && old.is_usable()
     }
 
@@ -195,7 +196,7 @@ impl Replacement<'_> {
     fn is_withdrawn(&self, has_secrets: bool) -> bool {
         // A redaction erases old values on purpose, and these may be among them.
         let has_redaction = self.restore().is_some_and(|restore| restore.has_later_redaction);
-        if self.picture.authority == Authority::Refusal || has_redaction {
+        if self.picture.authority == SourceOfRights::Refusal || has_redaction {
             return true;
         }
 

@@ -16,11 +16,11 @@ use std::sync::Arc;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
 use cfgstore_common::IgnorePoison;
-use cfgstore_link_fallback::{Folder, Readers, SavedCopy, SealedOverrides, digest};
+use cfgstore_link_fallback::{Readers, SavedEnvironment, SavedFolder, SealedOverrides, digest};
 use cfgstore_links::file;
 use cfgstore_proto::cfgstore::v1::{HostOverride, Restore};
 
-use super::layout::Layout;
+use super::layout::MirrorLayout;
 use super::mirror_writer::MirrorWriter;
 use disk::Saver;
 pub(crate) use displaced::last_restore;
@@ -37,11 +37,11 @@ const MAX_REPORTED_NAME_BYTES: usize = 256;
 #[derive(Clone)]
 struct Picture {
     /// Each mirror, by the folder of its copies. A mirror that cannot be opened has `None`.
-    mirrors: BTreeMap<Folder, Option<MirrorPicture>>,
+    mirrors: BTreeMap<SavedFolder, Option<MirrorPicture>>,
     /// Whether the data is known to be up to date.
     is_current: bool,
     is_of_container: bool,
-    authority: Authority,
+    authority: SourceOfRights,
     restore: Option<Restore>,
 }
 
@@ -92,12 +92,12 @@ enum MirrorContent {
     Locked,
     /// The store has no such environment.
     Missing,
-    Present(Arc<SavedCopy>),
+    Present(Arc<SavedEnvironment>),
 }
 
 /// Where the rights and keys in the mirrors come from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Authority {
+pub(crate) enum SourceOfRights {
     /// An agent's own files, which may be incomplete, and so change no copy.
     Files,
     /// A member's state, which may be older than a copy after a power cut.
@@ -109,8 +109,8 @@ pub(crate) enum Authority {
 }
 
 pub(crate) struct SavedCopies {
-    layout: Arc<Layout>,
-    pub authority: Authority,
+    layout: Arc<MirrorLayout>,
+    pub authority: SourceOfRights,
     /// The last restore of the store from which the rights and keys come. The mirrors may still show an earlier store.
     pub restore: Option<Restore>,
     /// The environments that get copies.
@@ -123,14 +123,14 @@ pub(crate) struct SavedCopies {
 }
 
 impl SavedCopies {
-    pub fn new(layout: &Arc<Layout>) -> SavedCopies {
-        let on_disk = Folder::all_owners(&layout.paths);
+    pub fn new(layout: &Arc<MirrorLayout>) -> SavedCopies {
+        let on_disk = SavedFolder::all_owners(&layout.paths);
         SavedCopies {
             linked: on_disk.clone(),
             unclaimed: on_disk,
             saver: Saver::new(layout),
             layout: layout.clone(),
-            authority: Authority::Files,
+            authority: SourceOfRights::Files,
             restore: None,
             last_picture: None,
         }
@@ -139,7 +139,7 @@ impl SavedCopies {
     /// Takes a picture of the mirrors, and has the copies brought in line with it.
     pub fn follow<'a>(
         &mut self,
-        mirrors: impl Iterator<Item = (Folder, Option<&'a MirrorWriter>)>,
+        mirrors: impl Iterator<Item = (SavedFolder, Option<&'a MirrorWriter>)>,
         is_current: bool,
     ) {
         let had_links = !self.linked.is_empty();
@@ -148,7 +148,7 @@ impl SavedCopies {
             return;
         }
 
-        let with_picture = |(folder, writer): (Folder, Option<&MirrorWriter>)| {
+        let with_picture = |(folder, writer): (SavedFolder, Option<&MirrorWriter>)| {
             let mirror = writer.map(|writer| self.picture_of(&folder, writer));
             (folder, mirror)
         };
@@ -182,7 +182,7 @@ impl SavedCopies {
         self.linked.extend(of_settings.iter().cloned());
     }
 
-    fn picture_of(&self, folder: &Folder, writer: &MirrorWriter) -> MirrorPicture {
+    fn picture_of(&self, folder: &SavedFolder, writer: &MirrorWriter) -> MirrorPicture {
         let last_picture = self.last_picture.as_ref();
         let last_mirror = last_picture.and_then(|picture| picture.mirrors.get(folder)?.as_ref());
         let with_content = |name: &Name| {
@@ -212,7 +212,7 @@ impl SavedCopies {
         last: Option<&MirrorContent>,
     ) -> Option<MirrorContent> {
         let folder = name.folder().into_bytes();
-        if self.authority == Authority::Files {
+        if self.authority == SourceOfRights::Files {
             return None;
         }
         if !writer.may_show(&folder)? {
@@ -236,7 +236,7 @@ impl SavedCopies {
                 return last.cloned();
             }
         }
-        match SavedCopy::of(snapshot, name, keys.to_owned()).ok()? {
+        match SavedEnvironment::of(snapshot, name, keys.to_owned()).ok()? {
             Some(copy) => Some(MirrorContent::Present(copy.into())),
             None => Some(MirrorContent::Missing),
         }

@@ -7,7 +7,7 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Error, ErrorKind, Options, Result, cause};
 use cfgstore_common::listed;
-use cfgstore_link_fallback::{Displaced, Folder};
+use cfgstore_link_fallback::{Displaced, SavedFolder};
 use cfgstore_local::environment::Variables;
 use cfgstore_os::Machine;
 use cfgstore_site::host_server::{HostServer, with_source};
@@ -38,7 +38,7 @@ async fn find(options: &Options, environment: &Name) -> Result<Option<Displaced>
     let (paths, followed_store) = find_host(options).await;
 
     let mut found = Vec::new();
-    for folder in paths.iter().flat_map(Folder::all) {
+    for folder in paths.iter().flat_map(SavedFolder::all) {
         found.extend(in_folder(&folder, environment, followed_store)?);
     }
 
@@ -61,7 +61,11 @@ async fn find_host(options: &Options) -> (Option<HostPaths>, Option<u64>) {
     }
 }
 
-fn in_folder(folder: &Folder, environment: &Name, followed_store: Option<u64>) -> Result<Option<Displaced>> {
+fn in_folder(
+    folder: &SavedFolder,
+    environment: &Name,
+    followed_store: Option<u64>,
+) -> Result<Option<Displaced>> {
     let kept = folder.read_displaced(environment).map_err(|error| {
         let message = cause!("cannot read the values of {environment} from before the restore")
             .because(error.to_string())

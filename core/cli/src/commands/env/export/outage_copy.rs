@@ -8,7 +8,7 @@ use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::environments::Variables;
 use cfgstore_client::{Client, Error, ErrorKind, cause};
 use cfgstore_common::prefix_range_end;
-use cfgstore_join::{Folder, pb};
+use cfgstore_join::{IdentityFolder, pb};
 use cfgstore_link_fallback::ExportedCopy;
 use cfgstore_proto::etcdserverpb::RangeRequest;
 
@@ -80,7 +80,7 @@ async fn authorities(client: &Client) -> Result<Vec<String>, Failure> {
         Ok(cluster) => cluster.authorities,
         Err(error) if is_outage(&error) => return Err(error.into()),
         // An agent does not pass this call on, but has the certificates in its data directory.
-        Err(_) => Folder::of_host(client.options().host_paths().data_dir()).trusted(),
+        Err(_) => IdentityFolder::of_host(client.options().host_paths().data_dir()).trusted(),
     };
 
     if authorities.is_empty() {

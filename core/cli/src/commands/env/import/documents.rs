@@ -6,7 +6,7 @@
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::variables::{Variables, php};
 use cfgstore_client::{Client, Error, KeyValue, Range};
-use cfgstore_import::{ABOVE_FILES, Seen, Values};
+use cfgstore_import::{ABOVE_FILES, SeenVariable, Values};
 
 use crate::arguments::Connection;
 use crate::arguments::env::ImportVariables;
@@ -54,7 +54,7 @@ pub async fn read(
         variables.add_for_php(0, key, &document.value)?;
         for (name, variable) in variables.checked(|_| None)? {
             let (name, mut seen) =
-                Seen::literal(&name, &String::from_utf8_lossy(&variable.value), key, ABOVE_FILES);
+                SeenVariable::literal(&name, &String::from_utf8_lossy(&variable.value), key, ABOVE_FILES);
             seen.is_secret = is_secret;
             values.insert(name, seen);
         }

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use cfgstore_client::Options;
 use cfgstore_client::environment::Name;
-use cfgstore_link_usage::{Fingerprint, Record, Tag, Values};
+use cfgstore_link_usage::{Fingerprint, Record, Tag, ValuesId};
 use cfgstore_links::Role;
 
-use crate::steps::restart::Environment;
+use crate::steps::restart::ProcessVariables;
 use cfgstore_site::host_server::with_source;
 
 pub struct Recording {
@@ -19,9 +19,9 @@ pub struct Recording {
     /// Whether the program takes the record over. Without --watch, it replaces this process.
     is_passed_on: bool,
     /// The variables that were read last, which the program may not have yet.
-    last_read: (Environment, Fingerprint),
+    last_read: (ProcessVariables, Fingerprint),
     /// The variables with which the program was last started.
-    running: Option<Environment>,
+    running: Option<ProcessVariables>,
     /// The record counts for as long as it is held.
     record: Option<Record>,
 }
@@ -32,14 +32,14 @@ impl Recording {
             folder: with_source(options.clone(), |source| source.socket_dir()),
             tag: Tag::of(environment),
             is_passed_on,
-            last_read: (Environment::new(), Fingerprint::UNKNOWN),
+            last_read: (ProcessVariables::new(), Fingerprint::UNKNOWN),
             running: None,
             record: None,
         }
     }
 
     /// Takes the variables after each read from the store.
-    pub fn has_read(&mut self, variables: &Environment, fingerprint: Fingerprint) {
+    pub fn has_read(&mut self, variables: &ProcessVariables, fingerprint: Fingerprint) {
         self.last_read = (variables.clone(), fingerprint);
         // If the same values were only encrypted anew, the program does not restart. Its record needs the new
         // fingerprint all the same.
@@ -49,9 +49,9 @@ impl Recording {
     }
 
     /// Records that the program runs with these variables.
-    pub fn starts_with(&mut self, variables: &Environment) {
+    pub fn starts_with(&mut self, variables: &ProcessVariables) {
         let (read, fingerprint) = &self.last_read;
-        let values = Values {
+        let values = ValuesId {
             tag: self.tag,
             fingerprint: if read == variables {
                 *fingerprint
