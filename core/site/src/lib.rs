@@ -7,6 +7,9 @@
 //! - [`access::Launcher`] starts each program, with a time limit. Root runs only what no other user can change.
 //! - [`cfgstore_links::resolve`] says where a site's symbolic links may lead. PHP's requests use it too.
 //!
+//! `clippy.toml` keeps the other modules from going around them. The crate neither prints nor prompts. It returns
+//! findings as types, and [`wording`] puts them into sentences.
+//!
 //! Some words recur in all modules:
 //!
 //! - An *environment* is an application's variables and secrets in the store, with a name such as `shop/prod`.
@@ -14,9 +17,6 @@
 //!   directory, where the variables outrank the application's dotenv files.
 //! - A *copy* of an application is a folder with its code, such as one release. The *live* copy serves the requests.
 //! - A *move* is what `cfgctl env setup` does: it imports a site's dotenv files, and links the site.
-//!
-//! `clippy.toml` keeps the other modules from going around them. The crate neither prints nor prompts. It returns
-//! findings as types, and [`wording`] puts them into sentences.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![deny(unsafe_code, clippy::print_stdout, clippy::print_stderr)]

@@ -107,8 +107,8 @@ pub fn command() -> Command {
 
     // PHP has resolved the script's symbolic links, such as that of a shared `vendor`. The first word still has them.
     let typed_script = match words.next() {
-        // Code without a file must match no link. Another user can put a file of this name into the working directory,
-        // but not into the root.
+        // Code without a file must match no directory's link. Another user can put a file of this name into the
+        // working directory, but not into the root.
         Some(word) if word == WITHOUT_SCRIPT => Some(Path::new("/").join(word)),
         word => word
             .and_then(|word| std::path::absolute(word).ok())

@@ -143,7 +143,7 @@ fn with_variables(compile: impl FnOnce() -> *mut c_void) -> *mut c_void {
     compile()
 }
 
-/// Wraps the compiler of files. A result of null means that the request has been stopped.
+/// Wraps the compiler of files. It returns null after it has stopped the request.
 unsafe extern "C" fn compile_file(file: *mut c_void, kind: c_int) -> *mut c_void {
     // SAFETY: the arguments are the engine's.
     with_variables(|| unsafe {

@@ -577,7 +577,7 @@ fn roles_only_in(record: &pb::Enrolled, other: &pb::Enrolled) -> Vec<String> {
         .collect()
 }
 
-/// Deletes the master keys of a former member. They cannot be rotated, so no copy should stay behind. Nothing is lost,
+/// Deletes the master keys of a former member. They decrypt every secret, so no copy should stay behind. Nothing is lost,
 /// because the cluster lets a member go only if another one has these keys.
 pub(super) fn erase_master_keys(dir: &Path) {
     let _ = std::fs::remove_dir_all(dir.join(data_dir::MASTER_KEYS));

@@ -62,6 +62,7 @@ impl Running {
     pub fn has_no_peers(&self) -> bool {
         self.context().is_some_and(|ctx| ctx.config.peer_urls.is_empty())
     }
+
     /// Writes the empty files by which clients tell, without a call, whether the store is private and whether it awaits
     /// a cluster.
     pub fn set_marks(&self) {

@@ -118,6 +118,7 @@ fn parse_subject(text: &str) -> Result<(Subject, &str), String> {
         _ => Err(SYNTAX.to_owned()),
     }
 }
+
 impl PartialEq for Rule {
     fn eq(&self, other: &Rule) -> bool {
         self.subject == other.subject && self.name == other.name

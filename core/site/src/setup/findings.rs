@@ -1,4 +1,4 @@
-//! Finds the warnings and the next steps that `cfgctl env setup` prints after it has moved a site's variables into the
+//! Finds the warnings and the next steps that `cfgctl env setup` prints when it moves a site's variables into the
 //! store. None of them prevents the move. `wording/setup.rs` has their sentences.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -28,8 +28,8 @@ impl Respite {
         }
     }
 
-    /// Returns whether to go on waiting. The first call asks the members, and then says yes in any case, because the
-    /// agent may have joined while that took place.
+    /// Returns whether to go on waiting. With a token, the first call asks the members. It says yes whatever they
+    /// answer, because the agent may have joined while that took place.
     pub fn is_granted(&mut self, waited: Duration) -> bool {
         if waited >= MAX_WAIT {
             return false;

@@ -9,7 +9,7 @@ use cfgstore_client::environment::Name;
 use crate::stderr;
 use crate::steps::check;
 
-/// Something that the user may not expect, but that does not stop the command.
+/// Something that the user may not expect. The command goes on, unless `--strict` or a question ends it.
 pub enum Warning<'a> {
     /// The vault of a Symfony application has variables, which an import leaves there.
     LeftInVault { names: String },

@@ -1,9 +1,9 @@
 //! Keeps the values that a restore of an older backup takes from the store, so that an administrator can get them back.
 //!
 //! A host's saved copy of an environment may be the only place with the values that were written after the backup.
-//! Before the restored store replaces that copy, its values move to a file of *displaced* values, which `cfgctl env
-//! export
-//! --before-restore` reads. The file goes when it expires, or when the host may no longer have those values.
+//! Before the restored store replaces that copy, its values move to a file of *displaced* values, which
+//! `cfgctl env export --before-restore` reads. The file goes when it expires, or when the host may no longer have those
+//! values.
 
 use std::io::{self, ErrorKind};
 
