@@ -81,6 +81,7 @@
    <file name="core/cli/src/commands/backup/prefix.rs" role="src"/>
    <file name="core/cli/src/commands/backup/variables.rs" role="src"/>
    <file name="core/cli/src/commands/backup/verify.rs" role="src"/>
+   <file name="core/cli/src/commands/backup/wording.rs" role="src"/>
    <file name="core/cli/src/commands/browse.rs" role="src"/>
    <file name="core/cli/src/commands/browse/list.rs" role="src"/>
    <file name="core/cli/src/commands/browse/search.rs" role="src"/>
@@ -134,6 +135,7 @@
    <file name="core/cli/src/commands/entrypoint/tree.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/unguarded.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/volume.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/wording.rs" role="src"/>
    <file name="core/cli/src/commands/entrypoint/worker.rs" role="src"/>
    <file name="core/cli/src/commands/env.rs" role="src"/>
    <file name="core/cli/src/commands/env/access.rs" role="src"/>
@@ -155,6 +157,7 @@
    <file name="core/cli/src/commands/env/setup.rs" role="src"/>
    <file name="core/cli/src/commands/env/status.rs" role="src"/>
    <file name="core/cli/src/commands/env/variables.rs" role="src"/>
+   <file name="core/cli/src/commands/env/wording.rs" role="src"/>
    <file name="core/cli/src/commands/env/write.rs" role="src"/>
    <file name="core/cli/src/commands/flags.rs" role="src"/>
    <file name="core/cli/src/commands/flags/edit.rs" role="src"/>
@@ -170,6 +173,7 @@
    <file name="core/cli/src/commands/invite.rs" role="src"/>
    <file name="core/cli/src/commands/join.rs" role="src"/>
    <file name="core/cli/src/commands/join/backup_folder.rs" role="src"/>
+   <file name="core/cli/src/commands/join/wording.rs" role="src"/>
    <file name="core/cli/src/commands/keyring.rs" role="src"/>
    <file name="core/cli/src/commands/keyring/file.rs" role="src"/>
    <file name="core/cli/src/commands/keyring/proposals.rs" role="src"/>
@@ -468,6 +472,7 @@
    <file name="core/config-cache/src/report.rs" role="src"/>
    <file name="core/config-cache/src/supervisor.rs" role="src"/>
    <file name="core/config-cache/src/wanted.rs" role="src"/>
+   <file name="core/config-cache/src/wording.rs" role="src"/>
    <file name="core/console/.gitignore" role="src"/>
    <file name="core/console/Cargo.toml" role="src"/>
    <file name="core/console/build.rs" role="src"/>
@@ -797,6 +802,7 @@
    <file name="core/consul/src/kv/snapshot.rs" role="src"/>
    <file name="core/consul/src/kv/topics.rs" role="src"/>
    <file name="core/consul/src/kv/transaction.rs" role="src"/>
+   <file name="core/consul/src/kv/wording.rs" role="src"/>
    <file name="core/consul/src/kv/write.rs" role="src"/>
    <file name="core/consul/src/lib.rs" role="src"/>
    <file name="core/consul/src/request.rs" role="src"/>
@@ -821,6 +827,7 @@
    <file name="core/daemon/src/allocator.rs" role="src"/>
    <file name="core/daemon/src/backups/files.rs" role="src"/>
    <file name="core/daemon/src/backups/mod.rs" role="src"/>
+   <file name="core/daemon/src/backups/wording.rs" role="src"/>
    <file name="core/daemon/src/flags/agent.rs" role="src"/>
    <file name="core/daemon/src/flags/auth.rs" role="src"/>
    <file name="core/daemon/src/flags/backups.rs" role="src"/>
@@ -855,6 +862,7 @@
    <file name="core/daemon/src/host/running.rs" role="src"/>
    <file name="core/daemon/src/host/settings.rs" role="src"/>
    <file name="core/daemon/src/host/superseded.rs" role="src"/>
+   <file name="core/daemon/src/host/wording.rs" role="src"/>
    <file name="core/daemon/src/lib.rs" role="src"/>
    <file name="core/daemon/src/listeners/console.rs" role="src"/>
    <file name="core/daemon/src/listeners/consul.rs" role="src"/>
@@ -895,6 +903,7 @@
    <file name="core/discovery/src/saved.rs" role="src"/>
    <file name="core/discovery/src/settings.rs" role="src"/>
    <file name="core/discovery/src/table.rs" role="src"/>
+   <file name="core/discovery/src/wording.rs" role="src"/>
    <file name="core/dns/Cargo.toml" role="src"/>
    <file name="core/dns/src/lib.rs" role="src"/>
    <file name="core/dns/src/name.rs" role="src"/>
@@ -1020,6 +1029,7 @@
    <file name="core/import/src/plan.rs" role="src"/>
    <file name="core/import/src/surprises.rs" role="src"/>
    <file name="core/import/src/values.rs" role="src"/>
+   <file name="core/import/src/wording.rs" role="src"/>
    <file name="core/join/Cargo.toml" role="src"/>
    <file name="core/join/src/address.rs" role="src"/>
    <file name="core/join/src/enroll.rs" role="src"/>
@@ -1236,6 +1246,7 @@
    <file name="core/promotion/src/rows.rs" role="src"/>
    <file name="core/promotion/src/sides.rs" role="src"/>
    <file name="core/promotion/src/undo.rs" role="src"/>
+   <file name="core/promotion/src/wording.rs" role="src"/>
    <file name="core/proto/Cargo.toml" role="src"/>
    <file name="core/proto/build.rs" role="src"/>
    <file name="core/proto/proto/auth.proto" role="src"/>
@@ -1275,6 +1286,7 @@
    <file name="core/releases/src/set_time.rs" role="src"/>
    <file name="core/releases/src/steps.rs" role="src"/>
    <file name="core/releases/src/subjects.rs" role="src"/>
+   <file name="core/releases/src/wording.rs" role="src"/>
    <file name="core/replica/Cargo.toml" role="src"/>
    <file name="core/replica/benches/group_commit.rs" role="src"/>
    <file name="core/replica/benches/restart.rs" role="src"/>
@@ -1529,6 +1541,7 @@
    <file name="core/server/src/features/change_sets/timeline.rs" role="src"/>
    <file name="core/server/src/features/change_sets/turn.rs" role="src"/>
    <file name="core/server/src/features/change_sets/view.rs" role="src"/>
+   <file name="core/server/src/features/change_sets/wording.rs" role="src"/>
    <file name="core/server/src/features/descriptions.rs" role="src"/>
    <file name="core/server/src/features/environments/declaration.rs" role="src"/>
    <file name="core/server/src/features/environments/examine.rs" role="src"/>
@@ -1538,6 +1551,7 @@
    <file name="core/server/src/features/environments/other_keys.rs" role="src"/>
    <file name="core/server/src/features/environments/plan.rs" role="src"/>
    <file name="core/server/src/features/environments/reveal.rs" role="src"/>
+   <file name="core/server/src/features/environments/wording.rs" role="src"/>
    <file name="core/server/src/features/fields.rs" role="src"/>
    <file name="core/server/src/features/history/changes.rs" role="src"/>
    <file name="core/server/src/features/history/edit.rs" role="src"/>
@@ -1584,11 +1598,13 @@
    <file name="core/server/src/features/releases/mod.rs" role="src"/>
    <file name="core/server/src/features/releases/plan.rs" role="src"/>
    <file name="core/server/src/features/releases/steps.rs" role="src"/>
+   <file name="core/server/src/features/releases/wording.rs" role="src"/>
    <file name="core/server/src/features/reveals.rs" role="src"/>
    <file name="core/server/src/features/schedules/end.rs" role="src"/>
    <file name="core/server/src/features/schedules/mod.rs" role="src"/>
    <file name="core/server/src/features/schedules/period.rs" role="src"/>
    <file name="core/server/src/features/schedules/task.rs" role="src"/>
+   <file name="core/server/src/features/schedules/wording.rs" role="src"/>
    <file name="core/server/src/features/schemas/mod.rs" role="src"/>
    <file name="core/server/src/features/secrets/grants.rs" role="src"/>
    <file name="core/server/src/features/secrets/keys.rs" role="src"/>
@@ -1606,6 +1622,11 @@
    <file name="core/server/src/features/status/probe.rs" role="src"/>
    <file name="core/server/src/features/status/processes.rs" role="src"/>
    <file name="core/server/src/features/status/reachable.rs" role="src"/>
+   <file name="core/server/src/features/status/wording/cluster.rs" role="src"/>
+   <file name="core/server/src/features/status/wording/environment.rs" role="src"/>
+   <file name="core/server/src/features/status/wording/hosts.rs" role="src"/>
+   <file name="core/server/src/features/status/wording/members.rs" role="src"/>
+   <file name="core/server/src/features/status/wording/mod.rs" role="src"/>
    <file name="core/server/src/framing.rs" role="src"/>
    <file name="core/server/src/grpc/channel.rs" role="src"/>
    <file name="core/server/src/grpc/deadline.rs" role="src"/>
@@ -2031,6 +2052,7 @@
    <file name="core/write-warnings/src/undone.rs" role="src"/>
    <file name="core/write-warnings/src/variables.rs" role="src"/>
    <file name="core/write-warnings/src/warning.rs" role="src"/>
+   <file name="core/write-warnings/src/wording.rs" role="src"/>
    <file name="core/zookeeper/Cargo.toml" role="src"/>
    <file name="core/zookeeper/src/client.rs" role="src"/>
    <file name="core/zookeeper/src/client/reply.rs" role="src"/>
@@ -2143,6 +2165,7 @@
    <file name="php-ext/src/env/sys.rs" role="src"/>
    <file name="php-ext/src/env/usage.rs" role="src"/>
    <file name="php-ext/src/env/user_ini.rs" role="src"/>
+   <file name="php-ext/src/env/wording.rs" role="src"/>
    <file name="php-ext/src/env/worker.rs" role="src"/>
    <file name="php-ext/src/failure.rs" role="src"/>
    <file name="php-ext/src/info.rs" role="src"/>
