@@ -1,7 +1,7 @@
 //! The frozen bucketing, the refusals, the limits and the forms. `tests/features/flags` compares the operators with flagd's.
 
 use cfgstore_flags::{
-    Code, Conditions, Flag, FlagChange, Form, Kind, audience, audience_warning, hash_of_subject,
+    Conditions, FaultCode, Flag, FlagChange, Form, VariantKind, audience, audience_warning, hash_of_subject,
     parse_context, summary, switch,
 };
 use serde_json::{Value, json};
@@ -11,9 +11,9 @@ fn definition(rule: Value) -> Vec<u8> {
     flag.to_string().into()
 }
 
-fn evaluate(definition: &[u8], context: &Value) -> Result<bool, Code> {
+fn evaluate(definition: &[u8], context: &Value) -> Result<bool, FaultCode> {
     let flag = Flag::compile(b"checkout", definition).unwrap();
-    let outcome = flag.evaluate(Kind::Bool, context, || 5_000);
+    let outcome = flag.evaluate(VariantKind::Bool, context, || 5_000);
     outcome.fault().map_or(
         Ok(outcome.variant.is_some_and(|variant| variant.json == "true")),
         |fault| Err(fault.code),
@@ -46,13 +46,12 @@ fn the_bucketing_is_frozen() {
         let bucket = (hash * total) >> 32;
         let rule = json!({"fractional": [{"var": "input"}, ["off", bucket], ["on", 1], ["off", total - bucket - 1]]});
         let input: Value = serde_json::from_str(input).unwrap();
-        let is_on = match input.is_array() {
+        let is_on = if input.is_array() {
             // A list in the first place would be a variant.
-            true => {
-                let rule = json!({"fractional": [["off", bucket], ["on", 1], ["off", total - bucket - 1]]});
-                evaluate(&definition(rule), &input[1])
-            }
-            false => evaluate(&definition(rule), &json!({ "input": input })),
+            let rule = json!({"fractional": [["off", bucket], ["on", 1], ["off", total - bucket - 1]]});
+            evaluate(&definition(rule), &input[1])
+        } else {
+            evaluate(&definition(rule), &json!({ "input": input }))
         };
         assert_eq!(is_on, Ok(true), "{input}");
     }
@@ -69,7 +68,7 @@ fn a_share_grows_without_moving_anybody_out() {
         };
         let flag = Flag::compile(b"f", &switch(&form.write(Form::NEW).unwrap(), true).unwrap()).unwrap();
         let is_on = |user| {
-            flag.evaluate(Kind::Bool, &json!(user), || 0)
+            flag.evaluate(VariantKind::Bool, &json!(user), || 0)
                 .variant
                 .unwrap()
                 .name
@@ -149,7 +148,7 @@ fn only_what_the_rule_reads_counts_towards_the_limit_of_a_context() {
     assert_eq!(reading(&["small", "large"]), Ok(true));
     assert_eq!(
         [reading(&["large", "large"]), reading(&["list"])],
-        [Err(Code::InvalidContext); 2]
+        [Err(FaultCode::InvalidContext); 2]
     );
     for text in [
         "[".repeat(49) + &"]".repeat(49),
@@ -158,7 +157,7 @@ fn only_what_the_rule_reads_counts_towards_the_limit_of_a_context() {
     ] {
         assert_eq!(
             parse_context(text.as_bytes()).unwrap_err().code,
-            Code::InvalidContext
+            FaultCode::InvalidContext
         );
     }
 }
@@ -330,7 +329,8 @@ fn a_printed_audience_parses_to_the_same_rule() {
 #[test]
 fn a_version_is_a_string_in_a_new_condition_and_a_stored_one_stays() {
     let stored = definition(json!({"if": [{"and": [{"==": [{"var": "version"}, 2.1]}]}, "on", "off"]}));
-    let (form, context) = (Form::read(&stored).unwrap(), json!({"version": "2.10"}));
+    let form = Form::read(&stored).unwrap();
+    let context = json!({"version": "2.10"});
     assert_eq!(form.write(&stored).unwrap(), stored);
     assert_eq!(evaluate(&enabled(&form), &context), Ok(false));
 }
@@ -347,7 +347,8 @@ fn described(before: Option<&[u8]>, after: Option<&[u8]>) -> Option<String> {
 fn a_change_is_described_with_all_that_differs() {
     let text = |flag: Vec<u8>| String::from_utf8(flag).unwrap();
     let listed = |users| text(enabled(&form(users, &[], None)));
-    let (three, custom) = (listed(&["a", "b", "c"]), text(definition(json!({"var": "x"}))));
+    let three = listed(&["a", "b", "c"]);
+    let custom = text(definition(json!({"var": "x"})));
     let some = text(enabled(&form(&[], &[], Some(10.0))));
     let more = text(enabled(&form(&[], &["country = DE"], Some(50.0))));
     let stateless = |flag: &str| flag.replace(r#""state":"ENABLED","#, "");
@@ -450,7 +451,8 @@ fn flags_that_read_the_same_give_every_user_the_same_result() {
     for users in [&[][..], &["a"], &["a", "b"], &["a", "c"], &["a, b", "c"]] {
         for conditions in [&[][..], &["x = on"]] {
             flags.extend(
-                [None, Some(0.0), Some(50.0), Some(100.0)].map(|it| enabled(&form(users, conditions, it))),
+                [None, Some(0.0), Some(50.0), Some(100.0)]
+                    .map(|share| enabled(&form(users, conditions, share))),
             );
         }
     }
@@ -469,7 +471,8 @@ fn flags_that_read_the_same_give_every_user_the_same_result() {
         Value::Null,
     ];
     let contexts = ids.map(|id| ["on", "off"].map(|x| json!({"targetingKey": id, "x": x})));
-    let results = |flag: &Vec<u8>| Vec::from_iter(contexts.iter().flatten().map(|it| evaluate(flag, it)));
+    let results =
+        |flag: &Vec<u8>| Vec::from_iter(contexts.iter().flatten().map(|context| evaluate(flag, context)));
     let results = Vec::from_iter(flags.iter().map(results));
     for before in flags.iter().step_by(7) {
         let mut seen = std::collections::HashMap::new();
@@ -486,11 +489,9 @@ fn flags_that_read_the_same_give_every_user_the_same_result() {
 
 #[test]
 fn only_an_unexpected_change_of_the_audience_gets_a_warning() {
-    let (everybody, bob, some) = (
-        Form::default(),
-        form(&["bob"], &[], None),
-        form(&[], &[], Some(5.0)),
-    );
+    let everybody = Form::default();
+    let bob = form(&["bob"], &[], None);
+    let some = form(&[], &[], Some(5.0));
     let germans = |share| form(&[], &["country = DE"], share);
     for (before, after, effect) in [
         (
@@ -548,10 +549,8 @@ fn a_value_that_resembles_syntax_is_a_string_with_a_warning_if_in_doubt() {
     ] {
         let Conditions { all, warnings } = format!("{text} and b = 1").parse().unwrap();
         assert_eq!((all.len(), !warnings.is_empty()), (2, warns), "{text}");
-        let (flag, context) = (
-            enabled(&form(&[], &[text], None)),
-            json!({ &all[0].attribute: value }),
-        );
+        let flag = enabled(&form(&[], &[text], None));
+        let context = json!({ &all[0].attribute: value });
         assert_eq!(evaluate(&flag, &context), Ok(true), "{text}");
         assert_eq!(Form::read(&flag).unwrap().conditions, all[..1], "{text}");
     }

@@ -1,4 +1,7 @@
-//! One environment at one revision.
+//! A *saved copy*: one environment's variables at one revision, which a host keeps on its disk.
+//!
+//! Sites normally read the *mirror*, the host's copy of the store in shared memory. A reboot loses that, so the saved
+//! copy lets them start during an outage.
 //!
 //! Its file has the line `cfgstore saved copy 1`, a line with the CRC-32C of the third in hexadecimal, and a line of
 //! JSON. Whatever follows is spare room. The keys are in the same file, so that no crash separates them from the values.
@@ -16,7 +19,7 @@ const HEADING: &str = "cfgstore saved copy 1";
 
 /// The published variables of an environment, with the keys of its secrets.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SavedCopy {
+pub struct SavedEnvironment {
     /// The store.
     pub cluster_id: u64,
     /// The stores from whose backups that one descends. A file has this member only after a restore.
@@ -26,9 +29,9 @@ pub struct SavedCopy {
     pub revision: i64,
     /// Their [`digest`] in the mirror.
     pub digest: u64,
-    /// Why it serves even beside a current mirror.
+    /// Set if the copy serves even beside a current mirror, with what the store lacks.
     pub stands_in: Option<Lack>,
-    /// The data keys, as the mirror offers them. Empty without a grant.
+    /// The keys that decrypt the secrets, as the mirror offers them. It is empty if this host was not granted them.
     pub keys: String,
     /// The declaration and the variables, as the store has them.
     pub(crate) entries: BTreeMap<String, String>,
@@ -49,26 +52,31 @@ pub enum Lack {
 
 /// Returns a number that changes with the keys below a folder.
 pub fn digest(snapshot: &Snapshot, folder: &[u8]) -> Result<u64, ReadError> {
-    // No name has this byte.
+    // No name has the highest byte, so this range covers the whole folder.
     snapshot.digest(folder, &[folder, &[u8::MAX]].concat())
 }
 
-impl SavedCopy {
+impl SavedEnvironment {
     /// Returns `None` unless the snapshot has the whole environment.
-    pub fn of(snapshot: &Snapshot, environment: &Name, keys: String) -> Result<Option<SavedCopy>, ReadError> {
+    pub fn of(
+        snapshot: &Snapshot,
+        environment: &Name,
+        keys: String,
+    ) -> Result<Option<SavedEnvironment>, ReadError> {
         let folder = environment.folder().into_bytes();
-        if !snapshot.covers_prefix(&folder)
-            || !snapshot
-                .get(&folder)?
-                .is_some_and(|it| Declaration::is_entry(it.key, it.value))
-        {
+        if !snapshot.covers_prefix(&folder) {
             return Ok(None);
         }
+        let declaration = snapshot.get(&folder)?;
+        if !declaration.is_some_and(|entry| Declaration::is_entry(entry.key, entry.value)) {
+            return Ok(None);
+        }
+
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
         let found: Vec<_> = snapshot.iter_prefix(&folder).collect::<Result<_, _>>()?;
         let entries = found.iter().map(|entry| (text(entry.key), text(entry.value)));
         let mod_revisions = found.iter().map(|entry| (text(entry.key), entry.mod_revision));
-        Ok(Some(SavedCopy {
+        Ok(Some(SavedEnvironment {
             cluster_id: snapshot.cluster_id(),
             ancestors: Vec::new(),
             revision: snapshot.revision(),
@@ -97,9 +105,10 @@ impl SavedCopy {
         let keyring = self.keyring();
         let opens = |(key, value)| {
             Stored::parse(value)
-                .and_then(|it| it.open(key, keyring.as_ref()))
+                .and_then(|stored| stored.open(key, keyring.as_ref()))
                 .is_ok()
         };
+        // The first entry is the declaration.
         self.entries.len() > 1 && self.entries().skip(1).all(opens)
     }
 
@@ -109,7 +118,7 @@ impl SavedCopy {
     }
 
     /// Returns whether only their revisions differ.
-    pub fn is_like(&self, other: &SavedCopy) -> bool {
+    pub fn is_like(&self, other: &SavedEnvironment) -> bool {
         (self.cluster_id, self.digest, &self.keys, self.stands_in)
             == (other.cluster_id, other.digest, &other.keys, other.stands_in)
     }
@@ -118,12 +127,13 @@ impl SavedCopy {
         file::with_checksum(HEADING, self).into()
     }
 
-    pub(crate) fn decode(bytes: &[u8], environment: &Name) -> Result<SavedCopy, &'static str> {
-        let copy: SavedCopy = file::checked(HEADING, bytes)?;
+    pub(crate) fn decode(bytes: &[u8], environment: &Name) -> Result<SavedEnvironment, &'static str> {
+        let copy: SavedEnvironment = file::checked(HEADING, bytes)?;
         copy.check_environment(environment)?;
         Ok(copy)
     }
 
+    /// Fails if the copy has another environment's variables, as a renamed file would.
     pub(crate) fn check_environment(&self, environment: &Name) -> Result<(), &'static str> {
         let folder = environment.folder();
         if self.entries.keys().all(|key| key.starts_with(&folder)) {

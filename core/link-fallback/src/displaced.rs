@@ -1,4 +1,7 @@
-//! The values that a host had before a restore.
+//! The values of an environment that a host had before the store was restored from a backup.
+//!
+//! A restore brings older values back, such as a password that no longer works. The host keeps the *displaced* ones for
+//! some days, so that an administrator can import them again.
 //!
 //! The file has the three lines of a saved copy, under the heading `cfgstore displaced values 1`. Its secrets have a key
 //! of their own, because they may come from several stores, and a data key would also open their later values.
@@ -10,7 +13,7 @@ use cfgstore_client::seal::{Keyring, managed_id};
 use cfgstore_client::{Error, ErrorKind, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::{SavedCopy, file};
+use crate::{SavedEnvironment, file};
 
 const HEADING: &str = "cfgstore displaced values 1";
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -23,25 +26,26 @@ pub struct Displaced {
     /// The variables for which the store has neither this value, nor one that was written since the restore.
     pub missing: BTreeSet<String>,
     /// The values.
-    pub copy: SavedCopy,
+    pub copy: SavedEnvironment,
 }
 
 impl Displaced {
     /// How long a host keeps them.
     pub const KEPT_DAYS: u64 = 7;
 
-    /// Takes the values of a copy. Those that are still missing since an `earlier` restore outrank them, because the
-    /// copy has only that backup's.
-    pub fn of(environment: &Name, last: &SavedCopy, earlier: Option<&Displaced>) -> Result<Displaced> {
+    /// Takes the values of the `last` copy before a restore. Those that are still missing since an `earlier` restore
+    /// outrank them, because the copy has only the values of that restore's backup.
+    pub fn of(environment: &Name, last: &SavedEnvironment, earlier: Option<&Displaced>) -> Result<Displaced> {
         let mut variables = open_all(environment, last)?;
         if let Some(earlier) = earlier {
             let kept = open_all(environment, &earlier.copy)?.into_iter();
             variables.extend(kept.filter(|(name, _)| earlier.missing.contains(name)));
         }
 
+        // Encrypt the secrets again, with a key that opens nothing else.
         let keyring = Keyring::generate(&managed_id(0), Vec::new())
             .map_err(|reason| Error::new(ErrorKind::Internal, reason))?;
-        let mut copy = SavedCopy {
+        let mut copy = SavedEnvironment {
             keys: keyring.to_line().to_string(),
             stands_in: None,
             ancestors: Vec::new(),
@@ -66,15 +70,16 @@ impl Displaced {
         })
     }
 
-    /// Stops missing the values that the `present` copy has too.
-    pub fn note_equal(&mut self, environment: &Name, present: &SavedCopy) {
+    /// Takes the variables off the missing ones for which the `present` copy has the same value.
+    pub fn note_equal(&mut self, environment: &Name, present: &SavedEnvironment) {
         let text_in = |copy, name: &str| Some(open(environment, copy, name).ok()??.text);
         self.missing
             .retain(|name| text_in(&self.copy, name) != text_in(present, name));
     }
 
-    /// Stops missing the variables that were written after the backup's revision. `present` must come from a mirror.
-    pub fn note_rewritten(&mut self, environment: &Name, present: &SavedCopy, backup_revision: i64) {
+    /// Takes the variables off the missing ones that were written after the backup's revision. `present` must come from
+    /// a mirror, because a file does not say when each was written.
+    pub fn note_rewritten(&mut self, environment: &Name, present: &SavedEnvironment, backup_revision: i64) {
         self.missing.retain(|name| {
             let written = present.mod_revisions.get(&environment.key(name));
             written.is_none_or(|revision| *revision <= backup_revision)
@@ -103,7 +108,8 @@ struct Variable {
     is_secret: bool,
 }
 
-fn open(environment: &Name, copy: &SavedCopy, name: &str) -> Result<Option<Variable>> {
+/// Decrypts one variable of a copy. Returns `None` if the copy lacks it.
+fn open(environment: &Name, copy: &SavedEnvironment, name: &str) -> Result<Option<Variable>> {
     let key = environment.key(name);
     let Some(value) = copy.entries.get(&key) else {
         return Ok(None);
@@ -116,7 +122,8 @@ fn open(environment: &Name, copy: &SavedCopy, name: &str) -> Result<Option<Varia
     Ok(Some(Variable { text, is_secret }))
 }
 
-fn open_all(environment: &Name, copy: &SavedCopy) -> Result<BTreeMap<String, Variable>> {
+/// Decrypts all variables of a copy.
+fn open_all(environment: &Name, copy: &SavedEnvironment) -> Result<BTreeMap<String, Variable>> {
     let folder = environment.folder();
     let names = copy.entries.keys().filter_map(|key| key.strip_prefix(&folder));
 

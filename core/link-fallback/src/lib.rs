@@ -1,4 +1,6 @@
-//! The files with which a host's linked sites work without a server.
+//! The files from which a host's linked sites get their variables without a server, as after a reboot during an outage.
+//!
+//! Sites normally read a *mirror*, a copy of the store in shared memory. These files are in the data directory:
 //!
 //! ```text
 //! saved/mirror/shop+prod               for the readers of the main mirror
@@ -8,7 +10,7 @@
 //! overrides/shop+prod                  for whoever has the environment's keys
 //! ```
 //!
-//! The server writes each [`SavedCopy`] and what a restore has [`Displaced`], and `cfgctl` the [`Overrides`].
+//! The server writes each [`SavedEnvironment`] and what a restore has [`Displaced`], and `cfgctl` the [`Overrides`].
 //! `cfgstore-local` decides when a program reads them.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
@@ -20,8 +22,8 @@ mod file;
 mod folder;
 mod overrides;
 
-pub use copy::{Lack, SavedCopy, digest};
+pub use copy::{Lack, SavedEnvironment, digest};
 pub use displaced::Displaced;
 pub use exported::ExportedCopy;
-pub use folder::{Folder, Readers};
+pub use folder::{Readers, SavedFolder};
 pub use overrides::{Overrides, SealedOverrides};

@@ -1,8 +1,11 @@
-//! What a container's entrypoint, its PHP and its agent tell each other, in the container's directory.
+//! What a container's entrypoint, its PHP and its agent tell each other, through files in the container's directory.
 //!
-//! That has a [notes](crate::notes) page of its own, because the container may start before it has a mirror, or share
-//! the mirror of its node. Every user may write and lock that page, so the entrypoint keeps its own facts in another
-//! file, and nobody needs a lock to read.
+//! The entrypoint starts the container's command, and the agent reports to the cluster whether the container has the
+//! current variables. Both need to know what PHP and its queue workers are doing.
+//!
+//! The directory has a [notes](crate::notes) page of its own, because the container may start before it has a mirror,
+//! or share the mirror of its node. Every user may write and lock that page, so the entrypoint keeps its own facts in
+//! another file, and nobody needs a lock to read.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -15,19 +18,21 @@ use cfgstore_client::environment::Name;
 use cfgstore_links::Link;
 use cfgstore_mirror::notes::{PAGE_NAME, Page, create_for_all};
 
-use crate::notes::{Event, Fact, Note, Stage, lock_patiently, notes_in};
-use crate::{Tag, Values};
+use crate::notes::{ContainerFact, Event, Note, Stage, lock_patiently, notes_in};
+use crate::{Tag, ValuesId};
 
+/// The file with the entrypoint's own facts.
 const ENTRYPOINT_NOTES: &str = "entrypoint-notes";
+/// The file with the stored variables to which the container itself gives other values.
 const OUTRANKED: &str = "outranked";
-/// A worker that blocks on its queue never says that it works.
+/// Nobody waits longer for a worker's start, because one that blocks on its queue never says that it works.
 pub(crate) const MAX_START: Duration = Duration::from_secs(30);
 /// A supervisor starts a worker again within this time.
 pub(crate) const MAX_RESTART: Duration = Duration::from_secs(10);
 /// A worker that ends sooner has probably not got along with its values.
 pub const TRIAL: Duration = Duration::from_secs(60);
 
-/// Creates the page. A start script may run PHP as any user.
+/// Creates the page for all users, because a start script may run PHP as any of them.
 pub fn prepare() -> io::Result<()> {
     create_for_all(&container::dir()?).map_err(io::Error::other)
 }
@@ -40,7 +45,7 @@ pub fn notes_dir() -> Option<PathBuf> {
 /// Writes a fact of the entrypoint in place of an earlier one about the same subject.
 ///
 /// That fails with a full `/dev/shm`, which the agent reports.
-pub fn announce(environment: Option<&Name>, fact: Fact) -> io::Result<()> {
+pub fn announce(environment: Option<&Name>, fact: ContainerFact) -> io::Result<()> {
     let note = note_of(environment, fact);
     let mut notes = entrypoint_notes();
     notes.retain(|earlier| earlier.key() != note.key());
@@ -50,18 +55,19 @@ pub fn announce(environment: Option<&Name>, fact: Fact) -> io::Result<()> {
 }
 
 /// Writes facts of PHP into the page.
-pub fn announce_from_php(facts: Vec<Fact>) -> io::Result<()> {
+pub fn announce_from_php(facts: Vec<ContainerFact>) -> io::Result<()> {
     let page = lock_patiently(&container::dir()?)?;
     facts
         .into_iter()
         .try_for_each(|fact| note_of(None, fact).put_into(&page))
 }
 
-fn note_of(environment: Option<&Name>, fact: Fact) -> Note {
+fn note_of(environment: Option<&Name>, fact: ContainerFact) -> Note {
     let link = Link::of_everything(environment.map_or("", Name::as_str));
     Note::new(&link, Event::Container(fact))
 }
 
+/// Reads the entrypoint's file. Each note is parsed on its own, so that one of a later version spoils no other.
 fn entrypoint_notes() -> Vec<Note> {
     let content = container::file(ENTRYPOINT_NOTES).and_then(|file| fs::read(file).ok());
     let items: Vec<serde_json::Value> =
@@ -84,7 +90,7 @@ fn publish(name: &str, content: &[u8]) -> io::Result<()> {
 pub struct Notes(pub Vec<Note>);
 
 impl Notes {
-    /// Reads them.
+    /// Reads the page and the entrypoint's file.
     pub fn read() -> Notes {
         let Some(dir) = notes_dir() else {
             return Notes::default();
@@ -93,12 +99,13 @@ impl Notes {
         let mut notes = Page::open(&dir)
             .and_then(|page| notes_in(&page))
             .unwrap_or_default();
+        // Any user can write into the page, so a fact of the entrypoint does not count there.
         notes.retain(|note| !matches!(&note.event, Event::Container(fact) if !fact.is_from_php()));
         notes.extend(entrypoint_notes());
         Notes(notes)
     }
 
-    fn facts(&self) -> impl Iterator<Item = (&Note, &Fact)> {
+    fn facts(&self) -> impl Iterator<Item = (&Note, &ContainerFact)> {
         self.0.iter().filter_map(|note| match &note.event {
             Event::Container(fact) => Some((note, fact)),
             _ => None,
@@ -108,23 +115,23 @@ impl Notes {
     /// Returns the process of the entrypoint, once it has started its command.
     pub fn entrypoint(&self) -> Option<u32> {
         self.facts().find_map(|(_, fact)| match fact {
-            Fact::Launched { entrypoint, .. } => Some(*entrypoint),
+            ContainerFact::Launched { entrypoint, .. } => Some(*entrypoint),
             _ => None,
         })
     }
 
     /// Returns the values with which the worker has failed, and the container with it.
-    pub fn failed_worker(&self) -> Option<Values> {
+    pub fn failed_worker(&self) -> Option<ValuesId> {
         self.facts().find_map(|(_, fact)| match fact {
-            Fact::WorkerFailed { values } => Some(Values::of_word(*values)),
+            ContainerFact::WorkerFailed { values } => Some(ValuesId::of_word(*values)),
             _ => None,
         })
     }
 
     /// Returns the values of the worker that has left for a change, and so ended the container.
-    pub fn left_worker(&self) -> Option<Values> {
+    pub fn left_worker(&self) -> Option<ValuesId> {
         self.facts().find_map(|(_, fact)| match fact {
-            Fact::WorkerLeft { values } => Some(Values::of_word(*values)),
+            ContainerFact::WorkerLeft { values } => Some(ValuesId::of_word(*values)),
             _ => None,
         })
     }
@@ -132,7 +139,7 @@ impl Notes {
     /// Returns the time that the agent has left to sign off, if the container is ending.
     pub fn time_to_sign_off(&self) -> Option<Duration> {
         self.facts().find_map(|(note, fact)| match fact {
-            Fact::Stopping { sign_off_ms } => {
+            ContainerFact::Stopping { sign_off_ms } => {
                 Some(Duration::from_millis(*sign_off_ms).saturating_sub(note.age()))
             }
             _ => None,
@@ -142,25 +149,28 @@ impl Notes {
     /// Returns the variables that PHP's configuration names.
     pub fn expanded(&self) -> impl Iterator<Item = &str> {
         self.facts().filter_map(|(_, fact)| match fact {
-            Fact::Expanded { name } => Some(name.as_str()),
+            ContainerFact::Expanded { name } => Some(name.as_str()),
             _ => None,
         })
     }
 
-    /// Returns those of them that have changed in an environment.
+    /// Returns those of the [expanded](Notes::expanded) variables that have changed in an environment.
     pub(crate) fn old_settings(&self, tag: Tag) -> Option<&str> {
         self.facts().find_map(|(note, fact)| match fact {
-            Fact::OldSettings { names, .. } if !names.is_empty() && note.tag() == Some(tag) => {
+            ContainerFact::OldSettings { names, .. } if !names.is_empty() && note.tag() == Some(tag) => {
                 Some(names.as_str())
             }
             _ => None,
         })
     }
 
-    /// Returns those that have changed there, but keep the container's own values.
+    /// Returns the [expanded](Notes::expanded) variables that have changed in an environment, but for which the
+    /// container sets its own values.
     pub(crate) fn own_settings(&self, tag: Tag) -> Option<&str> {
         self.facts().find_map(|(note, fact)| match fact {
-            Fact::OldSettings { own_names, .. } if !own_names.is_empty() && note.tag() == Some(tag) => {
+            ContainerFact::OldSettings { own_names, .. }
+                if !own_names.is_empty() && note.tag() == Some(tag) =>
+            {
                 Some(own_names.as_str())
             }
             _ => None,
@@ -172,10 +182,10 @@ impl Notes {
         self.was_last_php_a_server() == Some(false)
     }
 
-    /// Returns `None` until a PHP has started.
+    /// Returns whether the PHP that has started last is a web server, or `None` until one has started.
     pub fn was_last_php_a_server(&self) -> Option<bool> {
         let starts = self.facts().filter_map(|(note, fact)| match fact {
-            Fact::PhpStarted { is_server } => Some((note.boot_ms, *is_server)),
+            ContainerFact::PhpStarted { is_server } => Some((note.boot_ms, *is_server)),
             _ => None,
         });
         starts.max().map(|(_, is_server)| is_server)
@@ -183,23 +193,24 @@ impl Notes {
 
     /// Returns whether a worker has yet to show that it works with the values of an environment.
     pub(crate) fn awaits_worker(&self, tag: Tag) -> bool {
-        let own = Vec::from_iter(self.0.iter().filter(|note| note.tag() == Some(tag)));
+        let notes = Vec::from_iter(self.0.iter().filter(|note| note.tag() == Some(tag)));
         let has_worked_since = |boot_ms: u64| {
-            let later = own.iter().filter(|note| note.boot_ms >= boot_ms);
+            let later = notes.iter().filter(|note| note.boot_ms >= boot_ms);
             later
                 .filter_map(|note| note.worker())
                 .any(|worker| worker.stage == Stage::Working)
         };
 
-        own.iter().any(|note| match &note.event {
-            Event::Container(Fact::Launched { expects_worker, .. }) => {
+        notes.iter().any(|note| match &note.event {
+            Event::Container(ContainerFact::Launched { expects_worker, .. }) => {
                 *expects_worker && note.age() < MAX_START && !has_worked_since(note.boot_ms)
             }
             Event::Worker(worker) if worker.command.is_some() => match worker.stage {
                 Stage::Working => false,
-                // That is a routine, as after `--max-jobs`.
+                // A start after a working predecessor is routine, as after `--max-jobs`.
                 Stage::Starting if worker.predecessor == Some(Stage::Working) => false,
-                // Any other start under a supervisor says nothing about a change, so its failure is only a warning.
+                // Only the container's main worker counts, or one that follows a change. Any other start under a
+                // supervisor says nothing about a change, so its failure is only a warning.
                 Stage::Starting | Stage::Failed => {
                     (worker.is_main || worker.is_after_change) && note.age() < MAX_START
                 }
@@ -215,8 +226,12 @@ pub fn note_outranked(tag: Tag, names: &str) -> io::Result<()> {
     publish(OUTRANKED, format!("{} {names}", tag.0).as_bytes())
 }
 
+/// Returns what [`note_outranked`] has written, unless that names no variable.
 pub(crate) fn outranked() -> Option<(Tag, String)> {
     let text = fs::read_to_string(container::file(OUTRANKED)?).ok()?;
-    let (tag, names) = text.split_once(' ').filter(|it| !it.1.is_empty())?;
+    let (tag, names) = text.split_once(' ')?;
+    if names.is_empty() {
+        return None;
+    }
     Some((Tag(tag.parse().ok()?), names.into()))
 }

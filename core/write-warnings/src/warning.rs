@@ -1,4 +1,4 @@
-//! What the check returns.
+//! A warning about a write, as `cfgctl` and the console get it: a kind for their decisions, and sentences for the user.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use serde::Serialize;
 /// What a warning is about. Callers decide by this, and never by the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Kind {
+pub enum WarningKind {
     /// A typed read that accepts the old value refuses the new one.
     ChangedType,
     /// An integer becomes a float, which for a ratio is an ordinary edit.
@@ -72,21 +72,25 @@ pub enum Kind {
     ForgottenEnv,
 }
 
-impl Kind {
+impl WarningKind {
     /// Returns whether `--strict` refuses the write. A new kind must not, because released scripts use that option.
     pub fn is_strict(self) -> bool {
         !matches!(
             self,
-            Kind::LaravelIdentity | Kind::HiddenFromReview | Kind::UnquotedVariable | Kind::ForgottenEnv
+            WarningKind::LaravelIdentity
+                | WarningKind::HiddenFromReview
+                | WarningKind::UnquotedVariable
+                | WarningKind::ForgottenEnv
         )
     }
 }
 
-/// A likely mistake in a write. Its texts contain no control characters other than line feeds, except for line breaks between values over time.
+/// A likely mistake in a write. Its texts contain no control characters, except for the line feeds between values
+/// over time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
     /// What it is about.
-    pub kind: Kind,
+    pub kind: WarningKind,
     /// The written key, or the first of several.
     pub key: Bytes,
     /// What will happen.
@@ -96,12 +100,11 @@ pub struct Warning {
 }
 
 impl Warning {
-    pub(crate) fn new(kind: Kind, key: &Bytes, cause: impl AsRef<str>) -> Warning {
-        let (key, cause) = (key.clone(), printable(cause.as_ref()).into_owned());
+    pub(crate) fn new(kind: WarningKind, key: &Bytes, cause: impl AsRef<str>) -> Warning {
         Warning {
             kind,
-            key,
-            cause,
+            key: key.clone(),
+            cause: printable(cause.as_ref()).into_owned(),
             hint: None,
         }
     }
@@ -115,10 +118,14 @@ impl Warning {
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.cause)?;
-        self.hint.iter().try_for_each(|hint| write!(f, "; {hint}"))
+        if let Some(hint) = &self.hint {
+            write!(f, "; {hint}")?;
+        }
+        Ok(())
     }
 }
 
+/// Returns a key or a path as text for a message.
 pub(crate) fn shown(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()
 }

@@ -1,4 +1,8 @@
-//! Loads an application's dotenv files in the order of its library.
+//! Loads an application's dotenv files as its own library would, to learn which values it runs with.
+//!
+//! Laravel reads one file, which `APP_ENV` chooses. Symfony reads several in a fixed order, or only its *dump*: the
+//! file `.env.local.php`, into which `composer dump-env` compiles the others. A *reader* is the library whose syntax
+//! applies. `cfgstore_import` parses the lines, and this file decides which files it gets.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -8,7 +12,9 @@ use cfgstore_client::environments::Variables;
 use cfgstore_client::{Error, ErrorKind, Message, cause};
 use cfgstore_common::{listed, printable};
 use cfgstore_documents::{Dialect, Format, Value};
-use cfgstore_import::{ABOVE_FILES, APP_ENV, Choices, DUMP, Reader, Reading, Seen, Tool, Values, precedence};
+use cfgstore_import::{
+    ABOVE_FILES, APP_ENV, Choices, DUMP, DotenvFiles, Reader, SeenVariable, Tool, Values, precedence,
+};
 use cfgstore_links::deployment::children;
 use cfgstore_links::dotenv;
 use cfgstore_links::frameworks::{laravel, symfony};
@@ -16,7 +22,7 @@ use cfgstore_links::frameworks::{laravel, symfony};
 use super::sources::{Sources, has, installed_readers};
 use crate::access::{Refusal, SiteReader};
 
-/// This is far above an environment's limit, whose error says more.
+/// The largest file. This is far above an environment's limit, so that the user gets that limit's better error.
 const MAX_INPUT_BYTES: usize = 16 << 20;
 
 type Result<T> = std::result::Result<T, Error>;
@@ -37,12 +43,13 @@ pub fn values_from(
     let reader = sources.reader.or_else(installed).unwrap_or(Reader::Phpdotenv);
     let choices = choices(Some(reader), app_env);
     let stored = Variables::new();
-    let mut reading = Reading::new(&choices, &stored);
+    let mut reading = DotenvFiles::new(&choices, &stored);
 
     if path.is_dir() {
-        load_directory(site, &mut reading, path, &sources.files)
-            .ok()?
-            .first()?;
+        let files = load_directory(site, &mut reading, path, &sources.files).ok()?;
+        if files.is_empty() {
+            return None;
+        }
     } else {
         let file = site.read_once(path, MAX_INPUT_BYTES).ok()?;
         load_file(site, &mut reading, path, &file.bytes).ok()?;
@@ -50,7 +57,9 @@ pub fn values_from(
 
     // A dump also has the values of the lines that an import cannot resolve.
     let mut values = reading.values().ok()?;
-    let is_new = |name: &String, given: &mut Seen| values.get(name).map(Seen::value) != Some(given.value());
+    let is_new = |name: &String, given: &mut SeenVariable| {
+        values.get(name).map(SeenVariable::value) != Some(given.value())
+    };
     reading.given.retain(is_new);
     values.append(&mut reading.given);
     Some(values)
@@ -65,10 +74,10 @@ pub fn find_files(
 ) -> Result<Sources> {
     let choices = choices(sources.reader, app_env);
     let stored = Variables::new();
-    let mut reading = Reading::new(&choices, &stored);
+    let mut reading = DotenvFiles::new(&choices, &stored);
     let mut files = load_directory(site, &mut reading, folder, &sources.files)?;
 
-    // The next dump is made from the files that this one hides.
+    // Only the dump was read, but the files that it hides count too, because the next dump is made from them.
     if files == [DUMP] && sources.files.is_empty() {
         let dumped_app_env = seen_app_env(&reading)?.map(|seen| seen.value());
         let hidden = dotenv::files(site, folder, dumped_app_env.as_deref());
@@ -103,12 +112,12 @@ fn folder_of(path: &Path) -> &Path {
 /// reader must not choose them.
 pub fn load_directory(
     site: &SiteReader,
-    reading: &mut Reading<'_>,
+    reading: &mut DotenvFiles<'_>,
     folder: &Path,
     chosen: &[String],
 ) -> Result<Vec<String>> {
     let alternative = choose_reader(site, reading, folder);
-    let directory = Directory { site, folder };
+    let directory = DotenvDirectory { site, folder };
 
     let files = if !chosen.is_empty() {
         directory.load_existing(reading, chosen)?
@@ -128,15 +137,21 @@ pub fn read_named(site: &SiteReader, path: &Path) -> Result<Vec<u8>> {
 }
 
 /// Like [`load_directory`], for one file with this content. Returns its name.
-pub fn load_file(site: &SiteReader, reading: &mut Reading<'_>, path: &Path, bytes: &[u8]) -> Result<String> {
+pub fn load_file(
+    site: &SiteReader,
+    reading: &mut DotenvFiles<'_>,
+    path: &Path,
+    bytes: &[u8],
+) -> Result<String> {
     let alternative = choose_reader(site, reading, folder_of(path));
     add_lines(reading, path, bytes)?;
     check_agreement(reading, alternative)?;
     Ok(name_of(path))
 }
 
-/// Returns a second reader if the installed version of the library is unknown.
-fn choose_reader(site: &SiteReader, reading: &mut Reading<'_>, folder: &Path) -> Option<Reader> {
+/// Sets the reader by the installed packages, unless the user has chosen one. Returns a second possible reader if the
+/// library's version is unknown.
+fn choose_reader(site: &SiteReader, reading: &mut DotenvFiles<'_>, folder: &Path) -> Option<Reader> {
     if reading.reader.is_some() {
         return None;
     }
@@ -145,7 +160,8 @@ fn choose_reader(site: &SiteReader, reading: &mut Reading<'_>, folder: &Path) ->
     readers.get(1).copied()
 }
 
-fn check_agreement(reading: &Reading<'_>, alternative: Option<Reader>) -> Result<()> {
+/// Fails if the `alternative` reader would give other values than the chosen one.
+fn check_agreement(reading: &DotenvFiles<'_>, alternative: Option<Reader>) -> Result<()> {
     if alternative.is_none() {
         return Ok(());
     }
@@ -154,7 +170,7 @@ fn check_agreement(reading: &Reading<'_>, alternative: Option<Reader>) -> Result
 
     let ours = reading.values()?;
     let mut theirs = other.values()?;
-    theirs.retain(|name, seen| ours.get(name).map(Seen::value) != Some(seen.value()));
+    theirs.retain(|name, seen| ours.get(name).map(SeenVariable::value) != Some(seen.value()));
     if theirs.is_empty() {
         return Ok(());
     }
@@ -168,11 +184,11 @@ fn check_agreement(reading: &Reading<'_>, alternative: Option<Reader>) -> Result
 
 /// Returns the names in Symfony's vaults, which keep each in a file such as `prod/prod.NAME.1a2b3c.php`.
 pub fn vault(values: &Values, application: &Path) -> BTreeSet<String> {
-    let app_env = values.get(APP_ENV).map(Seen::value).unwrap_or_default();
+    let app_env = values.get(APP_ENV).map(SeenVariable::value).unwrap_or_default();
     let name_in = |file: PathBuf| {
         let (vault, rest) = file.file_stem()?.to_str()?.split_once('.')?;
         let (name, hash) = rest.rsplit_once('.')?;
-        // A pool may choose any of them with APP_RUNTIME_ENV.
+        // A pool of php-fpm may choose any vault with APP_RUNTIME_ENV, so only those for development are ruled out.
         let may_be_used = vault == app_env || !matches!(vault, "dev" | "test");
         (may_be_used && hash.bytes().all(|byte| byte.is_ascii_hexdigit())).then(|| name.to_owned())
     };
@@ -184,13 +200,13 @@ pub fn vault(values: &Values, application: &Path) -> BTreeSet<String> {
         .collect()
 }
 
-/// Each method returns the paths of the files that it has read.
-struct Directory<'a> {
+/// An application's directory. Each `load_` method returns the names of the files that it has read.
+struct DotenvDirectory<'a> {
     site: &'a SiteReader,
     folder: &'a Path,
 }
 
-impl Directory<'_> {
+impl DotenvDirectory<'_> {
     fn has(&self, file: &str) -> bool {
         has(self.folder, file)
     }
@@ -200,7 +216,7 @@ impl Directory<'_> {
         Ok(file.map_err(|error| unreadable(path, &error))?.bytes)
     }
 
-    fn load_existing(&self, reading: &mut Reading<'_>, files: &[impl AsRef<str>]) -> Result<Vec<String>> {
+    fn load_existing(&self, reading: &mut DotenvFiles<'_>, files: &[impl AsRef<str>]) -> Result<Vec<String>> {
         let mut loaded = Vec::new();
         for file in files.iter().map(AsRef::as_ref).filter(|file| self.has(file)) {
             let path = self.folder.join(file);
@@ -210,9 +226,9 @@ impl Directory<'_> {
         Ok(loaded)
     }
 
-    fn load_as_laravel(&self, reading: &mut Reading<'_>) -> Result<Vec<String>> {
+    fn load_as_laravel(&self, reading: &mut DotenvFiles<'_>) -> Result<Vec<String>> {
         let file_of = |app_env: Option<&str>| laravel::own_dotenv(app_env, |file| self.has(file));
-        let given = reading.given.get(APP_ENV).map(Seen::value);
+        let given = reading.given.get(APP_ENV).map(SeenVariable::value);
         if let Some(file) = file_of(given.as_deref()) {
             return self.load_existing(reading, &[file]);
         }
@@ -231,7 +247,7 @@ impl Directory<'_> {
     }
 
     /// Returns the values of Symfony's dump, unless it was made for another `APP_ENV`.
-    fn dump(&self, reading: &Reading<'_>) -> Result<Option<Values>> {
+    fn dump(&self, reading: &DotenvFiles<'_>) -> Result<Option<Values>> {
         if !self.has(DUMP) {
             return Ok(None);
         }
@@ -241,7 +257,7 @@ impl Directory<'_> {
         let chosen = reading
             .given
             .get(APP_ENV)
-            .map(Seen::value)
+            .map(SeenVariable::value)
             .or(reading.stored_app_env());
         let fits = dump
             .get(APP_ENV)
@@ -250,12 +266,13 @@ impl Directory<'_> {
         Ok(fits.then_some(dump))
     }
 
-    fn load_with_dump(&self, reading: &mut Reading<'_>) -> Result<Vec<String>> {
+    fn load_with_dump(&self, reading: &mut DotenvFiles<'_>) -> Result<Vec<String>> {
         let Some(mut dump) = self.dump(reading)? else {
             return self.load_as_symfony(reading);
         };
 
-        // A later dump may be stale, and has resolved its references without the stored values. So it only adds variables.
+        // After the first import, a dump may be stale, and has resolved its references without the stored values. So it
+        // counts only for the variables that the store lacks.
         dump.retain(|name, _| !reading.stored.contains_key(name));
         dump.append(&mut reading.given);
         reading.given = dump;
@@ -266,8 +283,10 @@ impl Directory<'_> {
         if is_first && (files.is_err() || reading.values().is_err()) {
             reading.lines.clear();
         }
+        // Keep only the lines of the variables that the dump or the store has.
         let all_lines = reading.lines.len();
-        let (given, stored) = (&reading.given, reading.stored);
+        let given = &reading.given;
+        let stored = reading.stored;
         reading
             .lines
             .retain(|line| given.contains_key(&line.name) || stored.contains_key(&line.name));
@@ -275,6 +294,7 @@ impl Directory<'_> {
             return Ok(vec![DUMP.to_owned()]);
         }
 
+        // In a later import, a line with references outranks its value in the dump.
         for line in reading
             .lines
             .iter()
@@ -292,28 +312,31 @@ impl Directory<'_> {
         }
     }
 
-    fn load_as_symfony(&self, reading: &mut Reading<'_>) -> Result<Vec<String>> {
+    /// Loads `.env`, `.env.local`, and then the files for the `APP_ENV` that those have set.
+    fn load_as_symfony(&self, reading: &mut DotenvFiles<'_>) -> Result<Vec<String>> {
         let mut files = self.load_existing(reading, &[symfony::base_dotenv(|file| self.has(file))])?;
         let first_app_env = seen_app_env(reading)?.map(|seen| seen.value());
         if first_app_env.is_none() && !files.is_empty() {
-            let (_, default) = Seen::literal(APP_ENV, "dev", "Symfony's default", 0);
+            let (_, default) = SeenVariable::literal(APP_ENV, "dev", "Symfony's default", 0);
             reading.lines.push(default.line);
         }
         if symfony::loads_local(first_app_env.as_deref()) {
             files.extend(self.load_existing(reading, &[symfony::LOCAL])?);
         }
 
-        // A checkout lacks the file or the pool that chose the environment at the first import.
+        // The stored APP_ENV chooses the remaining files. A checkout may lack the file or the pool that set it at the
+        // first import.
         if let Some(stored) = reading.stored_app_env()
             && !reading.given.contains_key(APP_ENV)
             && seen_app_env(reading)?.is_none_or(|seen| seen.line.source != symfony::LOCAL)
         {
             reading
                 .given
-                .extend([Seen::literal(APP_ENV, &stored, "the store", ABOVE_FILES)]);
+                .extend([SeenVariable::literal(APP_ENV, &stored, "the store", ABOVE_FILES)]);
         }
 
         if let Some(app_env) = seen_app_env(reading)?.map(|seen| seen.value()) {
+            // A value that cannot be resolved here has a NUL in it.
             if app_env.contains('\0') {
                 let cause = cause!("APP_ENV depends on a command or on the machine");
                 return Err(invalid(cause.hint("give it with --app-env")));
@@ -324,11 +347,11 @@ impl Directory<'_> {
     }
 }
 
-fn seen_app_env(reading: &Reading<'_>) -> Result<Option<Seen>> {
+fn seen_app_env(reading: &DotenvFiles<'_>) -> Result<Option<SeenVariable>> {
     Ok(reading.values()?.remove(APP_ENV))
 }
 
-fn add_lines(reading: &mut Reading<'_>, path: &Path, bytes: &[u8]) -> Result<()> {
+fn add_lines(reading: &mut DotenvFiles<'_>, path: &Path, bytes: &[u8]) -> Result<()> {
     if path.extension().is_some_and(|extension| extension == "php") {
         reading
             .lines
@@ -356,7 +379,7 @@ fn parse_dump(path: &Path, bytes: &[u8]) -> Result<Values> {
 
     let source = name_of(path);
     let variables = members.iter().map(|(name, value)| match value {
-        Value::String(text) => Ok(Seen::literal(name, text, &source, precedence(DUMP))),
+        Value::String(text) => Ok(SeenVariable::literal(name, text, &source, precedence(DUMP))),
         _ => Err(no_dump()),
     });
     variables.collect()

@@ -1,4 +1,5 @@
-//! Signs that an application does not run with the values that an import has read.
+//! Looks for signs that an application does not really run with the values that an import has read from its files. It
+//! may have an older cache, load other files, or get its variables through Docker Compose.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -6,7 +7,7 @@ use std::path::Path;
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Error, ErrorKind, cause};
 use cfgstore_documents::Dialect;
-use cfgstore_import::{APP_ENV, DUMP, Reader, Reading, Seen, Values};
+use cfgstore_import::{APP_ENV, DUMP, DotenvFiles, Reader, SeenVariable, Values};
 use cfgstore_links::frameworks::{composer, laravel};
 use cfgstore_links::{Links, file};
 
@@ -25,18 +26,19 @@ const RUNTIME_OPTIONS: [&str; 5] = [
 ];
 
 pub enum ImportWarning {
+    /// Laravel's cached configuration is older than the files.
     OldConfigCache,
+    /// Symfony's compiled `.env.local.php` is older than the files from which it was made.
     OldDump,
+    /// `composer.json` has this one of [`RUNTIME_OPTIONS`].
     RuntimeOption(&'static str),
     /// Laravel would prefer `.env.APP_ENV` under a link.
-    UnreadOwnFile {
-        app_env: String,
-    },
+    UnreadOwnFile { app_env: String },
+    /// These dotenv files exist, but were not read.
     UnreadFiles(Vec<String>),
-    RawEnvFile {
-        file: String,
-    },
-    /// `names` is empty if Compose cannot read the file at all.
+    /// Compose passes the file on with its quotes and comments.
+    RawEnvFile { file: String },
+    /// Compose reads other values from the file than PHP. `names` is empty if Compose cannot read it at all.
     ComposeDiffers {
         file: String,
         names: Vec<String>,
@@ -47,7 +49,7 @@ pub enum ImportWarning {
 /// The files that an import has read.
 pub struct Imported<'a> {
     pub site: &'a SiteReader,
-    pub reading: &'a Reading<'a>,
+    pub reading: &'a DotenvFiles<'a>,
     /// The directory or the one file that was named.
     pub path: &'a Path,
     pub files: &'a [String],
@@ -84,7 +86,8 @@ impl Imported<'_> {
             }
         }
         if Reader::dialect(self.reading.reader) != Dialect::Symfony {
-            warnings.extend(self.unread_files(values.get(APP_ENV).map(Seen::value).unwrap_or_default()));
+            warnings
+                .extend(self.unread_files(values.get(APP_ENV).map(SeenVariable::value).unwrap_or_default()));
         }
         warnings
     }
@@ -94,7 +97,7 @@ impl Imported<'_> {
             self.path
                 .join(file)
                 .metadata()
-                .and_then(|found| found.modified())
+                .and_then(|metadata| metadata.modified())
                 .ok()
         };
         let mut warnings = Vec::new();
@@ -129,14 +132,16 @@ impl Imported<'_> {
         (!unread.is_empty()).then_some(ImportWarning::UnreadFiles(unread))
     }
 
-    /// A container's variables outrank what its framework reads from the same file.
+    /// Warns of the imported files that Compose also gives to a container, if it reads them differently. A container's
+    /// variables outrank what its framework reads from the same file.
     pub fn compare_with_compose(&self) -> Vec<ImportWarning> {
         let folder = match self.path.parent() {
             Some(folder) if !self.path.is_dir() => folder,
             _ => self.path,
         };
 
-        // A project often keeps such a file in a folder such as docker/php.
+        // The Compose files may be up to two folders higher, because a project often keeps such a file in a folder like
+        // docker/php.
         let real = target_of(&folder.join(".")).unwrap_or_default();
         let projects = real.ancestors().take(3);
         let named = BTreeSet::from_iter(projects.flat_map(|project| compose::env_files(self.site, project)));
@@ -157,18 +162,19 @@ impl Imported<'_> {
             values_from(self.site, &folder.join(&file), None, &Sources { reader, files })
         };
         let is_compose_imported = self.reading.reader == Some(Reader::Compose);
-        let of_php = read(if is_compose_imported {
+        let reader_of_php = if is_compose_imported {
             None
         } else {
             self.reading.reader
-        })?;
+        };
+        let of_php = read(reader_of_php)?;
         if env_file.is_raw {
             return Some(ImportWarning::RawEnvFile { file });
         }
 
         let mut names = Vec::new();
         if let Some(mut of_compose) = read(Some(Reader::Compose)) {
-            of_compose.retain(|name, seen| of_php.get(name).map(Seen::value) != Some(seen.value()));
+            of_compose.retain(|name, seen| of_php.get(name).map(SeenVariable::value) != Some(seen.value()));
             if of_compose.is_empty() {
                 return None;
             }

@@ -1,20 +1,24 @@
-//! The caches of the option `cache-config`.
+//! Examines and tidies the caches of a link's option `cache-config`.
+//!
+//! Laravel's own `config:cache` freezes the values of the variables, so a link does not use it. With this option, PHP's
+//! extension keeps a cache of the configuration instead, and renews it when a variable changes.
 
 use std::path::PathBuf;
 
-use cfgstore_config_cache::{Inputs, Report, Reports, remove_for_all_users};
+use cfgstore_config_cache::{CacheReport, CacheReports, Inputs, remove_for_all_users};
 use cfgstore_links::deployment::copies;
 use cfgstore_links::frameworks::laravel;
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, Links, file};
 
 use super::folders::{directory_of, live_laravel};
 use super::users::named_users;
-use crate::php::Program;
+use crate::php::StoreProgram;
 
 /// The next step towards a fast Laravel.
 pub enum CacheAdvice {
+    /// The link lacks the option.
     AddOption,
-    /// No `config:cache` has run in this copy.
+    /// The link has the option, but it takes effect only once `config:cache` has run in this copy of the application.
     AskForCache(PathBuf),
 }
 
@@ -40,13 +44,13 @@ pub struct LinkedCache {
     pub pool: Option<String>,
     /// Laravel's own caches from before the link.
     pub on_disk: Vec<PathBuf>,
-    pub reports: Vec<Report>,
+    pub reports: Vec<CacheReport>,
 }
 
 /// Examines the links and pools that have the option.
-pub fn linked_caches(programs: &[Program]) -> Vec<LinkedCache> {
+pub fn linked_caches(programs: &[StoreProgram]) -> Vec<LinkedCache> {
     let links = Vec::from_iter(file::readable_links().into_iter().filter(Link::caches_config));
-    let link_of = |pool: &Program| {
+    let link_of = |pool: &StoreProgram| {
         pool.setting("environment")
             .map(Link::of_everything)
             .filter(Link::caches_config)
@@ -57,7 +61,7 @@ pub fn linked_caches(programs: &[Program]) -> Vec<LinkedCache> {
         return Vec::new();
     }
 
-    let reports = Reports::read();
+    let reports = CacheReports::read();
     let mut all = Vec::new();
     for link in links {
         let application = live_laravel(directory_of(&link));
@@ -82,7 +86,7 @@ pub fn linked_caches(programs: &[Program]) -> Vec<LinkedCache> {
     all
 }
 
-/// Deletes the caches that only the earlier links used. No request would, and they hold the secrets.
+/// Deletes the caches that only the `earlier` links used. No request would use them again, and they hold the secrets.
 pub(super) fn remove_unused(earlier: &Links, present: &Links) {
     remove_for_all_users(|application, environment| {
         let is_used_by = |links: &Links| {

@@ -1,4 +1,8 @@
-//! Checks and writes new links.
+//! Makes new links, for `cfgctl env link` and `env setup`.
+//!
+//! With the file of links locked, it gives the links' unix users access to the environment, checks that the site would
+//! work, and only then writes the file. Afterwards it takes away the access that no link asks for, also if the check
+//! has failed.
 
 use cfgstore_client::{Error, ErrorKind, cause, shell_word};
 use cfgstore_common::listed;
@@ -9,7 +13,7 @@ use super::admissions::Admissions;
 use super::check::{Depth, check_links};
 use super::exposure::Exposure;
 use super::file::LinksFile;
-use super::finding::{Finding, Refused, Verdict, any_of};
+use super::finding::{Finding, LinkVerdict, Refused, any_of};
 use super::lines::NewLines;
 use super::options::LinkOptions;
 use super::running::running;
@@ -19,9 +23,10 @@ use super::{application, comparison, config_cache, neighbours, saved};
 use crate::access::SiteReader;
 use crate::host_server::StoreAccess;
 
-/// The last check of `env setup`, which runs once the link's users have access. That command compares the files itself,
-/// and has its own advice for them. It returns other options if the application turns out to need those.
-pub type Proof<'a> = &'a dyn Fn(&Resolved) -> Result<Option<LinkOptions>, Error>;
+/// The last check of `env setup`, which runs once the link's users have access. It returns other options if the
+/// application turns out to need those. With this check, the files are not compared here, because `env setup` does that
+/// itself, and has its own advice for them.
+pub type FinalCheck<'a> = &'a dyn Fn(&Resolved) -> Result<Option<LinkOptions>, Error>;
 
 /// Links that are planned. No other command can change the file meanwhile.
 pub struct NewLinks<'a> {
@@ -31,8 +36,10 @@ pub struct NewLinks<'a> {
     lines: NewLines,
 }
 
-pub struct Made {
+/// Links that have been written.
+pub struct WrittenLinks {
     pub lines: NewLines,
+    /// All links of the host, after the change.
     pub all: Links,
     pub warnings: Vec<Finding>,
     /// The users that can read the secrets of other sites.
@@ -51,13 +58,14 @@ impl<'a> NewLinks<'a> {
         })
     }
 
-    /// `variables` are those of the environment. Without them, nothing is checked.
+    /// Checks and writes the links. `variables` are those of the environment. Without them, nothing is checked.
     pub async fn make(
         mut self,
         variables: Option<&Resolved>,
-        proof: Option<Proof<'_>>,
-    ) -> Result<Made, Refused> {
-        let (options, store) = (self.options, self.store);
+        proof: Option<FinalCheck<'_>>,
+    ) -> Result<WrittenLinks, Refused> {
+        let options = self.options;
+        let store = self.store;
         let changed = [&self.lines.new[..], &self.lines.replaced].concat();
         let admissions = Admissions::of(store, &changed, !options.removed_users.is_empty()).await?;
 
@@ -75,6 +83,7 @@ impl<'a> NewLinks<'a> {
             }
         };
 
+        // Whether or not the links were written, only the users that the file names now keep their access.
         let settled = match &admissions {
             Some(admissions) => admissions.settle().await,
             None => Vec::new(),
@@ -90,7 +99,7 @@ impl<'a> NewLinks<'a> {
             }
         };
 
-        let mut made = Made {
+        let mut made = WrittenLinks {
             warnings: [verdict.warnings, settled, lines.unremoved_users(options, &all)].concat(),
             exposures: Vec::new(),
             lines,
@@ -113,9 +122,9 @@ impl<'a> NewLinks<'a> {
         &mut self,
         admissions: Option<&Admissions>,
         variables: Option<&Resolved>,
-        proof: Option<Proof<'_>>,
-    ) -> Result<Verdict, Refused> {
-        let mut verdict = Verdict::default();
+        proof: Option<FinalCheck<'_>>,
+    ) -> Result<LinkVerdict, Refused> {
+        let mut verdict = LinkVerdict::default();
         if let Some(admissions) = admissions {
             // The users of both links have access until running requests follow the new one.
             let both = [self.file.links(), self.lines.new.clone()].concat();
@@ -148,7 +157,11 @@ impl<'a> NewLinks<'a> {
 }
 
 /// Returns what `env setup` would find with these variables, as far as settings and files show it. It changes nothing.
-pub fn foresee(options: &LinkOptions, store: &StoreAccess, variables: &Resolved) -> Result<Verdict, Error> {
+pub fn foresee(
+    options: &LinkOptions,
+    store: &StoreAccess,
+    variables: &Resolved,
+) -> Result<LinkVerdict, Error> {
     let present = LinksFile::read()?.lines().to_vec();
     let examination = Examination {
         options,
@@ -158,7 +171,7 @@ pub fn foresee(options: &LinkOptions, store: &StoreAccess, variables: &Resolved)
         depth: Depth::Settings,
     };
 
-    let mut verdict = Verdict::default();
+    let mut verdict = LinkVerdict::default();
     examination.run(variables, true, &mut verdict);
     Ok(verdict)
 }
@@ -173,7 +186,8 @@ struct Examination<'a> {
 }
 
 impl Examination<'_> {
-    fn run(&self, variables: &Resolved, is_setup: bool, verdict: &mut Verdict) {
+    /// Adds the findings about each new link to `verdict`.
+    fn run(&self, variables: &Resolved, is_setup: bool, verdict: &mut LinkVerdict) {
         let lines = self.lines;
         let kept = self.present.iter().filter(|link| !lines.replaced.contains(link));
         let all = Links::new(lines.new.iter().chain(kept).cloned().collect());
@@ -221,7 +235,7 @@ impl Examination<'_> {
     }
 }
 
-impl Made {
+impl WrittenLinks {
     /// Removes what only the `earlier` links needed, and looks for what the new ones do not reach.
     fn tidy_up(&mut self, store: &StoreAccess, earlier: &Links, is_setup: bool) {
         config_cache::remove_unused(earlier, &self.all);
@@ -229,6 +243,7 @@ impl Made {
             .extend(saved::remove_unused(store, earlier, &self.all));
         self.warnings.extend(self.lines.inner_without_tools(&self.all));
 
+        // Commands that began before the link have no record of their values, so the server is told of them.
         let commands = running(&self.all);
         if let Some(options) = &store.options
             && let Some(usage) = HostUsage::find(options, &commands)
@@ -238,7 +253,7 @@ impl Made {
             self.warnings.push(Finding::CommandsNotListed(error.to_string()));
         }
 
-        // `env setup` names both at other steps.
+        // The remaining warnings are about earlier commands and overrides, which `env setup` names at other steps.
         if is_setup {
             return;
         }
@@ -256,7 +271,7 @@ impl Made {
     }
 }
 
-fn refusal(verdict: Verdict, is_setup: bool) -> Refused {
+fn refusal(verdict: LinkVerdict, is_setup: bool) -> Refused {
     let hint = if verdict.is_denied {
         "name only this site's own users with --unix-user, or its pool with --pool. The other pools are then left out"
     } else if is_setup {

@@ -1,4 +1,6 @@
-//! A program that uses a store, and the settings that choose it.
+//! Describes a program that uses a store, such as a pool of php-fpm: its user, its variables, and the settings that
+//! choose the store. The description is sent to a *probe*, which is a process that tries the store as that program
+//! would.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,7 +15,7 @@ pub const HIDDEN_PASSWORD: &str = "*";
 
 /// A program that uses a store.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub struct Program {
+pub struct StoreProgram {
     pub name: String,
     /// PHP's settings, without the prefix `cfgstore.`.
     pub settings: BTreeMap<String, Setting>,
@@ -42,20 +44,20 @@ pub struct Setting {
     pub source: String,
 }
 
-impl Program {
-    pub fn cfgctl() -> Program {
-        Program {
+impl StoreProgram {
+    pub fn cfgctl() -> StoreProgram {
+        StoreProgram {
             name: "cfgctl".to_owned(),
-            ..Program::default()
+            ..StoreProgram::default()
         }
     }
 
     /// Returns a program that the user of the command starts.
-    pub fn in_this_shell(name: &str) -> Program {
-        Program {
+    pub fn in_this_shell(name: &str) -> StoreProgram {
+        StoreProgram {
             name: name.to_owned(),
             environment: Some(own_variables()),
-            ..Program::default()
+            ..StoreProgram::default()
         }
     }
 

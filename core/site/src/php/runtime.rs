@@ -1,4 +1,5 @@
-//! What matters to links about one PHP: a pool, another server or a command line.
+//! Sums up one way in which this host runs PHP: a pool of php-fpm, another web server, or a command line. It has what
+//! matters to a link: the user, the settings, and whether the extension is there to give a site its variables.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,14 +12,14 @@ use cfgstore_write_warnings::is_recent;
 
 use super::extension::{Extension, knows_new_options};
 use super::finding::Obstacle;
-use super::host::{HostPhp, Scope, is_for_host};
-use super::program::Program;
+use super::host::{HostPhp, PhpScope, is_for_host};
+use super::program::StoreProgram;
 use super::server::{Pool, Server};
 use crate::access::{Account, LaunchError, Launcher, find_program};
 
 #[derive(Clone, Default)]
 pub struct Php {
-    /// For people.
+    /// How messages name it.
     pub name: String,
     pub pool: Option<PoolOfServer>,
     /// The user of its workers.
@@ -57,7 +58,7 @@ impl Php {
 
     /// Returns the running web servers and their pools, or only the pools with one name or address.
     pub fn servers(wanted_pool: Option<&str>, timeout: Duration) -> Vec<Php> {
-        let scope = Scope {
+        let scope = PhpScope {
             command_line: false,
             servers: is_for_host() || wanted_pool.is_some(),
         };
@@ -106,9 +107,9 @@ impl Php {
                 ..Php::default()
             });
         };
-        let program = Program {
+        let program = StoreProgram {
             settings,
-            ..Program::in_this_shell(&name)
+            ..StoreProgram::in_this_shell(&name)
         };
         let chooses_store = program
             .setting("endpoints")
@@ -124,23 +125,30 @@ impl Php {
             obstacle,
             version: Some(version),
             settings: values_of_settings(&program),
-            store: chooses_store
-                .then(|| program.options(Selection::of_host()).ok())
-                .flatten(),
+            store: if chooses_store {
+                program.options(Selection::of_host()).ok()
+            } else {
+                None
+            },
             ..Php::default()
         })
     }
 
-    /// Another user may control a pool's settings, and must not make root send a file as a password. So a pool has no
-    /// `store`.
-    fn pools_of(server: &Server, programs: &[Program], is_wanted: impl Fn(&str, &Pool) -> bool) -> Vec<Php> {
+    /// Describes the wanted pools of a server. They get no `store`, because another user may control a pool's settings,
+    /// and must not make root send a file as a password.
+    fn pools_of(
+        server: &Server,
+        programs: &[StoreProgram],
+        is_wanted: impl Fn(&str, &Pool) -> bool,
+    ) -> Vec<Php> {
         let obstacle = server.obstacle();
         let lacks_new_options = server.lacks_new_options();
         let master = server.process.id;
 
         let describe = |(name, pool): (&String, &Pool)| {
-            let is_own =
-                |program: &&Program| program.master == Some(master) && program.pool.as_ref() == Some(name);
+            let is_own = |program: &&StoreProgram| {
+                program.master == Some(master) && program.pool.as_ref() == Some(name)
+            };
             Php {
                 name: server.title_of(name),
                 pool: Some(PoolOfServer {
@@ -219,7 +227,7 @@ impl Php {
     }
 }
 
-fn values_of_settings(program: &Program) -> BTreeMap<String, String> {
+fn values_of_settings(program: &StoreProgram) -> BTreeMap<String, String> {
     let values = program
         .settings
         .iter()

@@ -1,14 +1,15 @@
-//! Reports on the links of this host: whether they work, keep their sites private, and have their caches.
+//! The part of `cfgctl doctor` that reports on this host's links. A link gives the variables of an environment to the PHP
+//! scripts in a site's directory. Each link must work, and keep its variables from the users of other sites.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cfgstore_client::Options;
-use cfgstore_config_cache::State;
+use cfgstore_config_cache::CacheState;
 use cfgstore_links::dotenv::IGNORED_ADVICE;
 use cfgstore_links::{Link, file};
 use cfgstore_site::host_server::HostServer;
-use cfgstore_site::link::{self, HostUsage, LinkHealth, LinksFile, ListedUser, Verdict, environment_of};
+use cfgstore_site::link::{self, HostUsage, LinkHealth, LinkVerdict, LinksFile, ListedUser, environment_of};
 use cfgstore_site::php::{HostPhp, knows_new_options};
 use cfgstore_site::wording::{AS_ROOT, ignores_cache_config, list_paths};
 
@@ -16,20 +17,21 @@ use super::finding::{Check, Level, Report};
 
 const IF_CONCERNED: &str = "correct that if it concerns this application";
 
+/// Reports whether each link works, and whether the running processes have its current values.
 pub fn examine_links(php: &HostPhp, options: Option<&Options>, timeout: Duration, report: &mut Report) {
-    let all = match LinksFile::read() {
-        Ok(all) if all.is_empty() => return,
-        Ok(all) => all,
-        // A closed directory may hold only the keys of a member.
+    let links = match LinksFile::read() {
+        Ok(links) if links.is_empty() => return,
+        Ok(links) => links,
+        // This user may not enter the file's directory, which may have no links, but only the keys of a member.
         Err(_) if !file::path().exists() => return,
         Err(error) => return report.problem(Check::Php, error.message, "until then, every PHP script fails"),
     };
 
-    let commands = link::running(&all);
-    for (link, health) in all
+    let commands = link::running(&links);
+    for (link, health) in links
         .lines()
         .iter()
-        .zip(link::examine_links(&all, php, &commands, timeout))
+        .zip(link::examine_links(&links, php, &commands, timeout))
     {
         match health {
             LinkHealth::Examined(verdict) => add_verdict(link, &verdict, report),
@@ -43,8 +45,8 @@ pub fn examine_links(php: &HostPhp, options: Option<&Options>, timeout: Duration
     let Some(usage) = options.and_then(|options| HostUsage::find(options, &commands)) else {
         return;
     };
-    for name in BTreeSet::from_iter(all.lines().iter().filter_map(environment_of)) {
-        for finding in usage.findings(&name, all.lines()) {
+    for name in BTreeSet::from_iter(links.lines().iter().filter_map(environment_of)) {
+        for finding in usage.findings(&name, links.lines()) {
             report.warning(
                 Check::Php,
                 format!("{name}: {}", finding.message),
@@ -54,7 +56,7 @@ pub fn examine_links(php: &HostPhp, options: Option<&Options>, timeout: Duration
     }
 }
 
-fn add_verdict(link: &Link, verdict: &Verdict, report: &mut Report) {
+fn add_verdict(link: &Link, verdict: &LinkVerdict, report: &mut Report) {
     let about = |finding| format!("link of {}: {finding}", link.directory.display());
     // While one program works, the others may serve other sites.
     let level_of_failure = if verdict.working.is_empty() {
@@ -78,6 +80,7 @@ fn add_verdict(link: &Link, verdict: &Verdict, report: &mut Report) {
     }
 }
 
+/// Warns of unix users who can read an environment that is not meant for them.
 pub fn examine_privacy(server: &HostServer, php: &HostPhp, report: &mut Report) {
     let links = file::readable_links();
     for exposure in server.exposures(&links, &php.pool_users()) {
@@ -125,13 +128,14 @@ pub fn examine_privacy(server: &HostServer, php: &HostPhp, report: &mut Report) 
     }
 }
 
+/// Reports on the cached configuration of linked Laravel sites. It belongs in memory, because a file would hold the secrets.
 pub fn examine_caches(php: &HostPhp, report: &mut Report) {
     let caches = link::linked_caches(&php.programs);
     if caches.is_empty() {
         return;
     }
 
-    // Web servers use the cache, and the command line asks for it.
+    // Both need an extension that knows the cache: web servers use it, and the command line asks for it.
     let old_servers = php.servers.iter().filter(|server| server.lacks_new_options());
     let old_command_line = php.version.iter().filter(|version| !knows_new_options(version));
     for name in old_servers
@@ -158,10 +162,10 @@ pub fn examine_caches(php: &HostPhp, report: &mut Report) {
             let message = format!("{owner}: Laravel's configuration is {}", found.text);
             let hint = found.hint.unwrap_or_default();
             match found.state {
-                State::Pending if !hint.is_empty() => report.unexamined(Check::Php, message, &hint),
-                State::Cached | State::Pending => report.ok(Check::Php, message),
-                State::Off | State::Failed => report.warning(Check::Php, message, &hint),
-                State::Unknown => report.unexamined(Check::Php, message, &hint),
+                CacheState::Pending if !hint.is_empty() => report.unexamined(Check::Php, message, &hint),
+                CacheState::Cached | CacheState::Pending => report.ok(Check::Php, message),
+                CacheState::Off | CacheState::Failed => report.warning(Check::Php, message, &hint),
+                CacheState::Unknown => report.unexamined(Check::Php, message, &hint),
             }
         }
     }

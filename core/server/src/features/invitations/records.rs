@@ -1,4 +1,6 @@
-//! The JSON records below `/_cfgstore/invite/`. Each is named by the SHA-256 of its secret.
+//! Stores invitations, the links with which people create their own user, as JSON records below `/_cfgstore/invite/`.
+//!
+//! A record's key has the SHA-256 of the link's secret, so reading the store reveals no link.
 
 use std::cmp::Reverse;
 
@@ -10,57 +12,64 @@ use serde::{Deserialize, Serialize};
 
 use crate::features::change_sets::records::{unchanged, write};
 
+/// Whether an invitation can still be accepted. `Expired` and `Restored` are never stored: [`get`] derives them.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Stage {
+pub enum InvitationStage {
     #[default]
     Open,
     Accepted,
     Revoked,
-    /// This stage and the next are never stored.
     Expired,
     /// The record comes from a backup, after which it may have been used or revoked.
     Restored,
 }
 
+/// A stored invitation. `key` and `revision` say where and when it was stored.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub struct Record {
+pub struct InvitationRecord {
     #[serde(skip)]
     pub key: Bytes,
     #[serde(skip)]
     pub revision: i64,
+    /// The name of the user that the invitation creates.
     pub user: String,
+    /// The name of a ready role, such as `editor`.
     pub role: String,
+    /// The application's environment to which the ready role applies.
     pub scope: String,
-    /// The roles that the user gets.
+    /// The store's roles that the user gets.
     pub roles: Vec<String>,
     pub invited_by: String,
     pub console_url: String,
-    /// Unix seconds.
+    /// The end of the invitation, in Unix seconds.
     pub expires: u64,
+    /// The cluster that has created the invitation. A restored one has another id.
     pub cluster_id: u64,
-    pub stage: Stage,
+    pub stage: InvitationStage,
 }
 
+/// Returns the key of the invitation whose link has this secret.
 pub fn key_of(secret: &str) -> Bytes {
-    [
-        INVITE_PREFIX,
-        cfgstore_tls::fingerprint(secret.as_bytes()).as_bytes(),
-    ]
-    .concat()
-    .into()
+    let hash = cfgstore_tls::fingerprint(secret.as_bytes());
+    [INVITE_PREFIX, hash.as_bytes()].concat().into()
 }
 
-/// Below the feature level, any client could have written the key.
-pub fn get(state: &State, cluster_id: u64, key: &[u8]) -> Option<Record> {
-    let stored = state.get(key).filter(|_| state.is_server_key(key))?;
-    let record: Record = serde_json::from_slice(stored.value()).ok()?;
+/// Returns the invitation under a key, with the stage that it has now.
+pub fn get(state: &State, cluster_id: u64, key: &[u8]) -> Option<InvitationRecord> {
+    let stored = state.get(key)?;
+    // Until the cluster's feature level reserves the key for the server, any client could have written it.
+    if !state.is_server_key(key) {
+        return None;
+    }
+
+    let record: InvitationRecord = serde_json::from_slice(stored.value()).ok()?;
     let stage = match record.stage {
-        Stage::Open if record.expires <= now() => Stage::Expired,
-        Stage::Open if record.cluster_id != cluster_id => Stage::Restored,
+        InvitationStage::Open if record.expires <= now() => InvitationStage::Expired,
+        InvitationStage::Open if record.cluster_id != cluster_id => InvitationStage::Restored,
         stage => stage,
     };
-    Some(Record {
+    Some(InvitationRecord {
         key: stored.key_bytes(),
         revision: stored.mod_revision(),
         stage,
@@ -68,24 +77,28 @@ pub fn get(state: &State, cluster_id: u64, key: &[u8]) -> Option<Record> {
     })
 }
 
-pub fn newest_first(state: &State, cluster_id: u64) -> Vec<Record> {
+pub fn newest_first(state: &State, cluster_id: u64) -> Vec<InvitationRecord> {
     let range = Range {
         key: INVITE_PREFIX.into(),
         range_end: prefix_range_end(INVITE_PREFIX),
         ..Range::default()
     };
-    let found = state.range(&range).map(|found| found.records).unwrap_or_default();
-    let mut found = Vec::from_iter(found.iter());
-    found.sort_by_key(|it| Reverse(it.create_revision()));
-    found
+    let stored = state
+        .range(&range)
+        .map(|result| result.records)
+        .unwrap_or_default();
+
+    let mut sorted = Vec::from_iter(stored.iter());
+    sorted.sort_by_key(|record| Reverse(record.create_revision()));
+    sorted
         .iter()
-        .filter_map(|it| get(state, cluster_id, it.key()))
+        .filter_map(|record| get(state, cluster_id, record.key()))
         .collect()
 }
 
-impl Record {
+impl InvitationRecord {
     /// Adds the write of a new stage to `txn`, which then fails if somebody else was faster.
-    pub fn set_stage(&mut self, stage: Stage, txn: &mut Txn) {
+    pub fn set_stage(&mut self, stage: InvitationStage, txn: &mut Txn) {
         self.stage = stage;
         txn.compare.push(unchanged(self.key.clone(), self.revision));
         txn.success.push(write(
@@ -94,12 +107,13 @@ impl Record {
         ));
     }
 
+    /// Returns the invitation as clients see it.
     pub fn into_wire(self) -> pb::Invitation {
         let state = match self.stage {
-            Stage::Open => "open",
-            Stage::Accepted => "accepted",
-            Stage::Revoked | Stage::Restored => "revoked",
-            Stage::Expired => "expired",
+            InvitationStage::Open => "open",
+            InvitationStage::Accepted => "accepted",
+            InvitationStage::Revoked | InvitationStage::Restored => "revoked",
+            InvitationStage::Expired => "expired",
         };
         pb::Invitation {
             user: self.user,
