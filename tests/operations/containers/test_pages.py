@@ -94,4 +94,4 @@ def test_a_raw_env_file_is_imported_as_docker_reads_it(world):
     variables = {f"V{number}": value for number, value in enumerate(ODD)}
     lines = "".join(f"{name}={value}\r\n" for name, value in variables.items())
     (world.dir / "app.env").write_text(f"# A=comment\n\n{lines}")
-    assert imported(world, section("docs/env/move.md#import-and-export-variables", "An env_file of Compose")[1]) == variables
+    assert imported(world, section("docs/reference/link-rules.md", "An env_file of Compose")[1]) == variables
