@@ -7,7 +7,8 @@ from pathlib import Path
 from guides import pages
 from harness import BUILD, FOREIGN, Fpm, eventually, free_port, request, run
 
-PAGE = "docs/env/move.md#existing-applications"
+PAGE = "docs/env/move.md#move-settings-from-a-php-file"
+DOCUMENTS = "docs/other/env-documents.md", "Set up cfgstore.env"
 PACKAGES = FOREIGN / "frameworks/applications-bookworm"
 NAMES = "WordPress", "MediaWiki", "Roundcube", "phpMyAdmin", "DokuWiki"
 ROOTS = {name: f"/usr/share/{name.lower()}" for name in NAMES} | {"Roundcube": "/var/lib/roundcube"}
@@ -115,7 +116,7 @@ def install(world):
 
 def connect(host, name, file):
     """Imports an application's file below /NAME/, and adds the page's line to it."""
-    blocks = pages.section(PAGE, "Variables from documents") + pages.section(PAGE, "Configuration in PHP files")
+    blocks = pages.section(*DOCUMENTS) + pages.section(PAGE, "Move settings from a PHP file")
     imports, _, command, lines, constants = (block.replace("/shop/prod/", f"/{name}/") for block in blocks)
     host.ctl(*shlex.split(command.replace("config.inc.php", file.name))[1:], cwd=file.parent)
     if name == "WordPress":
@@ -131,7 +132,7 @@ def serve(world, host, name, sapi):
     """Starts Apache with its PHP module or before php-fpm, and returns a function that gets the front page."""
     port, settings = free_port(), [*SETTINGS, f"error_log={world.dir}/php.log"]
     if name == "WordPress":
-        keys = "".join(pages.section(PAGE, "Variables from documents")[1].split()).replace("/shop/prod/", f"/{name}/")
+        keys = "".join(pages.section(*DOCUMENTS)[1].split()).replace("/shop/prod/", f"/{name}/")
         settings += [keys, "cfgstore.keyring=/etc/wordpress/keys.json"]
     if sapi == "fpm":
         pool = Fpm(world, *settings, workers=2, config="clear_env = no", env=host.env())

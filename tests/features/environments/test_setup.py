@@ -63,7 +63,7 @@ def test_no_file_is_cleaned_that_compose_gives_to_containers(move, has_container
 
 
 def test_an_application_without_a_dotenv_file_is_told_what_to_do(move):
-    assert "docs/env/move.md#existing-applications" in move.write({"index.php": ""}).refusal()
+    assert "docs/env/move.md#move-settings-from-a-php-file" in move.write({"index.php": ""}).refusal()
     assert "docs/env/wordpress.md" in move.write({"wp-config.php": ""}).refusal()
     declare(move.host)
     move.plan()
