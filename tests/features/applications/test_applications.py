@@ -53,7 +53,8 @@ def release(host, get, path, value):
     """Requests the front page until a release has stopped running, and returns its status and the responses."""
     printed = host.ctl("--json", "set", path, json.dumps(value), "--propose", "--comment=test")
     proposed = json.loads(printed)["change_set"]
-    command = pages.section(sites.PAGE, "Change a value")[0].splitlines()[1].replace("ID", str(proposed))
+    (commands,) = pages.section("docs/env/variables.md", "Try a change on some requests")
+    command = commands.splitlines()[1].replace("ID", str(proposed))
     host.ctl(*shlex.split(command)[1:], "--steps=50%", "--every=0", "--slow=10m")
     responses = []
     while (status := host.call("releases/status", {"id": proposed})["change_set"])["state"] == "RELEASING":

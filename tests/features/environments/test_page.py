@@ -1,4 +1,4 @@
-"""Follows docs/env/variables.md on one host, and compares each output with the page."""
+"""Moves an application, follows docs/env/variables.md and undoes the move on one host, and compares each output."""
 
 import os
 import re
@@ -7,6 +7,8 @@ from guides.pages import blocks, matches
 from harness import BUILD, run
 
 DOTENV = "HEADLINE=Welcome\nDB_HOST=db1\nDB_USERNAME=shop1\nDB_PASSWORD=hunter2\n"
+# test_journey.py has a cluster for the first of these sections, and test_applications.py has traffic for the second.
+NOT_ON_THIS_HOST = "Add a host", "Try a change", "Give the variables to Node.js"
 
 
 def test_the_examples(world):
@@ -25,13 +27,13 @@ def test_the_examples(world):
         done = run("sh", "-c", f"exec 2>&1; {line}", stdin="typed-password\n", env=env, cwd=world.dir, check=check)
         return done.stdout.replace(str(world.dir), "/var/www")
 
-    for heading, language, text in blocks("docs/env/variables.md"):
+    move, undo = (blocks(f"docs/env/move.md#{anchor}")[0] for anchor in ("move-an-application", "undo-the-move"))
+    for heading, language, text in move, *blocks("docs/env/variables.md"), undo:
         if language == "console":
             for line, output in re.findall(r"^\$ (.*)\n((?:[^$].*\n)*)", text, re.MULTILINE):
                 printed = enter(line, check=not output.startswith("cfgctl:"))
                 assert matches(re.sub(r"\S+T[\d:]+Z|uid=0", "…", output), printed), f"{line}\n{printed}"
-        # test_journey.py has a cluster for that section.
-        elif heading != "Add a host":
+        elif not heading.startswith(NOT_ON_THIS_HOST):
             # test_move.py has a second machine for the backup.
             for line in re.sub(r"\|.*\n *ssh .*", ">backup.tar.gz", text).splitlines():
                 enter(line, check=True)
