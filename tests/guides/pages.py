@@ -79,8 +79,12 @@ def section(page: str, heading: str) -> list[str]:
 
 
 def example(language: str) -> str:
-    """Returns the first program that a new user of a language sees."""
-    page = "README.md" if language == "php" else "docs/code/python.md"
+    """Returns a short program in a language. Those in Python and C read the key that the one in PHP writes."""
+    page = {
+        "php": "README.md",
+        "python": "docs/code/python.md#open-a-client",
+        "c": "docs/code/c.md#read-a-whole-document",
+    }[language]
     return next(text for _, found, text in blocks(page) if found == language)
 
 
