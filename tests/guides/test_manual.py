@@ -21,9 +21,12 @@ def test_rare_cases_come_last():
     assert [page for page, found in headings.items() if "Rare cases" in found[:-1]] == []
 
 
-def test_every_exception_of_php_and_python_is_explained():
+def test_every_exception_and_status_is_explained():
     php = re.findall(r"class (\w+Exception)\b", (ROOT / "php-ext/cfgstore.stub.php").read_text())
-    python = re.findall(r"^class (\w+Error)\b", (ROOT / "bindings/python/cfgstore.pyi").read_text(), re.MULTILINE)
+    types = (ROOT / "bindings/python/cfgstore.pyi").read_text()
+    python = re.findall(r"class (\w+)\((?:Exception|Error|Timeout)\b", types)
+    statuses = re.search(r"CFGSTORE_OK = 0.*?cfgstore_status_t;", (ROOT / "include/cfgstore.h").read_text(), re.DOTALL)
+    c = re.findall(r"(\w+) = \d", statuses[0]) if statuses else []
     page = (ROOT / "docs/reference/exceptions.md").read_text()
-    assert php and python
-    assert [name for name in php + python if f"`{name}`" not in page] == []
+    assert php and python and c
+    assert [name for name in php + python + c if f"`{name}`" not in page] == []
