@@ -1,16 +1,16 @@
-//! Runs the commands in docs/operate/backup.md with etcd. tests/guides follows the page on hosts with the unit.
+//! Runs the commands in docs/other/snapshots.md with etcd. tests/guides follows the page on hosts with the unit.
 
 use std::process::{Command, Stdio};
 
 use cfgstore_tests::{Cluster, Kind, build_dir};
 
-const GUIDE: &str = include_str!("../../docs/operate/backup.md");
+const GUIDE: &str = include_str!("../../docs/other/snapshots.md");
 
 /// Returns the commands under `<!-- run: name -->`.
 fn documented(name: &str) -> &'static str {
     let (_, after) = GUIDE
         .split_once(&format!("<!-- run: {name} -->\n```sh\n"))
-        .unwrap_or_else(|| panic!("docs/operate/backup.md has no commands named {name}"));
+        .unwrap_or_else(|| panic!("docs/other/snapshots.md has no commands named {name}"));
     after.split_once("\n```").expect("the end of the commands").0
 }
 

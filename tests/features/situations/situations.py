@@ -159,7 +159,7 @@ class Site:
         return file
 
     def restore(self, backup, bump=True):
-        """Replaces all members as docs/operate/backup.md says. The agents keep running."""
+        """Replaces all members as docs/other/snapshots.md says. The agents keep running."""
         token = f"restored{next(self.world.numbers)}"
         for member in self.members:
             member.remove()
