@@ -87,7 +87,7 @@ def hosts(shared_world) -> Hosts:
 def test_host_list(hosts: Hosts) -> None:
     """It comes before the tests that replace agents."""
     hosts.run("retry sh -c 'cfgctl hosts | grep \"current .* /var/lib/cfgstore-agent\"'")
-    commands = section("docs/operate/hosts.md", "Waiting for a change")[0]
+    commands = section("docs/operate/hosts.md", "Wait until a change has reached every host")[0]
     hosts.run(f"(cd; mkdir config; echo 5 >config/retries.json; {commands})")
     hosts.run("cfgctl get /shop/retries", "5")
 
@@ -107,13 +107,12 @@ def test_expiry(hosts: Hosts) -> None:
 
 
 def test_backup(hosts: Hosts) -> None:
-    page = "docs/operate/backup.md"
+    page = "docs/other/snapshots.md"
     hosts.run("mkdir ~/backups; pushd ~/backups")
-    for commands in section(page, "Save"):
-        hosts.run(commands)
+    hosts.run(section(page, "Save a snapshot")[0])
     hosts.run("""cfgctl put /shop/currency '"lost"'""")
     wait_for_php(hosts, "lost", WEB1, WEB2)
-    *steps, check = section(page, "Restore a cluster")
+    *steps, check = section(page, "Restore a manual cluster")
     for address in MEMBERS:
         hosts.run(f"send {address} backup.db /root/backup.db 600")
     for commands in steps:
@@ -171,7 +170,7 @@ def test_connecting(hosts: Hosts) -> None:
 
 def test_agent(hosts: Hosts) -> None:
     """A seed from the page lets a new agent serve PHP while no member responds."""
-    save = section("docs/operate/hosts.md#the-host-agent", "Seeds")[0].replace("http://", "https://")
+    save = section("docs/operate/hosts.md", "Start a new host from a seed")[0].replace("http://", "https://")
     hosts.run("install build/cfgstored /usr/bin/")
     hosts.run(f'(cd; {save}\nsend "$WEB1" seed.snap /etc/cfgstore/seed.snap 600 cfgstore)')
     restart = """
@@ -206,7 +205,7 @@ def test_single_host(hosts: Hosts) -> None:
     hosts.run("""runuser -u www-data cfgctl put /shop/currency '"EUR"'; cfgctl snapshot save backup.db""", on=SINGLE)
     wait_for_php(hosts, "EUR", SINGLE)
     service, rules = section("docs/other/local-access.md", "A single host")
-    restore = inline("docs/operate/backup.md", "cfgctl snapshot restore backup.db --data-dir DIR")
+    restore = inline("docs/other/snapshots.md", "cfgctl snapshot restore backup.db --data-dir DIR")
     hosts.run(f"cfgctl stop; mv /var/lib/cfgstore old\n{restore.replace('DIR', '/var/lib/cfgstore')}", on=SINGLE)
     hosts.run("chown -R www-data: /var/lib/cfgstore; cfgctl get /shop/currency", '"EUR"', on=SINGLE)
     hosts.run(source + service, on=SINGLE)

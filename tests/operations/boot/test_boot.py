@@ -129,7 +129,7 @@ def test_a_restart_fails_if_the_server_refuses_its_settings(guest, setting, caus
 
 
 def test_a_restart_with_good_settings_is_silent(guest):
-    assert guest.run(section(PAGE, "The systemd service")[0]) == ""
+    assert guest.run(section(PAGE, "Change the server's options")[0]) == ""
     assert has_reported(guest)
 
 
