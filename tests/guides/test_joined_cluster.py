@@ -1,4 +1,4 @@
-"""Follows docs/operate/cluster.md with the packages' scripts, and then the deployment guide on that cluster."""
+"""Follows docs/operate/cluster.md with the packages' scripts, and then the other tasks of an operator on that cluster."""
 
 import pytest
 from guides.hosts import Host, Hosts
@@ -7,16 +7,24 @@ from guides.second_host import NAMES, PAGE, TOKEN, add_a_second_host, wait_for
 from harness import World, eventually
 
 pytestmark = pytest.mark.isolated
+CHANGES = f"{PAGE}#change-a-hosts-rights-role-or-cluster"
+ELSEWHERE = (
+    "docs/operate/hosts.md#change-the-servers-options",
+    "docs/operate/upgrade.md#2-upgrade-the-members",
+    "docs/other/snapshots.md#continue-with-a-surviving-member",
+)
 
 
 def follow_guide(hosts: Hosts) -> None:
-    remaining, web1, web2 = steps("docs/operate/cluster.md#running-a-cluster-in-production"), Host(hosts, "web1"), Host(hosts, "web2")
+    web1, web2 = Host(hosts, "web1"), Host(hosts, "web2")
+    followed_elsewhere = steps(f"{PAGE}#create-a-cluster") + steps(CHANGES)
+    remaining = [step for page in (PAGE, *ELSEWHERE) for step in steps(page) if step not in followed_elsewhere]
 
     def follow(heading: str, typed: str = "") -> None:
-        assert remaining[0].heading == heading
-        token = ""
-        while remaining and remaining[0].heading == heading:
-            step = remaining.pop(0)
+        found, token = [step for step in remaining if step.heading == heading], ""
+        assert found, heading
+        for step in found:
+            remaining.remove(step)
             for name in step.hosts:
                 printed = hosts.run(step.commands.replace("TOKEN", token), step.output, on=name, typed=typed)
                 token = "".join(TOKEN.findall(printed))
@@ -30,12 +38,12 @@ def follow_guide(hosts: Hosts) -> None:
     hosts.run("cfgctl tls init --member web=config.example.com; install -m 600 tls/web.* .", on="a")
     follow("Serve the console")
     hosts.run("curl -fsS --cacert tls/ca.crt --connect-to ::a: https://config.example.com:2390/", on="a")
-    privileged = "cfgctl console enable https://config.example.com --cert-file web.crt --key-file web.key"
+    privileged = "cfgctl ui enable https://config.example.com --cert-file web.crt --key-file web.key"
     assert "above 1023" in hosts.run(f"{privileged} || true", on="a")
     hosts.run("cfgctl user passwd admin", on="a", typed="secret\n")
-    follow("Set a flag")
+    follow("Change the server's options")
     hosts.run("retry ssh root@web1 curl -fsS http://127.0.0.1:2381/metrics")
-    follow("Upgrade")
+    follow("2. Upgrade the members")
 
     hosts.run("systemctl stop cfgstored", on="c")
     follow("Replace a failed member")
@@ -44,7 +52,7 @@ def follow_guide(hosts: Hosts) -> None:
 
     for name in "b", "d":
         hosts.run("systemctl stop cfgstored; rm -r /var/lib/cfgstore", on=name)
-    follow("Recover from a disaster")
+    follow("Continue with a surviving member")
     hosts.run("cfgctl --timeout 60 put /shop/limit 8", on="a")
     wait_for(web1, "read", "8")
     eventually(lambda: "host:b" not in hosts.run("cfgctl user list", on="a"), "the lost members to be forgotten")
@@ -55,7 +63,7 @@ def join_with_own_keys(hosts: Hosts) -> None:
     """`b` has lost its data directory, and so starts a store of its own."""
     hosts.run("systemctl start cfgstored; cfgctl --timeout 60 put /blog/title 1", on="b")
     (token,) = TOKEN.findall(hosts.run("cfgctl token create member", on="a"))
-    (step,) = (step for step in steps(PAGE) if step.heading == "A host with keys of its own")
+    (step,) = steps("docs/troubleshooting/cluster.md#the-host-has-keys-of-its-own")
     hosts.run(step.commands.replace("TOKEN", token), on="b")
     wait_for(Host(hosts, "b"), "read", "8")
 
@@ -69,7 +77,7 @@ def use_etcdctl(hosts: Hosts) -> None:
 
 def change_a_host(hosts: Hosts) -> None:
     token = ""
-    for step in steps("docs/operate/cluster.md#change-a-hosts-rights-role-or-cluster"):
+    for step in steps(CHANGES):
         printed = hosts.run(step.commands.replace("TOKEN", token), step.output, on=step.hosts[0])
         token = "".join(TOKEN.findall(printed))
     hosts.run("runuser -u www-data -- cfgctl put /own 1", on="web1")
