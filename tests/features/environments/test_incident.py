@@ -77,7 +77,7 @@ def test_the_page_for_an_incident(world, users, pair):
     listing = follow("Is the site affected?", "--no-start", "--timeout=1")[1].stdout
     assert "db1" in listing and PASSWORD not in listing
 
-    assert follow("Change a value now")[0].returncode == 0
+    assert follow("Change a variable while the store is down")[0].returncode == 0
     assert page() == "mysql://db2" and worker.wait(harness.PATIENCE_SECS) == 0
     harness.Cluster([member, web]).start()
     member.ctl("env", "set", PROD, "DB_URL=pgsql://${DB_HOST}")

@@ -180,7 +180,7 @@ class TestMember(Role):
         for file in site.host.dir.glob("wal/*.wal"):
             file.write_text("damage" * 1000)
         assert not site.boot()
-        manual = (harness.ROOT / "docs/operate/incident.md").read_text()
+        manual = (harness.ROOT / "docs/troubleshooting/recovery.md").read_text()
         run("sh", "-ec", re.search(r"sh -c 'cd /var/lib/cfgstore && (.*)'", manual)[1], cwd=site.host.dir)
         site.host.start()
         site.change_password()

@@ -10,7 +10,8 @@ from harness import eventually, run
 from operations.join.joining import add_host, token, voters
 
 pytestmark = pytest.mark.isolated
-PAGE = steps("docs/operate/incident.md#a-lost-cluster")
+PAGE = steps("docs/operate/incident.md#recover-a-lost-cluster")
+PAGE += steps("docs/troubleshooting/recovery.md#old-members-come-back-after-a-restore")
 REBUILD = "4. Add the other members", "5. Bring the application along", "6. Check"
 IMPORT = "3. Import the newer values"
 
@@ -114,7 +115,7 @@ def test_a_member_survives_and_the_others_come_back(world):
     web.start().ctl("put", "/shop/fee", "2")
     a.start()
     eventually(lambda: "superseded" in b.try_ctl("cluster", "status").stdout)
-    site.follow("If old members come back")
+    site.follow("Old members come back after a restore")
     eventually(lambda: web.php('echo cfgstore_get("/shop/fee");') == "1", pause=0.5)
     site.follow("Keep the restored cluster")
     c.ctl("join", site.token, "--set-aside", "--name=c", "--address=10.0.0.3")
