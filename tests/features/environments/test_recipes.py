@@ -13,11 +13,11 @@ from harness import eventually
 pytestmark = pytest.mark.isolated
 
 
-def follow(hosts, heading, password):
-    """Runs each line on the first member, and returns what they have printed."""
+def follow(hosts, anchor, password):
+    """Runs each line of a section on the first member, and returns what they have printed."""
     printed = []
-    for step in steps("docs/env/secrets.md#secrets-a-departure-an-audit-a-theft"):
-        for line in step.commands.splitlines() if step.heading == heading else []:
+    for step in steps(f"docs/env/secrets.md#{anchor}"):
+        for line in step.commands.splitlines():
             named = re.findall(r"token revoke (\w+)", "".join(printed))
             commands = "\n".join(line.replace("TOKEN_ID", it) for it in named) if "TOKEN_ID" in line else line
             if "LISTED_ID" in line:
@@ -46,7 +46,7 @@ def test_the_three_recipes(world):
     def opens_a_new_backup(key):
         return "opens" in a.run(f"cfgctl backup verify $(cfgctl backup create) --recovery-key {key} && echo opens; :")
 
-    who, when, changes = follow(hosts, "An auditor asks", "")
+    who, when, changes = follow(hosts, "answer-an-audit", "")
     assert all(it in who for it in ("administrator anna", "member c", "host web1", "created by anna")), who
     assert re.search("anna .* shop/prod .* DB_PASSWORD", when) and "unix:" not in when and "DB_PASSWORD" in changes
     assert opens_a_new_backup(hosts.scratch / "annas.key")
@@ -54,7 +54,7 @@ def test_the_three_recipes(world):
     a.run("useradd -lG cfgstore anna; setsid -f setpriv --reuid=anna --init-groups --regid=anna sleep 3600 &>/dev/null")
     eventually(lambda: "sleep" in a.run("ps -u anna || true"))
     a.run("cfgctl env export shop/prod")
-    deleted, _, revealed, *_, remaining = follow(hosts, "An employee leaves", "second")
+    deleted, _, revealed, *_, remaining = follow(hosts, "when-an-employee-leaves", "second")
     assert "recovery key" in deleted and "shop/prod" in deleted and "anna" not in remaining
     assert with_sudo["id"] in deleted and "sudo" in revealed and "also names unix:root" in revealed
     assert "anna was an administrator" in deleted
@@ -69,7 +69,7 @@ def test_the_three_recipes(world):
     assert opens_a_new_backup(hosts.scratch / "stolen.key")
     hosts.run(f"cfgctl login {with_sudo['token']}")
     assert "second" in hosts.run("cfgctl env export shop/prod")
-    follow(hosts, "A disk is stolen", "third")
+    follow(hosts, "when-a-disk-is-stolen", "third")
     assert "third" not in hosts.run("cfgctl env export shop/prod || true")
     assert opens_a_new_backup("newer.key") and not opens_a_new_backup(hosts.scratch / "stolen.key")
     eventually(lambda: page(web, "shop") == "third")
