@@ -1,10 +1,11 @@
 """Follows the guide to a manual cluster on new hosts, and then the other pages for operators on that cluster."""
 
 import collections
+import re
 
 import pytest
 from guides.hosts import NAMES, Hosts
-from guides.pages import Failed, inline, section, steps
+from guides.pages import Failed, anchor_of, inline, section, steps, text_of
 from harness import eventually, fpm
 
 pytestmark = pytest.mark.isolated
@@ -58,11 +59,11 @@ GROW_AND_SHRINK = f"""
 
 
 def guide(hosts: Hosts) -> None:
-    """Runs every block before the rare cases, which test_new_clusters.py follows."""
+    """Runs every block before the setup without packages, which test_new_clusters.py follows."""
     before, counts = dict(BEFORE), collections.Counter()
-    for heading, names, text, output in steps(GUIDE):
-        if heading == "Without the packages":
-            break
+    sections = re.findall(r"^## (.+)", text_of(GUIDE), re.MULTILINE)
+    followed = sections[: sections.index("Without the packages")]
+    for heading, names, text, output in (step for it in followed for step in steps(f"{GUIDE}#{anchor_of(it)}")):
         if commands := before.pop((heading, counts[heading]), None):
             hosts.run(commands)
         counts[heading] += 1
@@ -127,25 +128,25 @@ def test_backup(hosts: Hosts) -> None:
 
 
 def test_tls(hosts: Hosts) -> None:
-    hosts.run(section("docs/other/manual-cluster.md#tls-certificates-and-network-security", "Create certificates")[0], on=SPARE)
-    hosts.run("cfgctl tls init " + inline("docs/other/manual-cluster.md#tls-certificates-and-network-security", "--renew --member a"), on=SPARE)
+    hosts.run(section(GUIDE, "Create certificates")[0], on=SPARE)
+    hosts.run("cfgctl tls init " + inline(GUIDE, "--renew --member a"), on=SPARE)
     hosts.run("openssl verify -CAfile tls/ca.crt -verify_hostname a.example.com tls/a.crt", "tls/a.crt: OK", on=SPARE)
 
 
 def test_users(hosts: Hosts) -> None:
-    """The page begins with a store that has no users."""
+    """The example begins with a store that has no users."""
     start = """
         cfgstored --data-dir "$(mktemp -d -p /root)" --listen-client-urls http://127.0.0.1:2379 --bcrypt-cost 4 &>log &
         trap 'kill $!; wait' EXIT
         export CFGSTORE_ENDPOINTS=http://127.0.0.1:2379
         cfgctl --timeout 60 get --prefix /
     """
-    commands = section("docs/operate/access.md#users-permissions-and-access-control-rbac", "Users, permissions and access control (RBAC)")[0]
+    commands = section("docs/operate/access.md", "Turn on authentication by hand")[0]
     hosts.path(SPARE, "/root/commands").write_text(commands)
     check = "cfgctl --user deploy:secret put /shop/open true; ! cfgctl get /shop/open"
     hosts.run(f"{start}\n{hosts.scratch}/source/guides/typist.py secret bash -eu commands\n{check}", on=SPARE)
     hosts.run("cfgctl user add admin:old; cfgctl user grant-role admin root")
-    reset = section("docs/operate/access.md#users-permissions-and-access-control-rbac", "Reset a forgotten root password")[0]
+    reset = section("docs/operate/access.md", "Reset a forgotten root password")[0]
     hosts.run(reset.replace("passwd root", "passwd admin"), "Password updated", on=A, typed="new\n")
     hosts.run("retry cfgctl --user admin:new user list")
 
@@ -189,7 +190,7 @@ def test_monitoring(hosts: Hosts) -> None:
     flag, variable = inline(page, "--listen-metrics-urls http://ADDRESS"), inline(page, "ETCD_LISTEN_METRICS_URLS")
     setting = f"{variable}={flag.split()[1]}".replace("ADDRESS", A)
     hosts.run(f"echo {setting} >>/etc/cfgstore/member.env; systemctl restart cfgstored", on=A)
-    edit = f"/^{inline(page, 'AGENT_FLAGS')}=/s|$| {flag.replace('ADDRESS', WEB1)}|"
+    edit = f"/^{inline(GUIDE, 'AGENT_FLAGS')}=/s|$| {flag.replace('ADDRESS', WEB1)}|"
     hosts.run(f"sed -i '{edit}' /etc/cfgstore/agent.env; systemctl restart cfgstore-agent", on=WEB1)
     for address in A, WEB1:
         hosts.run(f"retry sh -c 'curl -sf http://{address}:2381/metrics | grep ^cfgstore_certificate_remaining'")
