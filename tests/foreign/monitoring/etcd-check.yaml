@@ -1,4 +1,4 @@
-# The metrics that Datadog's etcd check reads, except those that docs/operate/monitoring.md lists as absent.
+# The metrics that Datadog's etcd check reads, except those that docs/other/etcd.md lists as absent.
 # A metric that a shipped file uses has its name in Datadog.
 etcd_debugging_mvcc_db_compaction_keys_total:
 etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds:
