@@ -27,7 +27,7 @@ def process(container: dict, pod: str, secrets: Path | None = None) -> tuple[lis
         if (secret := source.get("secretKeyRef")) and secrets:
             env[entry["name"]] = (secrets / secret["name"] / secret["key"]).read_text()
         elif secret:
-            page = (ROOT / "docs/operate/kubernetes.md").read_text()
+            page = (ROOT / "docs/other/containers.md").read_text()
             (env[entry["name"]],) = re.findall(rf"generic {secret['name']} --from-literal={secret['key']}=(\S+)", page)
         else:
             env[entry["name"]] = fields[source["fieldRef"]["fieldPath"]] if source else expand(entry["value"])

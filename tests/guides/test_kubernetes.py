@@ -1,4 +1,4 @@
-"""Follows docs/operate/kubernetes.md with the commands, variables, volumes and probes of the manifests. A host is a pod."""
+"""Follows the recipe for Kubernetes in docs/other/containers.md, with the details of its manifests. A host is a pod."""
 
 import shlex
 
@@ -7,7 +7,7 @@ from guides.hosts import PODS, Hosts
 from guides.manifests import CREATE_SECRETS, NAMESPACE, manifests, probe, process
 from guides.pages import section
 
-PAGE = "docs/operate/kubernetes.md"
+PAGE = "docs/other/containers.md"
 # The page's commands that need a control plane have their effect below, in Python.
 KUBECTL = """
 kubectl() {

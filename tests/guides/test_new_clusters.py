@@ -64,7 +64,7 @@ class TestCompose:
     def test_compose(self, hosts: Hosts) -> None:
         compose(hosts)
         hosts.run(f". /var/lib/cfgstore/cfgctl.sh; {REFUSED}")
-        commands = section("docs/operate/docker.md#docker-images-and-the-compose-demo", "Three members with Docker Compose")[0]
+        commands = section("docs/other/containers.md", "Run a manual cluster with Docker Compose")[0]
         hosts.run(commands.partition(" exec a ")[2], on="a")
         hosts.run("cfgctl --timeout 60 put greeting 1")
         stop(hosts)

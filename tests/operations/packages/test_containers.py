@@ -241,7 +241,7 @@ def test_php():
 @functools.cache
 def application_image():
     """Builds the manual's Dockerfile."""
-    context, lines = new_directory(), section("docs/operate/docker.md#docker-images-and-the-compose-demo", "Add cfgstore to an image")[1]
+    context, lines = new_directory(), section("docs/operate/docker.md", "Add cfgstore to an image")[1]
     lines = lines.replace("php:8.4-fpm", php_base()).replace("cfgstore-files:8.4", build_php("files", "--target=files"))
     (context / "Dockerfile").write_text(lines)
     return build("application", context / "Dockerfile", context)
@@ -336,7 +336,7 @@ def test_compose():
         member.stop()
     refused = start("a")
     expect("root's volume is refused", refused.wait() != 0 and "no permission" in refused.log.read_text(), True)
-    repair = re.search(r"--user 0 \$member (.*); done", (ROOT / "docs/operate/docker.md").read_text())[1]
+    repair = re.search(r"--user 0 \$member (.*); done", (ROOT / "docs/other/containers.md").read_text())[1]
     for name in services:
         expect(repair, start(name, shlex.split(repair), user="0:0").wait(), 0)
     expect("the value in the repaired volumes", start_all()[1].run("cfgctl", "get", "older"), "1")
@@ -395,7 +395,7 @@ def test_manifests():
 @functools.cache
 def secrets():
     """Returns a directory with the Secrets that the documentation creates."""
-    directory, (commands,) = new_directory(), section("docs/operate/kubernetes.md", "Create the Secrets")
+    directory, (commands,) = new_directory(), section("docs/other/containers.md", "Create the Secrets")
     run("bash", "-ec", CREATE_SECRETS + commands, cwd=directory, env={"PATH": f"{PORTABLE}:/usr/bin"})
     return directory / "secrets"
 
