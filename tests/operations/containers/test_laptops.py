@@ -29,7 +29,7 @@ IMAGE = f"""
 
 def recipe(heading):
     """Returns the commands of a Dockerfile, its variables, its entrypoint without the last word, and the import."""
-    dockerfile, _, commands = section("docs/operate/docker.md#laravel-sail-and-ddev", heading)
+    dockerfile, _, commands = section("docs/other/laptops.md", heading)
     version = run("php", "-n", "-r", "echo PHP_MAJOR_VERSION, '.', PHP_MINOR_VERSION;").stdout
     lines = dict(it.split(" ", 1) for it in dockerfile.replace("\\\n", "").replace("8.4", version).splitlines())
     entrypoint = json.loads(lines.get("ENTRYPOINT", "[]"))[:-1]
