@@ -75,7 +75,7 @@ class Shop(Image):
     volume = 0o1777, 0
 
     def __init__(self, world, without="\0"):
-        dockerfile = section("docs/operate/docker.md#docker-images-and-the-compose-demo", "Add cfgstore to an image")[1].replace(without, "")
+        dockerfile = section("docs/operate/docker.md", "Add cfgstore to an image")[1].replace(without, "")
         super().__init__(dockerfile)
         files, self.shared = folder(world, 0o755), folder(world, 0o777)
         self.code = files / "code"
