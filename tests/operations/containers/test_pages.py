@@ -1,5 +1,6 @@
 """Checks the recipes for containers as far as that needs no container."""
 
+import itertools
 import json
 import os
 import re
@@ -7,15 +8,27 @@ import shlex
 
 import pytest
 import yaml
-from guides.pages import blocks, section
+from guides.pages import blocks, section, text_of
 from harness import ROOT, run
 from operations.join.joining import create
 
 # Where each list of steps is, followed by its commands for Compose and for Kubernetes.
 LISTS = {
-    "rotation": [(it, "## Rotate a database password") for it in ("environments", "compose", "kubernetes")],
-    "restore": [("lost-cluster", None), ("compose", "## Restore"), ("kubernetes", "## Restore")],
-    "upgrade": [("upgrade", "and downgrades"), ("compose", "## Upgrade"), ("kubernetes", "## Update the image")],
+    "rotation": [
+        "docs/env/variables.md#rotate-a-database-password",
+        "docs/operate/docker.md#rotate-a-database-password",
+        "docs/operate/kubernetes.md#rotate-a-database-password",
+    ],
+    "restore": [
+        "docs/operate/incident.md#a-lost-cluster",
+        "docs/operate/docker.md#restore-from-a-backup",
+        "docs/operate/kubernetes.md#restore-from-a-backup",
+    ],
+    "upgrade": [
+        "docs/operate/upgrade.md",
+        "docs/operate/docker.md#upgrade-cfgstore",
+        "docs/operate/kubernetes.md#upgrade-cfgstore",
+    ],
 }
 ODD = ["Xk3#9vLq", "a #b", "it's", '"quoted"', "pa$$word", "${DB_HOST}", "C:\\new\\", " a = b ", "Grüße\u00a0", ""]
 # Records each call, of which only those for tokens fail.
@@ -25,20 +38,19 @@ cfgctl() { record "$@"; }; ctl() { record "$@"; }; docker() { record "$@"; }; ku
 """
 
 
-def titles(page, heading):
-    text = (ROOT / f"docs/{page}.md").read_text()
-    if heading:
-        text = text.partition(f"{heading}\n")[2].partition("\n## ")[0]
-    return re.findall(r"^(?:## |\*\*)?(\d)\. (?:\*\*)?([^*.\n]+)", text, re.MULTILINE)
+def titles(page):
+    """Returns the number and the title of each step in the first numbered list."""
+    found = re.findall(r"^(?:#+ |\*\*)?(\d)\. (?:\*\*)?([^*.\n]+)", text_of(page), re.MULTILINE)
+    return found[:1] + list(itertools.takewhile(lambda step: step[0] != "1", found[1:]))
 
 
 @pytest.mark.parametrize("task", LISTS)
 def test_each_platform_has_every_step(task):
-    steps, compose, kubernetes = (titles(*it) for it in LISTS[task])
+    steps, compose, kubernetes = map(titles, LISTS[task])
     assert steps == compose == kubernetes != []
 
 
-@pytest.mark.parametrize("page", ["compose", "containers", "kubernetes"])
+@pytest.mark.parametrize("page", ["operate/docker", "operate/kubernetes", "troubleshooting/containers"])
 def test_nothing_is_stored_or_started_without_a_token(world, page):
     (world.dir / "secrets").mkdir()
     token, calls = world.dir / "secrets/token", world.dir / "calls"
@@ -55,7 +67,7 @@ def test_nothing_is_stored_or_started_without_a_token(world, page):
 def test_the_restore_on_compose_passes_only_the_id_of_its_token(world):
     (world.dir / "secrets").mkdir()
     store = create(world.store())
-    (block,) = (text for _, _, text in blocks("docs/operate/docker.md#docker-compose") if "token extend" in text)
+    (block,) = (text for _, _, text in blocks("docs/operate/docker.md#restore-from-a-backup") if "token extend" in text)
     token = store.ctl("token", "create", "host")
     extended = json.loads(store.ctl("token", "extend", token.strip(), "--ttl=1d", "--json"))
     (world.dir / "secrets/token").write_text(token)

@@ -5,7 +5,7 @@ import re
 
 import pytest
 from features.environments.frameworks import FETCH
-from guides.pages import section
+from guides import pages
 from harness import LONG, ROOT, eventually
 
 from operations.containers.compose import Compose
@@ -14,10 +14,17 @@ from operations.containers.images import CODE, DOTENV, VARIABLES, Server, Shop
 from operations.containers.kubernetes import Kubernetes
 
 pytestmark = [pytest.mark.isolated, pytest.mark.fetches(*FETCH)]
+PAGES = {
+    "compose": "docs/operate/docker.md",
+    "kubernetes": "docs/operate/kubernetes.md",
+    "troubleshooting": "docs/troubleshooting/containers.md",
+}
 
 
 def blocks(page, *headings):
-    return [block for heading in headings for block in section(f"docs/{page}.md", heading)]
+    """Returns the commands below these headings, without their output."""
+    commands = {text for _, language, text in pages.blocks(PAGES[page]) if language == "sh"}
+    return [block for heading in headings for block in pages.section(PAGES[page], heading) if block in commands]
 
 
 def paste(platform, some_blocks, typed=""):
@@ -43,7 +50,7 @@ def compose(engine, shop, dotenv=DOTENV, database=None):
         project.services["database"] = {"image": "mariadb", "restart": "unless-stopped"}
         add_user(project.create("database"), "shop1", "swordfish")
     (engine.dir / ".env").write_text(dotenv)
-    assert not re.search("sudo|systemctl|warning", paste(project, blocks("compose", "Start")))
+    assert not re.search("sudo|systemctl|warning", paste(project, blocks("compose", "Set up the project")))
     return project
 
 
@@ -75,7 +82,7 @@ def test_compose_survives_a_reboot_and_the_loss_of_its_volumes(world, engine):
         project.remove(name)
     project.volumes.clear()
     (engine.dir / "secrets/token").unlink()
-    paste(project, blocks("compose", "Restore")[1:])
+    paste(project, blocks("compose", "Restore from a backup")[1:])
     assert project["php-fpm"].page() == "Shop swordfish"
 
 
@@ -107,7 +114,7 @@ def test_the_demos_file_runs_laravel_with_its_own_key_and_health_check(world, en
 
 def test_kubernetes_follows_changes_and_outlives_its_members(world, engine):
     cluster = kubernetes(engine, shop := Shop(world))
-    paste(cluster, blocks("kubernetes", "Save a backup", "Deploy"))
+    paste(cluster, blocks("kubernetes", "Save a backup", "Deploy your application"))
     member, web, worker = (cluster.pods[it] for it in ("cfgstore-0", "shop", "shop-worker"))
     eventually(lambda: cluster.passes("shop", "readiness"))
     assert cluster.pods["shop-scheduler"].container.wait() == 0
@@ -133,7 +140,7 @@ def test_kubernetes_follows_changes_and_outlives_its_members(world, engine):
     assert web.page() == run_job(shop, web) == "First swordfish"
 
     cluster.lose_members()
-    paste(cluster, blocks("kubernetes", "Restore"))
+    paste(cluster, blocks("kubernetes", "Restore from a backup"))
     member = cluster.pods["cfgstore-0"]
     member.ctl("env", "set", "shop/prod", "MAIL_FROM_NAME=Restored")
     worker.container.until("have changed")
@@ -176,7 +183,7 @@ def test_a_member_without_its_volume_says_so_and_joins_again(world, engine):
     said = empty.ctl("env", "set", "shop/prod", "A=1", check=False)
     assert "belongs to no cluster" in said and "import" not in said
     assert not cluster.passes("cfgstore-2", "readiness")
-    removal, joining = blocks("kubernetes", "Rejoin after a lost volume")[0].splitlines()
+    removal, joining = blocks("kubernetes", "Replace a member that has lost its volume")[0].splitlines()
     assert "DNS" in cluster.shell.run(f"{removal}; add cfgstore-2 || true")
     engine.expire_names()
     cluster.shell.run(joining)

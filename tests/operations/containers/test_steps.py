@@ -11,7 +11,7 @@ from harness import eventually
 from operations.containers.database import LOGIN, MariaDb, add_user, query
 from operations.containers.engine import Instance
 from operations.containers.images import Server, Shop
-from operations.containers.test_recipes import blocks, compose, kubernetes, paste, run_job
+from operations.containers.test_recipes import PAGES, blocks, compose, kubernetes, paste, run_job
 
 pytestmark = [pytest.mark.isolated, pytest.mark.fetches(*FETCH)]
 DOTENV = f"APP_ENV=production\nMAIL_FROM_NAME=First\n{LOGIN}"
@@ -29,7 +29,7 @@ def on_kubernetes(world, engine):
     database = Instance(engine, "database", image, image.entrypoint + image.command)
     cluster = kubernetes(engine, shop := Shop(world), DOTENV)
     add_user(database, "shop1", "swordfish")
-    paste(cluster, blocks("kubernetes", "Deploy"))
+    paste(cluster, blocks("kubernetes", "Deploy your application"))
     return cluster, shop
 
 
@@ -70,12 +70,12 @@ def beside_a_job(project, shop, steps):
 def test_compose_deploys_beside_a_job_and_restores_a_rotated_password(world, engine):
     project, shop = on_compose(world, engine)
     database, project.images["shop"] = project["database"], copy.copy(shop)
-    assert beside_a_job(project, shop, blocks("compose", "Deploy")) == "First swordfish"
+    assert beside_a_job(project, shop, blocks("compose", "Deploy your application")) == "First swordfish"
     assert {project[it].image for it in ("php-fpm", "worker", "scheduler")} == {project.images["shop"]}
 
     rotate_after_the_last_backup(project, "compose", project["store"], engine.dir / "secrets/backup.tar.gz")
     project.remove("store", "store", "backups")
-    assert beside_a_job(project, shop, blocks("compose", "Restore")) == NEWEST
+    assert beside_a_job(project, shop, blocks("compose", "Restore from a backup")) == NEWEST
     assert run_job(shop, project["php-fpm"]) == NEWEST
     project["store"].ctl("env", "status", "shop/prod", "--wait")
     assert project["database"] is database and not (engine.dir / "secrets/last.env").exists()
@@ -85,14 +85,14 @@ def test_compose_gets_a_password_back_without_the_first_step(world, engine):
     project, shop = on_compose(world, engine)
     rotate_after_the_last_backup(project, "compose", project["store"], engine.dir / "secrets/backup.tar.gz")
     project.remove("store", "store", "backups")
-    _, restore, load, along, check = blocks("compose", "Restore")
+    _, restore, load, along, check = blocks("compose", "Restore from a backup")
     paste(project, [restore, load])
     eventually(lambda: project["php-fpm"].page() == OF_BACKUP)
     # A secret that no migration needs does not stop step 5, so the values must outlast the containers.
     add_user(project["database"], "shop1", "swordfish")
     paste(project, [along])
     query(project["database"], "DROP USER shop1")
-    paste(project, [*blocks("compose", "If you skipped step 1"), load, along, check])
+    paste(project, [*blocks("troubleshooting", "You skipped step 1 on Compose"), load, along, check])
     assert project["php-fpm"].page() == run_job(shop, project["php-fpm"]) == NEWEST
 
 
@@ -102,8 +102,8 @@ def test_compose_restores_from_the_volumes_that_are_left(world, engine):
     project.remove("store", "store")
     for name in "php-fpm", "worker", "scheduler":
         project.remove(name)
-    save, restore, *others = blocks("compose", "Restore")
-    paste(project, [save.replace("exec -T php-fpm", inline("docs/operate/docker.md#docker-compose", "run --rm --no-deps"))])
+    save, restore, *others = blocks("compose", "Restore from a backup")
+    paste(project, [save.replace("exec -T php-fpm", inline(PAGES["troubleshooting"], "run --rm --no-deps"))])
     assert "shop2" in (engine.dir / "secrets/last.env").read_text()
     paste(project, [restore.replace("restore /tmp/backup", "restore")])
     assert project["store"].ctl("env", "get", "shop/prod", "DB_USERNAME") == "shop2\n"
@@ -115,7 +115,7 @@ def test_compose_restores_from_the_volumes_that_are_left(world, engine):
 def test_compose_upgrades_the_store_and_then_the_application(world, engine):
     project, shop = on_compose(world, engine)
     project.images |= {"cfgstore": Server(), "shop": copy.copy(shop)}
-    assert beside_a_job(project, shop, blocks("compose", "Upgrade")) == "First swordfish"
+    assert beside_a_job(project, shop, blocks("compose", "Upgrade cfgstore")) == "First swordfish"
     assert [project[it].image for it in ("store", "worker")] == [project.images[it] for it in ("cfgstore", "shop")]
 
 
@@ -127,7 +127,7 @@ def test_kubernetes_restores_a_rotated_password(world, engine, first_step):
     rotate_after_the_last_backup(cluster, "kubernetes", cluster.pods["cfgstore-0"], engine.dir / "backup.tar.gz")
     assert "shop2" in secret.read_text()
     cluster.lose_members()
-    save, restore, load, add, along, check = blocks("kubernetes", "Restore")
+    save, restore, load, add, along, check = blocks("kubernetes", "Restore from a backup")
 
     def is_displaced():
         return "--before-restore" in cluster.shell.run("ctl env status shop/prod 2>&1 || true")
@@ -144,7 +144,7 @@ def test_kubernetes_restores_a_rotated_password(world, engine, first_step):
         eventually(lambda: web.page() == OF_BACKUP and is_displaced())
         assert cluster.shell.run(f"{{ {along}}} || echo refused").endswith("refused\n")
         assert "shop2" in secret.read_text()
-        paste(cluster, [*blocks("kubernetes", "If you skipped step 1"), load])
+        paste(cluster, [*blocks("troubleshooting", "You skipped step 1 on Kubernetes"), load])
     eventually(lambda: not is_displaced())
     paste(cluster, [along, check])
     eventually(lambda: web.page() == NEWEST)
@@ -164,10 +164,10 @@ def test_kubernetes_replaces_a_token_that_the_backup_lacks(world, engine):
     cluster.pods["cfgstore-0"].ctl("env", "set", "shop/prod", "MAIL_FROM_NAME=Later")
     eventually(lambda: cluster.pods["shop"].page() == "Later swordfish")
     cluster.lose_members()
-    *steps, check = blocks("kubernetes", "Restore")
+    *steps, check = blocks("kubernetes", "Restore from a backup")
     paste(cluster, steps)
     cluster.pods["shop"].container.until("not know the token")
-    paste(cluster, [*blocks("kubernetes", "If the backup lacks the pods' token"), check])
+    paste(cluster, [*blocks("troubleshooting", "The backup lacks the pods' join token"), check])
     cluster.pods["cfgstore-0"].ctl("env", "set", "shop/prod", "DB_PASSWORD=joined")
     eventually(lambda: cluster.pods["shop"].page() == "Later joined")
 
@@ -178,7 +178,7 @@ def test_kubernetes_restores_the_member_that_survives(world, engine):
     for name in cluster.members[1:]:
         del cluster.claims[name]
         cluster.replace(name)
-    save, _, *others = blocks("kubernetes", "Restore")
+    save, _, *others = blocks("kubernetes", "Restore from a backup")
     paste(cluster, [save, *blocks("kubernetes", "If a member survives"), *others])
     cluster.pods["cfgstore-2"].ctl("env", "set", "shop/prod", "MAIL_FROM_NAME=Later")
     eventually(lambda: cluster.pods["shop"].page() == "Later swordfish")
@@ -188,6 +188,8 @@ def test_kubernetes_restores_the_member_that_survives(world, engine):
 def test_kubernetes_upgrades_the_members_and_then_the_application(world, engine):
     cluster, shop = on_kubernetes(world, engine)
     cluster.images |= {"cfgstore": Server(), "shop": copy.copy(shop)}
-    paste(cluster, blocks("kubernetes", "Update the image"))
+    paste(cluster, blocks("kubernetes", "Upgrade cfgstore"))
     assert {it.image for it in cluster.pods.values()} == set(cluster.images.values())
     assert cluster.pods["shop"].page() == run_job(shop, cluster.pods["shop"]) == "First swordfish"
+    paste(cluster, blocks("kubernetes", "Change a variable"))
+    assert cluster.pods["shop"].page() == "Shop swordfish"
