@@ -1,6 +1,6 @@
 # `docker compose up` runs a PHP shop at http://localhost:8000, its worker, the store, and the console at
 # http://localhost:2390. The first start prints the console's password. To copy this file for your own
-# application, see docs/images.md.
+# application, see docs/operate/docker.md#try-the-demo.
 x-image: &image
   image: ${COMPOSE_PROJECT_NAME}-php
   pull_policy: never

@@ -1,4 +1,4 @@
-# The image of cfgstored and cfgctl (see docs/images.md). Build it in the root of the source:
+# The image of cfgstored and cfgctl (see docs/operate/docker.md#try-the-demo). Build it in the root of the source:
 #
 #   docker build -f deploy/Dockerfile --build-arg CFGSTORE_COMMIT="$(git rev-parse --short HEAD)" -t cfgstore .
 #

@@ -1,5 +1,5 @@
 # A three-member cluster on one machine, for trying cfgstore. It builds the image from Dockerfile, unless
-# CFGSTORE_IMAGE names one with cfgstored and cfgctl in /usr/bin. ../docs/images.md has the commands. In
+# CFGSTORE_IMAGE names one with cfgstored and cfgctl in /usr/bin. ../docs/operate/docker.md#try-the-demo has the commands. In
 # production, run each member on its own machine, as in guide.md. After a change to the source, add --build to `up`.
 x-member: &member
   image: ${CFGSTORE_IMAGE:-cfgstore:latest}

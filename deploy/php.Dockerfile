@@ -1,4 +1,4 @@
-# Adds the extension, and the server that it starts, to an official PHP image (see docs/images.md). Copy these
+# Adds the extension, and the server that it starts, to an official PHP image (see docs/operate/docker.md#try-the-demo). Copy these
 # lines into the Dockerfile of your application, or build them in the root of the source:
 #
 #   docker build -f deploy/php.Dockerfile --build-arg PHP_IMAGE=php:8.4-fpm -t php-with-cfgstore .
@@ -6,7 +6,7 @@
 # `--target files` gives only cfgstore's files, which other images copy without a compiler. With
 # `--build-context files=DIR`, the build takes them from DIR and compiles nothing.
 #
-# The image keeps PHP's entrypoint. docs/containers.md shows how to use `cfgctl entrypoint`.
+# The image keeps PHP's entrypoint. docs/operate/docker.md shows how to use `cfgctl entrypoint`.
 
 # Any variant: fpm, cli, apache or zts, on Debian or on Alpine.
 ARG PHP_IMAGE=php:8.4-fpm

@@ -1,7 +1,7 @@
 <?php
 
 /**
- * Every class, function and exception of the cfgstore extension. For an introduction, see php-ext/README.md.
+ * Every class, function and exception of the cfgstore extension. For an introduction, see docs/code/php.md.
  *
  * `UNKNOWN` marks an optional parameter without a default value: omitting it differs from passing any value.
  *
@@ -790,7 +790,7 @@ namespace Cfgstore {
 
     /**
      * Registers the instances of this host, and looks up those of all hosts. The client's prefix, layers and keyring do
-     * not apply. See docs/discovery.md.
+     * not apply. See docs/code/discovery.md.
      *
      * @phpstan-type Instance array{
      *     service: string, id: string, host: string, address: string, port: int, status: 'passing'|'warning'|'critical',
@@ -969,7 +969,7 @@ namespace Cfgstore {
          * @param string|null $serverName   The name that the members' certificates must have, instead of their host names.
          * @param list<string>|null $layers 1 to 8 prefixes to use instead of `$prefix`, such as `['/shop/prod/', '/shop/base/']`.
          *                                  A read takes the first that has the key, and a watch covers all. Everything
-         *                                  else, including entry() and getBytes(), uses the first. See docs/layers.md.
+         *                                  else, including entry() and getBytes(), uses the first. See docs/code/values.md#layers.
          * @param bool $merge               Whether to merge the layers' documents like a JSON merge patch (RFC 7396),
          *                                  instead of using only the first.
          *
@@ -1151,7 +1151,7 @@ namespace Cfgstore {
          * @param string   $comment    Comment for the history: one line of UTF-8, at most 1,024 bytes. etcd ignores it.
          * @param float|null $ttl      Seconds after which the store deletes the key, even if this process has ended:
          *                             positive, rounded up to at least 2, and at most ten years. Without it, the key
-         *                             no longer expires. See docs/expiring-keys.md.
+         *                             no longer expires. See docs/code/values.md#expiring-keys-ttl.
          *
          * @return int The revision of the write.
          *
@@ -1321,7 +1321,7 @@ namespace Cfgstore {
 
         /**
          * Returns the retained changes of a key, newest first. By default the store retains the last 100 changes per
-         * key, within 32 MiB for all keys; see docs/history.md. This call queries the store. etcd has no such history.
+         * key, within 32 MiB for all keys; see docs/changes/history.md. This call queries the store. etcd has no such history.
          *
          * `history('', prefix: true)` returns the change log of all keys. A change must match all the given filters.
          *
@@ -1505,7 +1505,7 @@ namespace Cfgstore {
 
         /**
          * Creates or replaces a notification rule. The cluster delivers changes at least once and in order. A new rule
-         * starts with the next change; a replaced rule keeps its position. See docs/notifications.md.
+         * starts with the next change; a replaced rule keeps its position. See docs/changes/notifications.md.
          *
          * @param string $name   Up to 64 letters, digits, `-`, `_` and `.`. Names are cluster-wide and ignore the
          *                       client's prefix.
@@ -1574,7 +1574,7 @@ namespace Cfgstore {
         public function retryDeadLetters(string $name, array $ids = [], bool $forget = false): int {}
 
         /**
-         * Calls a method of the server's JSON gateway, for administration. See docs/etcd.md for the encoding: bytes are
+         * Calls a method of the server's JSON gateway, for administration. See docs/other/etcd.md for the encoding: bytes are
          * base64, and 64-bit numbers are strings. Neither the prefix nor the keyring applies, and reads may include a
          * write only after sync().
          *
@@ -1683,7 +1683,7 @@ namespace Cfgstore {
          * Acquires a reader-writer lock together with other readers, after the writers that arrived earlier.
          *
          * This method and the following ones have the parameters, exceptions and lifetime of lock(). Once such a call
-         * succeeds, reads include everything that was written before. See docs/recipes.md.
+         * succeeds, reads include everything that was written before. See docs/code/locks.md.
          */
         public function readLock(string $name, float $ttl = 10.0, float $wait = 0.0): Lock {}
 
@@ -1732,7 +1732,7 @@ namespace Cfgstore {
 
         /**
          * Joins a group of workers that shard work, without waiting for the others. Share::rebalance() returns this worker's parts.
-         * The fake does not support it. See docs/shared-work.md.
+         * The fake does not support it. See docs/code/locks.md#sharding-work-across-workers.
          *
          * @param int $parts    The number of parts, from 1 to 1,024.
          * @param int $standbys How many workers stand by for each part besides its owner, from 0 to 4.
@@ -1765,7 +1765,7 @@ namespace Cfgstore {
 
         /**
          * Returns a string that identifies the current values under the client's prefix. Use it to cache anything derived from them.
-         * It is the revision, followed by the canary releases whose new values this request sees; see docs/releases.md.
+         * It is the revision, followed by the canary releases whose new values this request sees; see docs/changes/canaries.md.
          *
          * Like a read, the call assigns the request to the canary or the baseline of each release under the prefix.
          *
@@ -1774,7 +1774,7 @@ namespace Cfgstore {
         public function cacheKey(): string {}
 
         /**
-         * Evaluates a feature flag. It is stored in the key `flags/$name`, in the first layer that has it; see docs/flags.md.
+         * Evaluates a feature flag. It is stored in the key `flags/$name`, in the first layer that has it; see docs/code/flags.md.
          *
          * It never throws. It returns $default if the flag is missing, off, invalid, unreadable or of a different type than
          * $default. A null default accepts every type.
@@ -1807,7 +1807,7 @@ namespace Cfgstore {
          * a php-fpm request: all clients stay at the revision of the first read, and it appears in traces and in the
          * pool's metrics. The call reads nothing, and works without a store.
          *
-         * Under php-fpm and other web servers, this call does nothing. See docs/workers.md.
+         * Under php-fpm and other web servers, this call does nothing. See docs/code/php.md#queue-workers-and-application-servers.
          *
          * It affects all clients in the process or thread, and ends any pin(). The peak memory that the metrics report
          * for a job is that of the whole process.
@@ -2074,7 +2074,7 @@ namespace Cfgstore {
     }
 
     /**
-     * A snapshot of a proposed change; see docs/change-sets.md. The object is immutable. Its keys and prefixes include
+     * A snapshot of a proposed change; see docs/changes/proposals.md. The object is immutable. Its keys and prefixes include
      * the client's prefix, because a change set can also have keys outside it. Repeating an action has no effect.
      */
     final class ChangeSet
@@ -2142,7 +2142,7 @@ namespace Cfgstore {
 
         /**
          * Starts a canary release, which freezes the keys, rolls the new values out in steps, and then publishes them. It
-         * rolls back automatically if requests fail or become slow; see docs/releases.md.
+         * rolls back automatically if requests fail or become slow; see docs/changes/canaries.md.
          *
          * This method and the four below return the change set in its new state, without $differences and $violations.
          *

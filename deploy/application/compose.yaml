@@ -1,6 +1,6 @@
-# A Laravel application and its store on one machine (see docs/compose.md). Add your web server and your database.
+# A Laravel application and its store on one machine (see docs/operate/docker.md#run-in-production-with-docker-compose). Add your web server and your database.
 x-application: &application
-  # Your image, with the lines of docs/images.md. Give it no env_file, which would outrank the store.
+  # Your image, with the lines of docs/operate/docker.md#try-the-demo. Give it no env_file, which would outrank the store.
   image: shop
   user: www-data
   environment: &environment

@@ -1,6 +1,6 @@
 # For a cluster from `cfgctl cluster create`, use token/application.yaml, which needs only a token.
 #
-# A php-fpm application with an agent beside it, which follows the cluster of members.yaml (see docs/kubernetes.md).
+# A php-fpm application with an agent beside it, which follows the cluster of members.yaml (see docs/operate/kubernetes.md).
 # Replace both images with your own, and add your web server. It needs Kubernetes 1.29 or newer.
 apiVersion: v1
 kind: ConfigMap

@@ -1,6 +1,6 @@
 # For a new cluster, prefer token/members.yaml, whose certificates renew themselves.
 #
-# A cluster of three members, with TLS. docs/kubernetes.md creates its Secret. Replace the image with your own.
+# A cluster of three members, with TLS. docs/operate/kubernetes.md creates its Secret. Replace the image with your own.
 
 # Gives each member its name in DNS.
 apiVersion: v1
@@ -129,7 +129,7 @@ spec:
             - {name: ETCD_PEER_TRUSTED_CA_FILE, value: /etc/cfgstore/tls/peer-ca.crt}
             # A restarted pod has a new address, which DNS may not give yet. Only members have a certificate of this authority.
             - {name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true"}
-            # Change this to "existing" when all members have started once. docs/manual-cluster.md says why.
+            # Change this to "existing" when all members have started once. docs/other/manual-cluster.md says why.
             - {name: ETCD_INITIAL_CLUSTER_STATE, value: new}
             - {name: ETCD_AUTO_COMPACTION_RETENTION, value: 24h}
             # The memory below is sized for this quota of 256 MiB.

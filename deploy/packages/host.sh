@@ -80,7 +80,7 @@ own_setup() {
     elif has_own_server; then
         echo "the server in $STORE has settings of its own"
     elif [ "$owner" != root ] && restricts_access; then
-        echo "$owner would need a rule (see /usr/share/doc/cfgstore/docs/local-access.md)"
+        echo "$owner would need a rule (see /usr/share/doc/cfgstore/docs/other/local-access.md)"
     fi
 }
 

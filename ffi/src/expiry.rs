@@ -12,7 +12,7 @@ use crate::store::{cfgstore_t, condition, key_argument, value_argument};
 
 /// Like cfgstore_put(), but the store deletes the key after `ttl_ms`, even if this process has ended. The time
 /// must be positive and at most ten years. After a cfgstore_put(), the key no longer expires.
-/// docs/expiring-keys.md has the details.
+/// docs/code/values.md#expiring-keys-ttl has the details.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_put_expiring(
     store: *const cfgstore_t,

@@ -27,7 +27,7 @@ pub enum cfgstore_autostart_t {
     CFGSTORE_AUTOSTART_OFF = 2,
 }
 
-/// Whether reads see the new values of running canary releases. See docs/releases.md.
+/// Whether reads see the new values of running canary releases. See docs/changes/canaries.md.
 #[repr(C)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum cfgstore_release_t {
@@ -151,7 +151,7 @@ pub struct cfgstore_options_t {
     /// Its length in bytes.
     pub server_name_length: usize,
     /// 1 to 8 prefixes in place of `prefix`, none of which begins with another. A read takes the first that has
-    /// the key, and a watch covers all. Everything else uses the first. See docs/layers.md. Default: none.
+    /// the key, and a watch covers all. Everything else uses the first. See docs/code/values.md#layers. Default: none.
     pub layers: *const cfgstore_text_t,
     /// Their number.
     pub layer_count: usize,

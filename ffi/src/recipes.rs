@@ -25,7 +25,7 @@ pub struct cfgstore_double_barrier_t {
 }
 
 /// Like cfgstore_lock_acquire(), for a reader-writer lock. Readers share it, after the writers that arrived
-/// earlier. docs/recipes.md describes this recipe and the following ones.
+/// earlier. docs/code/locks.md describes this recipe and the following ones.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_read_lock_acquire(
     store: *const cfgstore_t,

@@ -24,7 +24,7 @@ fn change(
 
 /// Adds an instance of a service to this host, or replaces the one with the same id. It outlives this process, so
 /// give it a check. `json` is an object such as {"name":"payment","port":8080,"check":{"ttl":10}}, whose "id"
-/// defaults to the name. docs/discovery.md has all fields.
+/// defaults to the name. docs/code/discovery.md has all fields.
 ///
 /// Later reads include the change, unless the call sets `is_pending`, which may be NULL, to true. The agent then
 /// keeps the change, and writes it to the store as soon as it can. Fails with CFGSTORE_INVALID_ARGUMENT if the

@@ -40,7 +40,7 @@ impl cfgstore_share_t {
 
 /// Becomes a worker of the shared work `name`, without waiting for other workers. It has 1 to 1,024 `parts`, each
 /// with one owner and up to `standbys` standbys (0 to 4). For `ttl_ms`, see cfgstore_lock_acquire().
-/// docs/shared-work.md describes the recipe.
+/// docs/code/locks.md#sharding-work-across-workers describes the recipe.
 ///
 /// Fails with CFGSTORE_INVALID_ARGUMENT if the present workers use other numbers, and with CFGSTORE_EXHAUSTED if
 /// there are 256 workers.

@@ -11,7 +11,7 @@ function write_keyring(string $path, array $keys, array $patterns = ['*'], array
     return $path;
 }
 
-/** Seals a value with PHP's sodium extension, following docs/sealed-values.md. */
+/** Seals a value with PHP's sodium extension, following docs/other/keyrings.md. */
 function seal_by_hand(string $id, string $secret, string $key, string $plain): string
 {
     $nonce = random_bytes(24);

@@ -24,7 +24,7 @@ check('others see an envelope', array_keys($raw->get('secret/a')) === ['$sealed'
     && !str_contains($raw->getBytes('secret/a'), 'horse'));
 check('no keyring at all', array_keys((new Cfgstore\Client(prefix: $prefix, keyring: ''))->get('secret/b')) === ['$sealed']);
 
-// Interoperability with an independent implementation of docs/sealed-values.md.
+// Interoperability with an independent implementation of docs/other/keyrings.md.
 check('sealed here, opened elsewhere', json_decode(open_by_hand($keys, "{$prefix}secret/a", $raw->getBytes('secret/a')), true) === $value);
 $raw->putBytes('secret/e', seal_by_hand('one', $keys['one'], "{$prefix}secret/e", '{"n":1}'));
 check('sealed elsewhere, opened here', $cfg->get('secret/e') === ['n' => 1]);

@@ -181,7 +181,7 @@ fn unknown_address(backup: &Manifest) -> Error {
 fn would_split_cluster(working: &[Address]) -> Error {
     invalid(format!(
         "the cluster still has a majority at {}, so a restore would split it. To repair a member's data, follow \
-         docs/wal-format.md. To replace its machine, use `cfgctl cluster remove` and `cfgctl join`. To return to \
+         docs/troubleshooting/recovery.md#the-write-ahead-log-is-damaged. To replace its machine, use `cfgctl cluster remove` and `cfgctl join`. To return to \
          the backup, stop the other members first. For a drill, use `cfgctl backup verify`",
         Vec::from_iter(working.iter().map(Address::endpoint)).join(", ")
     ))

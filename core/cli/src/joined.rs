@@ -147,7 +147,7 @@ impl Disconnection {
                     "this host reaches the member at {member}, but that has no leader, because it has lost its quorum"
                 ),
                 format!(
-                    "start the missing members; to find them, {ON_A_MEMBER}. If they are gone for good, see docs/lost-cluster.md"
+                    "start the missing members; to find them, {ON_A_MEMBER}. If they are gone for good, see docs/operate/incident.md#recover-a-lost-cluster"
                 ),
             ),
             Disconnection::Unreachable { error } => (

@@ -89,9 +89,9 @@ pub fn of_warning(code: Option<ErrorCode>, message: String) -> Finding {
         Some(ErrorCode::CertificateExpiring) => Topic::Certificate.warning(message, RENEW),
         Some(ErrorCode::MemberStalled) => Topic::Stall.problem(message, UNSTALL),
         Some(ErrorCode::AuthDisabled) => Topic::Member.problem(message, INIT_AUTH),
-        Some(ErrorCode::SecretsLocked) => Topic::Secrets.problem(message, "see docs/secrets.md"),
-        Some(ErrorCode::RecoveryKeyUnsaved) => Topic::Secrets.warning(message, "see docs/secrets.md"),
-        Some(ErrorCode::BackupProblem) => Topic::Backup.problem(message, "see docs/backup.md"),
+        Some(ErrorCode::SecretsLocked) => Topic::Secrets.problem(message, "see docs/env/secrets.md"),
+        Some(ErrorCode::RecoveryKeyUnsaved) => Topic::Secrets.warning(message, "see docs/env/secrets.md"),
+        Some(ErrorCode::BackupProblem) => Topic::Backup.problem(message, "see docs/operate/backup.md"),
         _ => Topic::Exposure.warning(message, "change the settings of that server"),
     }
 }

@@ -129,7 +129,7 @@ fn read_folder(dir: &Path) -> io::Result<Folder> {
         } else if extension == "hcl" {
             folder.insert(
                 name,
-                Err("HCL is not read; rewrite it as docs/consul.md shows".to_owned()),
+                Err("HCL is not read; rewrite it as docs/other/consul.md shows".to_owned()),
             );
         }
         if folder.len() > MAX_INSTANCES {

@@ -6,7 +6,7 @@
 //! # Names
 //!
 //! Names match without regard to case. A tag may contain dots, and a service's name may not. Besides the names in
-//! docs/dns.md, there are these:
+//! docs/code/discovery.md#service-discovery-over-dns, there are these:
 //!
 //! - `_NAME._TAG.DOMAIN`, without `service`.
 //! - `7f000002.addr[.DC].DOMAIN` is an address in hexadecimal, with 32 digits for IPv6. It is the SRV target of an

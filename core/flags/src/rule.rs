@@ -282,7 +282,7 @@ fn why_unknown(name: &str) -> String {
             "is a loop, which a flag must not have; use \"in\", or compute an attribute in the application"
         }
         "$ref" => "has a meaning only in a flagd file; use `cfgctl flag import`",
-        _ => "is not an operator; docs/flags.md lists them",
+        _ => "is not an operator; docs/code/flags.md lists them",
     };
     format!("{} {why}", quoted(name))
 }

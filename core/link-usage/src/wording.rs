@@ -348,7 +348,7 @@ fn next_step_of(environment: &Name, laggard: &Laggard) -> String {
         Cause::Unreadable => {
             "run `sudo cfgctl doctor` there; after `cfgctl env revoke`, unlink the site and stop its processes"
         }
-        Cause::UnseenProcesses => "see the limits in docs/env-status.md",
+        Cause::UnseenProcesses => "see the limits in docs/env/deploy.md#has-a-change-arrived",
         Cause::Other => "run `sudo cfgctl env links` there",
     };
     next_step.into()

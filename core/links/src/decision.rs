@@ -5,7 +5,7 @@
 //! the variables of the site on which it works.
 //!
 //! Some rules only guess from names. A user overrules those with the *switch* `CFGSTORE_LINK=on`, and turns a link off
-//! with `CFGSTORE_LINK=off`. The rules have the numbers of the list in `docs/links.md`.
+//! with `CFGSTORE_LINK=off`. The rules have the numbers of the list in `docs/env/deploy.md`.
 
 use std::path::Path;
 use std::rc::Rc;

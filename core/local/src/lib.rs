@@ -5,7 +5,7 @@
 //! is, and waits until it shows the caller's own writes ([`MinRevision`]).
 //!
 //! The PHP extension has one `Source` per thread. The C library and the Python module use [`Store`], which
-//! shares a `Source` between threads. `docs/c-and-python.md` describes its guarantees.
+//! shares a `Source` between threads. `docs/code/python.md` describes its guarantees.
 //!
 //! A circuit breaker, which forked workers share, keeps web requests from waiting through an outage.
 

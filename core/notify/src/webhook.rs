@@ -1,4 +1,4 @@
-//! Builds and signs webhook requests. docs/notifications.md describes them for receivers.
+//! Builds and signs webhook requests. docs/changes/notifications.md describes them for receivers.
 
 use cfgstore_flags::FlagChange;
 use ring::hmac;

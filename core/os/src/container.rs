@@ -24,7 +24,7 @@ pub fn runs_systemd() -> bool {
 /// Returns the end of an error about a store that this user may not use or start. Outside a container, it is empty.
 pub fn entrypoint_advice() -> &'static str {
     let advice = "; in a container, start the application with `cfgctl entrypoint`, which admits its own user, or \
-        every user if root runs it (see docs/containers.md)";
+        every user if root runs it (see docs/operate/docker.md)";
     if is_inside() { advice } else { "" }
 }
 

@@ -69,10 +69,10 @@ impl Machine {
     pub fn copy_backups(self) -> &'static str {
         match self {
             Host => {
-                "put ETCD_ON_BACKUP=COMMAND in a member's /etc/cfgstore/member.env, and run `systemctl restart cfgstored`; see docs/backup.md"
+                "put ETCD_ON_BACKUP=COMMAND in a member's /etc/cfgstore/member.env, and run `systemctl restart cfgstored`; see docs/operate/backup.md"
             }
             Container => {
-                "copy one out of the container regularly, as in docs/compose.md or docs/kubernetes.md, or give a member's container the variable ETCD_ON_BACKUP=COMMAND"
+                "copy one out of the container regularly, as in docs/operate/docker.md#run-in-production-with-docker-compose or docs/operate/kubernetes.md, or give a member's container the variable ETCD_ON_BACKUP=COMMAND"
             }
         }
     }
@@ -82,7 +82,7 @@ impl Machine {
         match self {
             Host => format!("`sudo cfgctl env link {environment} {directory}`"),
             Container => {
-                format!("CFGSTORE_ENVIRONMENT={environment} in its container (see docs/containers.md)")
+                format!("CFGSTORE_ENVIRONMENT={environment} in its container (see docs/operate/docker.md)")
             }
         }
     }

@@ -8,7 +8,7 @@ use thiserror::Error;
 use crate::snapshot::SnapshotError;
 
 /// A copy of a data directory is no remedy, because it lacks the member's latest votes and entries.
-const RECOVERY: &str = "To recover, follow docs/wal-format.md. A member of a cluster from `cfgctl cluster create` joins again \
+const RECOVERY: &str = "To recover, follow docs/troubleshooting/recovery.md#the-write-ahead-log-is-damaged. A member of a cluster from `cfgctl cluster create` joins again \
     without its log; do not remove it. In a cluster that was set up with flags, remove the member (`cfgctl member remove`) and \
     add it again with an empty data directory. A single store or a cluster's only member needs `cfgctl backup restore`, \
     `cfgctl snapshot restore` into an empty directory, or that page's last resort";
@@ -109,7 +109,7 @@ pub enum BootstrapError {
     #[error(
         "member {member_id:016x} ({name:?}) has already been bootstrapped, but its data directory is empty. It must not come \
          back under its old id, since it could vote twice: remove it with `cfgctl member remove {member_id:016x}`, add it \
-         again with `cfgctl member add`, and start it with the initial cluster state `existing` (see docs/manual-cluster.md)"
+         again with `cfgctl member add`, and start it with the initial cluster state `existing` (see docs/other/manual-cluster.md)"
     )]
     AlreadyBootstrapped {
         /// Member id.

@@ -11,7 +11,7 @@
 //!
 //! The cipher is XChaCha20-Poly1305, whose nonces are long enough to be random for any number of values. The
 //! stored key is authenticated with the value, so a value copied to another key does not open.
-//! `docs/sealed-values.md` describes the format and the threat model.
+//! `docs/other/keyrings.md` describes the format and the threat model.
 //!
 //! This crate does no network I/O. Secrets never appear in messages or `Debug` output and are zeroed on drop.
 //!

@@ -1,5 +1,5 @@
 # One agent on each node for all pods of a php-fpm application, in place of the sidecar of ../application.yaml (see
-# docs/kubernetes.md). Replace the images with your own, and add your web server. The namespace must allow hostPath.
+# docs/operate/kubernetes.md). Replace the images with your own, and add your web server. The namespace must allow hostPath.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:

@@ -1,4 +1,4 @@
-# A php-fpm application whose pods join the cluster with a token (see docs/kubernetes.md). Replace the image with your
+# A php-fpm application whose pods join the cluster with a token (see docs/operate/kubernetes.md). Replace the image with your
 # own, and add your web server.
 apiVersion: apps/v1
 kind: Deployment

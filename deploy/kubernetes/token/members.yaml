@@ -1,4 +1,4 @@
-# Three members for `cfgctl cluster create` and `cfgctl join` (see docs/kubernetes.md). Replace the image with your own.
+# Three members for `cfgctl cluster create` and `cfgctl join` (see docs/operate/kubernetes.md). Replace the image with your own.
 # Do not apply it over ../members.yaml, whose cluster needs its certificates.
 
 # Gives each member its name in DNS.

@@ -11,7 +11,7 @@ groups:
     annotations:
       summary: More than 5% of a PHP pool's requests are failing.
       description: Look for a recent change with `cfgctl log`, and revert it with `cfgctl rollback`. See CfgstorePhpErrors
-        in docs/monitoring.md.
+        in docs/operate/monitoring.md.
   - alert: CfgstoreOldConfiguration
     expr: cfgstore_mirror_age_seconds > 30
     for: 2m
@@ -20,7 +20,7 @@ groups:
     annotations:
       summary: A host has not synced for 30 seconds, and may be serving old values.
       description: Read cfgstored's log on that host, and check the cluster with `cfgctl endpoint health`. See CfgstoreOldConfiguration
-        in docs/monitoring.md.
+        in docs/operate/monitoring.md.
   - alert: CfgstoreMirrorFailing
     expr: cfgstore_mirror_failing == 1
     for: 1m
@@ -28,7 +28,7 @@ groups:
       severity: critical
     annotations:
       summary: A host cannot update its shared memory, so applications read old values.
-      description: Check the free space with `df /dev/shm`. See CfgstoreMirrorFailing in docs/monitoring.md.
+      description: Check the free space with `df /dev/shm`. See CfgstoreMirrorFailing in docs/operate/monitoring.md.
   - alert: CfgstoreMembersUnreachable
     expr: cfgstore_upstream_connected == 0
     for: 1m
@@ -37,7 +37,7 @@ groups:
     annotations:
       summary: A host's agent cannot sync with the cluster.
       description: Read the agent's log, and check the cluster with `cfgctl endpoint health`. See CfgstoreMembersUnreachable
-        in docs/monitoring.md.
+        in docs/operate/monitoring.md.
   - alert: CfgstoreAgentDown
     expr: up{job=~"cfgstore-agent.*"} == 0
     for: 3m
@@ -46,7 +46,7 @@ groups:
     annotations:
       summary: A host's agent or standalone store is down.
       description: Run `systemctl status cfgstored`, or `systemctl status cfgstore-agent` in a manual cluster. See
-        CfgstoreAgentDown in docs/monitoring.md.
+        CfgstoreAgentDown in docs/operate/monitoring.md.
   - alert: CfgstoreUnhealthy
     expr: max by (job, topic) (cfgstore_health_level) == 2
     for: 5m
@@ -55,7 +55,7 @@ groups:
     annotations:
       summary: The cluster's status reports a problem.
       description: Run `sudo cfgctl cluster status` on a member, and follow its next step. See CfgstoreUnhealthy
-        in docs/monitoring.md.
+        in docs/operate/monitoring.md.
   - alert: CfgstoreNeedsAttention
     expr: max by (job, topic) (cfgstore_health_level{topic!="exposure"}) == 1
     for: 15m
@@ -64,7 +64,7 @@ groups:
     annotations:
       summary: The cluster's status has a warning, such as an expiring token or a cloned host.
       description: Run `sudo cfgctl cluster status` on a member, and follow its next step. See CfgstoreNeedsAttention
-        in docs/monitoring.md.
+        in docs/operate/monitoring.md.
   - alert: CfgstoreMemberDown
     expr: up{job=~"cfgstore-member.*"} == 0
     for: 3m
@@ -72,7 +72,7 @@ groups:
       severity: warning
     annotations:
       summary: A cluster member is not responding.
-      description: Restart or replace it before another member fails. See CfgstoreMemberDown in docs/monitoring.md.
+      description: Restart or replace it before another member fails. See CfgstoreMemberDown in docs/operate/monitoring.md.
   - alert: CfgstoreNoLeader
     expr: etcd_server_has_leader == 0 and on (job, instance) cfgstore_build_info
     for: 1m
@@ -81,7 +81,7 @@ groups:
     annotations:
       summary: A cluster member has no leader, and rejects writes.
       description: Run `cfgctl endpoint status` to check that a majority of the members is up. See CfgstoreNoLeader
-        in docs/monitoring.md.
+        in docs/operate/monitoring.md.
   - alert: CfgstoreStalled
     expr: max without (kind) (cfgstore_stalled) == 1
     for: 1m
@@ -89,7 +89,7 @@ groups:
       severity: critical
     annotations:
       summary: A cluster member is up, but its disk or replication is stuck.
-      description: Run `cfgctl doctor`, and check that member's disk and network MTU. See CfgstoreStalled in docs/monitoring.md.
+      description: Run `cfgctl doctor`, and check that member's disk and network MTU. See CfgstoreStalled in docs/operate/monitoring.md.
   - alert: CfgstoreQuotaLow
     expr: etcd_mvcc_db_total_size_in_use_in_bytes / etcd_server_quota_backend_bytes > 0.8 and on (job, instance)
       cfgstore_build_info
@@ -99,7 +99,7 @@ groups:
     annotations:
       summary: The store is using more than 80% of its quota.
       description: Discard old revisions with `cfgctl compaction`, and set `--auto-compaction-retention`. See CfgstoreQuotaLow
-        in docs/monitoring.md.
+        in docs/operate/monitoring.md.
   - alert: CfgstoreDiskLow
     expr: cfgstore_disk_free_bytes - 2 * (cfgstore_store_live_bytes + cfgstore_store_history_bytes) < 268435456
     for: 5m
@@ -108,7 +108,7 @@ groups:
     annotations:
       summary: A cluster member is low on disk space.
       description: Free up space on the data directory's disk, or enlarge it. Do not delete the store's own files.
-        See CfgstoreDiskLow in docs/monitoring.md.
+        See CfgstoreDiskLow in docs/operate/monitoring.md.
   - alert: CfgstoreNoSpace
     expr: cfgstore_alarm{kind="nospace"} == 1
     for: 1m
@@ -117,7 +117,7 @@ groups:
     annotations:
       summary: The store has exceeded its quota, or a member's disk is full.
       description: Free up space. If the quota was the cause, also run `cfgctl alarm disarm`. See CfgstoreNoSpace
-        in docs/monitoring.md.
+        in docs/operate/monitoring.md.
   - alert: CfgstoreCorrupt
     expr: cfgstore_alarm{kind="corrupt"} == 1
     for: 0m
@@ -125,7 +125,7 @@ groups:
       severity: critical
     annotations:
       summary: The corruption alarm is active.
-      description: Find the member with `cfgctl alarm list`, and replace it. See CfgstoreCorrupt in docs/monitoring.md.
+      description: Find the member with `cfgctl alarm list`, and replace it. See CfgstoreCorrupt in docs/operate/monitoring.md.
   - alert: CfgstoreCertificateExpiring
     expr: cfgstore_certificate_remaining_seconds < 2592000
     for: 10m
@@ -134,7 +134,7 @@ groups:
     annotations:
       summary: A certificate expires in less than 30 days.
       description: Find it with `cfgctl status` or in the log, and replace it. See CfgstoreCertificateExpiring in
-        docs/monitoring.md.
+        docs/operate/monitoring.md.
   - alert: CfgstoreBackupOld
     expr: cfgstore_backup_age_seconds > 93600
     for: 15m
@@ -142,7 +142,7 @@ groups:
       severity: warning
     annotations:
       summary: A server has no backup from the last 26 hours.
-      description: Run `cfgctl status` on that server to see the cause. See CfgstoreBackupOld in docs/monitoring.md.
+      description: Run `cfgctl status` on that server to see the cause. See CfgstoreBackupOld in docs/operate/monitoring.md.
   - alert: CfgstoreBackupProblem
     expr: cfgstore_backup_problems > 0
     for: 15m
@@ -150,7 +150,7 @@ groups:
       severity: warning
     annotations:
       summary: A server cannot write or copy its backups, or it started empty although backups exist.
-      description: Run `cfgctl status` on that server to see the cause. See CfgstoreBackupProblem in docs/monitoring.md.
+      description: Run `cfgctl status` on that server to see the cause. See CfgstoreBackupProblem in docs/operate/monitoring.md.
   - alert: CfgstoreLocksLost
     expr: increase(cfgstore_locks_lost_total[10m]) > 0
     for: 0m
@@ -159,7 +159,7 @@ groups:
     annotations:
       summary: A process lost a lock that it was still using.
       description: Check whether the job ran twice, and read cfgstored's log on that host. See CfgstoreLocksLost
-        in docs/monitoring.md.
+        in docs/operate/monitoring.md.
   - alert: CfgstoreNotificationsFailing
     expr: max by (job, rule) (cfgstore_notifications_failing) == 1
     for: 15m
@@ -168,7 +168,7 @@ groups:
     annotations:
       summary: Notifications are not being delivered.
       description: Read the error with `cfgctl notify list` on the leader. After fixing it, resend with `cfgctl
-        notify retry`. See CfgstoreNotificationsFailing in docs/monitoring.md.
+        notify retry`. See CfgstoreNotificationsFailing in docs/operate/monitoring.md.
   - alert: CfgstoreReleaseWithdrawn
     expr: increase(cfgstore_releases_decisions_total{decision="withdrawn"}[10m]) > 0
     for: 0m
@@ -177,7 +177,7 @@ groups:
     annotations:
       summary: A canary release was rolled back automatically.
       description: Find it with `cfgctl change list --all`, and read the reason with `cfgctl release status ID`.
-        See CfgstoreReleaseWithdrawn in docs/monitoring.md.
+        See CfgstoreReleaseWithdrawn in docs/operate/monitoring.md.
   - alert: CfgstoreServicesUnpublished
     expr: cfgstore_services_unpublished == 1
     for: 5m
@@ -186,4 +186,4 @@ groups:
     annotations:
       summary: A host cannot register its service instances.
       description: Read cfgstored's log on that host, and compare `cfgctl service local` with `cfgctl service find`.
-        See CfgstoreServicesUnpublished in docs/monitoring.md.
+        See CfgstoreServicesUnpublished in docs/operate/monitoring.md.

@@ -20,7 +20,7 @@ LISTS = {
         "docs/operate/kubernetes.md#rotate-a-database-password",
     ],
     "restore": [
-        "docs/operate/incident.md#a-lost-cluster",
+        "docs/operate/incident.md#recover-a-lost-cluster",
         "docs/operate/docker.md#restore-from-a-backup",
         "docs/operate/kubernetes.md#restore-from-a-backup",
     ],

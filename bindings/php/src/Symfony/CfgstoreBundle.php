@@ -8,7 +8,7 @@ use Cfgstore\Symfony\DependencyInjection\FrameworkPass;
 use Symfony\Component\DependencyInjection\ContainerBuilder;
 use Symfony\Component\HttpKernel\Bundle\Bundle;
 
-/** The bundle for Symfony 5.4 to 7. See docs/symfony.md. */
+/** The bundle for Symfony 5.4 to 7. See docs/env/symfony.md. */
 final class CfgstoreBundle extends Bundle
 {
     public function boot(): void

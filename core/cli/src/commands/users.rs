@@ -34,7 +34,7 @@ pub async fn auth(connection: &Connection, command: AuthCommand, output: &mut Ou
                 eprintln!(
                     "cfgctl: note: on the host of a store, root and the unix user that runs cfgstored keep all \
                      rights without a password. If applications run as that user, give cfgstored a user of its \
-                     own; see docs/local-access.md"
+                     own; see docs/other/local-access.md"
                 );
             }
             warn_of_group(client, output);

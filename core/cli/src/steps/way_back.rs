@@ -22,7 +22,7 @@ pub async fn watch<T>(client: &Client, step: impl Future<Output = T>) -> T {
         && now != before
     {
         stderr::say(&format!(
-            "warning: from now on, versions before {now} cannot open this store or its new backups; see docs/upgrade.md"
+            "warning: from now on, versions before {now} cannot open this store or its new backups; see docs/operate/upgrade.md"
         ));
     }
     result

@@ -18,7 +18,7 @@
 //! `/var/lib/cfgstore`, and a call waits until its timeout.
 //!
 //! The server also keeps the client's namespaces, root directory, seccomp filter and security label, which a
-//! process cannot leave. `docs/autostart.md` lists the variables that it inherits. The rest is reset:
+//! process cannot leave. `docs/other/autostart.md` lists the variables that it inherits. The rest is reset:
 //!
 //! - Signals have their default actions, an empty mask and no parent-death signal.
 //! - The working directory is `/`, and the umask is 027.
@@ -264,7 +264,7 @@ impl Autostart {
             // Write permission for another user's store would bypass all its access rules.
             ErrorKind::Denied => format!(
                 "{}; a store that several users share must run as a service, so start that (see \
-                 docs/local-access.md); otherwise, set cfgstore.data_dir or CFGSTORE_DATA_DIR to a directory \
+                 docs/other/local-access.md); otherwise, set cfgstore.data_dir or CFGSTORE_DATA_DIR to a directory \
                  of user {}{}",
                 host_store_advice(path).map_or_else(String::new, |advice| format!("; {advice}")),
                 effective_user_id(),

@@ -46,7 +46,7 @@ impl BackupProblem<'_> {
             }
             BackupProblem::Disk { dir, error } => {
                 let remedy = if error.kind() == io::ErrorKind::ReadOnlyFilesystem {
-                    "under systemd, add it to the unit's ReadWritePaths= (see docs/service.md)"
+                    "under systemd, add it to the unit's ReadWritePaths= (see docs/operate/hosts.md#the-systemd-service)"
                 } else {
                     "check its owner and free space"
                 };

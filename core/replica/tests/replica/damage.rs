@@ -198,7 +198,7 @@ async fn a_damaged_log_is_refused_with_its_location_and_recovery_advice() {
         panic!("{error}")
     };
     assert_eq!(damage.file, segments[0]);
-    assert!(error.to_string().contains("docs/wal-format.md"), "{error}");
+    assert!(error.to_string().contains("docs/troubleshooting/recovery.md#the-write-ahead-log-is-damaged"), "{error}");
     // Removing a member of a managed cluster would stop its sites, so that exception must come first.
     let message = error.to_string();
     let (before_removal, _) = message.split_once("cfgctl member remove").unwrap();

@@ -86,7 +86,7 @@ impl Context {
         let remedy = format!(
             "save its data with `cfgctl backup create` here, and copy what you need on {name} with `cfgctl backup restore FILE \
              --prefix PREFIX`. Then run `cfgctl token create member` on {name} and `cfgctl join TOKEN --set-aside` on \
-             each old member. To keep this cluster instead, run `cfgctl cluster remove {name}` here; see docs/lost-cluster.md"
+             each old member. To keep this cluster instead, run `cfgctl cluster remove {name}` here; see docs/operate/incident.md#recover-a-lost-cluster"
         );
         Some(Topic::Restore.problem(message, &remedy))
     }
@@ -96,7 +96,7 @@ impl Context {
         let split = self.split.lock().ignore_poison();
         let remedy = "if one is a test copy, stop it or cut it off. Otherwise run `cfgctl backup create` and `cfgctl join \
                       TOKEN --set-aside` on each member that you give up, with tokens of the cluster that you keep; see \
-                      docs/lost-cluster.md";
+                      docs/operate/incident.md#recover-a-lost-cluster";
         if !split.remnants.is_empty() {
             let at = split.remnants.join(", ");
             let message = format!("members from before the restore run as another cluster at {at}");

@@ -112,7 +112,7 @@ impl Reveals {
         if self.ctx.member.state().has_client_keys_in_server_namespaces() {
             let message =
                 cause!("feature level 15 would delete keys that clients have written below /_cfgstore/")
-                    .hint("move them; see docs/upgrade.md");
+                    .hint("move them; see docs/operate/upgrade.md");
             return Err(errors::refusal(Code::FailedPrecondition, message));
         }
         self.ctx

@@ -1,7 +1,7 @@
 //! Every metric of cfgstore, except those that imitate etcd.
 //!
 //! The values of a label must come from a closed or configured set. A key, a user, a process or a revision is
-//! never a label. After a change here, a test prints the new table for `docs/metrics.md`.
+//! never a label. After a change here, a test prints the new table for `docs/reference/metrics.md`.
 
 use super::metric::{Kind, Metric, Unit};
 
@@ -198,11 +198,11 @@ mod tests {
             let (kind, labels, help) = (metric.kind.name(), metric.labels.join(", "), metric.help);
             table += &format!("| `{name}` | `{dotted}` | {kind} | {labels} | {help} |\n");
         }
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md");
         let reference = std::fs::read_to_string(path).unwrap();
         assert!(
             reference.ends_with(&table),
-            "docs/metrics.md must end with this table:\n{table}"
+            "docs/reference/metrics.md must end with this table:\n{table}"
         );
     }
 }

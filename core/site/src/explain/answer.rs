@@ -1,5 +1,5 @@
 //! The answer of `cfgctl env explain`: whether a program gets an environment's variables, why, and from where it has
-//! each value. `docs/links.md` describes the fields, which are also those of the JSON.
+//! each value. `docs/env/deploy.md` describes the fields, which are also those of the JSON.
 
 use std::fmt::Display;
 use std::path::PathBuf;

@@ -198,13 +198,13 @@ impl MovePlan {
                 "the directory above it has one, so name that if it is the application's"
             }
             NoDotenv::PlainWordpress => {
-                "plain WordPress has its settings in wp-config.php, so use the plugin of docs/wordpress.md. Put no .env into its folder, which the web server offers to everybody"
+                "plain WordPress has its settings in wp-config.php, so use the plugin of docs/env/wordpress.md. Put no .env into its folder, which the web server offers to everybody"
             }
             NoDotenv::DisabledInCakephp => {
-                "enable the dotenv block in config/bootstrap.php and write config/.env, or move app_local.php as in docs/existing-applications.md"
+                "enable the dotenv block in config/bootstrap.php and write config/.env, or move app_local.php as in docs/env/move.md#move-settings-from-a-php-file"
             }
             NoDotenv::Unknown => {
-                "name the application's directory, or its file with --file. For settings in PHP files or in the web server, see docs/existing-applications.md"
+                "name the application's directory, or its file with --file. For settings in PHP files or in the web server, see docs/env/move.md#move-settings-from-a-php-file"
             }
         };
         let application = self.application.display();

@@ -58,7 +58,7 @@ impl Display for SparedBecause {
             ),
             SparedBecause::ForContainer(name) => write!(
                 out,
-                "the container {} has it, which the link does not reach; give that its variables as in docs/compose.md, or delete the lines yourself if it needs none",
+                "the container {} has it, which the link does not reach; give that its variables as in docs/operate/docker.md#run-in-production-with-docker-compose, or delete the lines yourself if it needs none",
                 printable(name)
             ),
         }
@@ -110,7 +110,7 @@ impl Display for CleanFinding {
             } => {
                 write!(
                     out,
-                    "Compose gives {} to containers, which the link does not reach; replace that env_file as in docs/compose.md",
+                    "Compose gives {} to containers, which the link does not reach; replace that env_file as in docs/operate/docker.md#run-in-production-with-docker-compose",
                     file.display()
                 )?;
                 if *is_read_by_compose {

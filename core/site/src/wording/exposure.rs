@@ -32,7 +32,7 @@ impl Exposure {
     pub fn remedy(&self) -> String {
         match &self.way_in {
             WayIn::RunsServer => {
-                "run the store as a service with its own user, as in docs/local-access.md".into()
+                "run the store as a service with its own user, as in docs/other/local-access.md".into()
             }
             WayIn::Rule { rules } => format!(
                 "give it a narrower role in {}, or add --unix-user to the link of each site that it serves",

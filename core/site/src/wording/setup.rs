@@ -205,7 +205,7 @@ impl Display for NextStep {
                 out.write_str("If your deployments run config:cache or optimize, repeat this command with --cache-config.")
             }
             NextStep::ImportDefaults => out.write_str(
-                "A default that you change in git now arrives only with an import. Add that to your deployments, as in docs/symfony.md, and repeat this command with --unix-writer for their user.",
+                "A default that you change in git now arrives only with an import. Add that to your deployments, as in docs/env/symfony.md, and repeat this command with --unix-writer for their user.",
             ),
             NextStep::RepeatAfterDeployment => out.write_str(
                 "The directory has no application yet. Repeat this command after the first deployment, for its users, tools and cache.",
@@ -214,7 +214,7 @@ impl Display for NextStep {
                 "Unless you have done so, run `sudo cfgctl env recovery-key recovery.key`, and move that file to your password manager.",
             ),
             NextStep::SaveBackup => out.write_str(
-                "That key restores nothing without a backup. Copy the file that `sudo cfgctl backup create` names to another machine, or let a command do so, as in docs/backup.md.",
+                "That key restores nothing without a backup. Copy the file that `sudo cfgctl backup create` names to another machine, or let a command do so, as in docs/operate/backup.md.",
             ),
             NextStep::Clean { directory, is_codeigniter } => {
                 write!(out, "Remove the imported lines with `sudo cfgctl env clean {}`.", shell_word(directory))?;

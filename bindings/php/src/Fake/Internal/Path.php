@@ -5,7 +5,7 @@ declare(strict_types=1);
 namespace Cfgstore\Fake\Internal;
 
 /**
- * A name, split into a key and the parts of a path in its document. docs/documents.md has the rules.
+ * A name, split into a key and the parts of a path in its document. docs/code/values.md has the rules.
  *
  * @internal
  */

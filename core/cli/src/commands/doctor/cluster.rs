@@ -14,7 +14,7 @@ use crate::steps::health::find;
 const START_MEMBERS: &str =
     "start the members that are down, and check the network between this host and them";
 const SECURE: &str = "turn on TLS and users, and then restart each member with ETCD_SECURE=true; see \"Close an \
-    existing cluster\" in docs/manual-cluster.md";
+    existing cluster\" in docs/other/manual-cluster.md";
 
 /// Examines a store with a program's options. Returns the id of the cluster if it answers, or 0 if the answers lack it.
 pub async fn examine(program: &str, store: &str, mut options: Options, report: &mut Report) -> Option<u64> {

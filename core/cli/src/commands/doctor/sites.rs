@@ -69,7 +69,7 @@ fn add_verdict(link: &Link, verdict: &LinkVerdict, report: &mut Report) {
         report.ok(Check::Php, about(finding));
     }
     for (findings, level, remedy) in [
-        (&verdict.notes, Level::Warning, "see docs/incident.md"),
+        (&verdict.notes, Level::Warning, "see docs/operate/incident.md"),
         (&verdict.ignored, Level::Warning, IGNORED_ADVICE),
         (&verdict.failing, level_of_failure, IF_CONCERNED),
         (&verdict.warnings, Level::Warning, IF_CONCERNED),

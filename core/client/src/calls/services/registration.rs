@@ -116,7 +116,7 @@ impl Registration {
             .any(|name| fields.contains_key(*name))
         {
             return Err(invalid_registration(
-                &"it is a definition for Consul; send it with `consul services register`, or rewrite it as docs/consul.md shows",
+                &"it is a definition for Consul; send it with `consul services register`, or rewrite it as docs/other/consul.md shows",
             ));
         }
 

@@ -1,4 +1,4 @@
-// Logs in at a real Keycloak, which is set up as in docs/single-sign-on.md.
+// Logs in at a real Keycloak, which is set up as in docs/operate/access.md#single-sign-on-sso-with-oidc.
 // usage: run.mjs --program keycloak ARCHIVE
 
 import assert from "node:assert/strict";

@@ -9,7 +9,7 @@
 //!
 //! # Limits
 //!
-//! docs/zookeeper.md has the limits that an application may reach. A client that exceeds one of the following loses its
+//! docs/other/zookeeper.md has the limits that an application may reach. A client that exceeds one of the following loses its
 //! connection:
 //!
 //! - Connections take less than half of the limit on open files.

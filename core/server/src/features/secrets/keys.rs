@@ -45,7 +45,7 @@ const MAJORITY_TIMEOUT: Duration = Duration::from_secs(20);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 /// Once a majority has the master key, the other members get this much longer.
 const GRACE: Duration = Duration::from_secs(1);
-const NAME_A_FILE: &str = "start every member with the same --master-key-file; see docs/secrets.md";
+const NAME_A_FILE: &str = "start every member with the same --master-key-file; see docs/env/secrets.md";
 
 pub fn contention() -> Status {
     errors::contention("the encryption keys were changed at the same time; try again")

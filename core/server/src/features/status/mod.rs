@@ -203,7 +203,7 @@ impl StatusService {
         if let Some(message) = ctx.secrets.rotation_warning(&state) {
             status
                 .findings
-                .push(Topic::Secrets.warning(message, "see docs/secrets.md"));
+                .push(Topic::Secrets.warning(message, "see docs/env/secrets.md"));
         }
 
         // These findings stand alone, because the others would advise repairs of a cluster that is about to be given

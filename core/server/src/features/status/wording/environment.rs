@@ -37,7 +37,7 @@ impl UnknownBecause<'_> {
                 "the cluster has not heard from it since the restore, so it may still serve its last values"
                     .into(),
                 &format!(
-                    "let it join again as in docs/lost-cluster.md. If it is gone, run `cfgctl cluster remove {name}`, or add --lost-after 30s"
+                    "let it join again as in docs/operate/incident.md#recover-a-lost-cluster. If it is gone, run `cfgctl cluster remove {name}`, or add --lost-after 30s"
                 ),
             ),
             UnknownBecause::NoReport => unknown(

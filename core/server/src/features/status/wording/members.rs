@@ -34,7 +34,7 @@ impl MajorityFault {
                     "if this lasts, check the members' logs and network".to_owned()
                 } else if has_tokens {
                     format!(
-                        "{start} run `cfgctl backup create` and, if that succeeds, `cfgctl backup restore` on one survivor; see docs/lost-cluster.md"
+                        "{start} run `cfgctl backup create` and, if that succeeds, `cfgctl backup restore` on one survivor; see docs/operate/incident.md#recover-a-lost-cluster"
                     )
                 } else {
                     format!("{start} restart one survivor with --force-new-cluster")
@@ -45,7 +45,7 @@ impl MajorityFault {
                 let remedy = if has_tokens {
                     "`cfgctl token create member` prints the command that adds one"
                 } else {
-                    "see docs/manual-cluster.md"
+                    "see docs/other/manual-cluster.md"
                 };
                 Topic::Member.advice("it takes three members to survive the loss of any one", remedy)
             }
@@ -194,7 +194,7 @@ impl MemberSituation<'_> {
         let relocate = if self.is_only_voter {
             format!(
                 "run `cfgctl backup create` and `cfgctl backup restore --address NEW --name {name}` on it; \
-                 docs/lost-cluster.md says how the other machines follow"
+                 docs/operate/incident.md#recover-a-lost-cluster says how the other machines follow"
             )
         } else {
             format!(
