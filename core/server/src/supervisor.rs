@@ -49,7 +49,7 @@ pub struct Supervisor {
     pub(crate) audit: Arc<AuditLog>,
     /// The program sets it, and the server reports it.
     pub backups: watch::Sender<BackupState>,
-    /// What is wrong with the console of `cfgctl console enable`, and what to do.
+    /// What is wrong with the console of `cfgctl ui enable`, and what to do.
     pub console: watch::Sender<Option<(String, String)>>,
     /// Where people open that console.
     pub console_url: watch::Sender<Option<String>>,

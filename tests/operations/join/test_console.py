@@ -112,7 +112,7 @@ def test_the_member_runs_when_a_port_or_file_has_gone_bad(world, member):
 
     (member.dir / "console/tls.key").write_text("")
     member.restart()
-    (step,) = eventually(lambda: re.findall("`sudo cfgctl (console enable .*?)`", status(member)))
+    (step,) = eventually(lambda: re.findall("`sudo cfgctl (ui enable .*?)`", status(member)))
     member.ctl(*shlex.split(step))
     assert log_in(connect(port, files[0]), password) == 200
     assert "console" not in status(member).replace(str(world.dir), "")

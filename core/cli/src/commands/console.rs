@@ -1,4 +1,4 @@
-//! `cfgctl console enable` and `disable` turn the web console of this host's server on and off.
+//! `cfgctl ui enable` and `disable` turn the web console of this host's server on and off.
 //!
 //! Enabling checks the settings in a dry run first, and then creates an administrator if nobody could log in otherwise.
 
@@ -105,7 +105,7 @@ fn dry_run_request(asked: &EnableConsole) -> Result<Enable, Failure> {
     }
 
     // The settings include the command that repeats them.
-    let mut command = format!("sudo cfgctl console enable {}", quoted(&asked.url));
+    let mut command = format!("sudo cfgctl ui enable {}", quoted(&asked.url));
     if asked.behind_proxy {
         command += " --behind-proxy";
     }

@@ -1,4 +1,4 @@
-//! The console of `cfgctl console enable`. It runs beside the member, which neither restarts for it nor depends on it.
+//! The console of `cfgctl ui enable`. It runs beside the member, which neither restarts for it nor depends on it.
 //!
 //! Its folder in the data directory has `settings.json`, and copies of the certificate and the key.
 
@@ -86,8 +86,8 @@ async fn bind(address: SocketAddr) -> Result<TcpListener> {
     TcpListener::bind(address).await.map_err(|error| {
         cause!("cannot listen on {address}: {error}").hint(match error.kind() {
             PermissionDenied => "use a port above 1023 in the URL, such as :2390, or use --behind-proxy",
-            AddrInUse => "stop the program that has the port, or give `cfgctl console enable` another one",
-            _ => "give `cfgctl console enable` an address of this host with --listen",
+            AddrInUse => "stop the program that has the port, or give `cfgctl ui enable` another one",
+            _ => "give `cfgctl ui enable` an address of this host with --listen",
         })
     })
 }
@@ -158,7 +158,7 @@ impl Serving {
 
     /// Serves as much as the saved settings allow, and reports the rest in the log and the status.
     async fn refresh(&mut self, host: &Host, running: &Running) -> Result<()> {
-        let mut command = "sudo cfgctl console enable URL …".to_owned();
+        let mut command = "sudo cfgctl ui enable URL …".to_owned();
         let result = self.follow(host, running, &mut command).await;
         let url = self.open.as_ref().map(|it| it.0.origin.clone());
         host.supervisor.console_url.send_replace(url);

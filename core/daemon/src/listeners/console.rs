@@ -1,4 +1,4 @@
-//! The web console of a member, at `--listen-console-urls` or from `cfgctl console enable`.
+//! The web console of a member, at `--listen-console-urls` or from `cfgctl ui enable`.
 //!
 //! A call has the rights of its token and no others. The listener has no unix socket, on which a process would
 //! count as its user, and its TLS asks for no certificate.

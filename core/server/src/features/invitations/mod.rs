@@ -67,7 +67,7 @@ fn check_request(state: &State, asked: &pb::CreateInvitationRequest) -> Result<(
     let scope = ready_roles::find_scope(state, &asked.scope)?;
     if !state.auth().is_enabled() {
         return Err(cause!("nobody can log in, because authentication is off")
-            .hint("first set up the team's console with `cfgctl console enable`"));
+            .hint("first set up the team's console with `cfgctl ui enable`"));
     }
 
     // This check also excludes the users of hosts and of single sign-on, whose names have a colon.
@@ -129,7 +129,7 @@ fn origin_of(url: &str) -> Result<&str, Message> {
         Some(("https" | "http", host)) if host.chars().all(is_legal) => Ok(origin),
         _ if url.is_empty() => Err(
             cause!("this member does not know the address of the team's console")
-                .hint("name it with --url, or first run `cfgctl console enable`"),
+                .hint("name it with --url, or first run `cfgctl ui enable`"),
         ),
         _ => Err(cause!(
             "the console's address must be a URL without a path, such as https://config.example.com"

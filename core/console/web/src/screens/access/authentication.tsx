@@ -17,8 +17,8 @@ export function NoLogins() {
   return (
     <Notice>
       This store has no logins yet, so you cannot invite colleagues. On a single host, run <code>sudo cfgctl cluster create --address 127.0.0.1</code>{" "}
-      and then <code>sudo cfgctl console enable http://localhost:2390</code>, which an SSH tunnel reaches. For a public address, see{" "}
-      <code>cfgctl console enable --help</code>.
+      and then <code>sudo cfgctl ui enable http://localhost:2390</code>, which an SSH tunnel reaches. For a public address, see{" "}
+      <code>cfgctl ui enable --help</code>.
     </Notice>
   );
 }
