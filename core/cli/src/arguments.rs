@@ -200,9 +200,10 @@ pub enum Command {
     /// Manage feature flags: kill switches, percentages and targeting
     #[command(subcommand)]
     Flag(FlagCommand),
-    /// Review, approve, schedule and publish proposed changes
+    /// Review, approve, schedule and publish change sets (proposals)
     ///
-    /// A write with --propose creates a change set, which works like a pull request.
+    /// A change set is what the console and the manual call a proposal. A write with --propose creates one, and it
+    /// works like a pull request.
     #[command(subcommand, name = "change")]
     ChangeSet(ChangeSetCommand),
     /// Roll out a change as a canary release, with automatic rollback
@@ -232,7 +233,7 @@ pub enum Command {
     /// address that works once, and a new one each time you press Enter. With --keyring, the console can show and
     /// change encrypted secrets.
     ///
-    /// `cfgctl console` is the same command. With `enable`, a member serves the console to your team for good.
+    /// With `cfgctl ui enable`, a member serves the console to your team for good. `console` is an alias of `ui`.
     Ui {
         #[command(subcommand)]
         command: Option<ConsoleCommand>,

@@ -163,7 +163,7 @@ pub struct Migrate {
     pub force: bool,
     /// Keep copying changes until stopped, and renew leases while they exist at the source
     ///
-    /// A change to more than 100 keys arrives in several parts. Without this flag, leases are renewed only while
+    /// A change to more than 100 keys arrives in several parts. Without this option, leases are renewed only while
     /// the copy runs. They keep their ids where those are free.
     #[arg(long)]
     pub follow: bool,

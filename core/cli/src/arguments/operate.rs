@@ -147,7 +147,10 @@ pub enum OperateCommand {
         #[arg(long)]
         cluster: bool,
     },
-    /// Discard the watch history before a revision
+    /// Discard old revisions for reads and watches; the history stays
+    ///
+    /// Afterwards, `get --rev` cannot read an earlier revision, and a watch cannot start at one. The changes that
+    /// `cfgctl history` and `cfgctl log` show are kept separately, and `cfgctl retention` sets their limits.
     Compaction {
         /// The oldest revision that stays readable
         #[arg(value_parser = clap::value_parser!(i64).range(1..))]

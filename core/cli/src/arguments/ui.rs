@@ -1,4 +1,4 @@
-//! The arguments of `cfgctl ui` and `cfgctl console`.
+//! The arguments of `cfgctl ui`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

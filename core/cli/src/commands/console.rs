@@ -75,7 +75,7 @@ async fn disable(server: &LocalServer, output: &mut Output) -> Result<(), Failur
     let answer: serde_json::Value = server.call("console/disable", &json!({})).await?;
     let text = match answer["url"].as_str() {
         Some(url) => format!(
-            "Only --listen-console-urls still serves the console, at {url}. Remove that flag to end it."
+            "Only --listen-console-urls still serves the console, at {url}. Remove that option to end it."
         ),
         None => "The console is off.".to_owned(),
     };

@@ -39,7 +39,7 @@ pub(super) struct DiscoveryFlags {
     /// Private key of --discovery-cert
     #[arg(long, value_name = "FILE", help_heading = "Cluster")]
     discovery_key: Option<String>,
-    /// Use no TLS for discovery endpoints without a scheme, unless another discovery flag implies TLS
+    /// Use no TLS for discovery endpoints without a scheme, unless another discovery option implies TLS
     #[arg(long, switch = true, help_heading = "Cluster")]
     discovery_insecure_transport: bool,
     /// Accept any certificate from the discovery store

@@ -44,12 +44,12 @@ use crate::listeners::zookeeper::ZooKeeperListener;
 
 /// Stores and serves configuration for this host or for a cluster.
 ///
-/// Without flags, cfgstored serves only this host, with one data directory, one unix socket and one
+/// Without options, cfgstored serves only this host, with one data directory, one unix socket and one
 /// shared-memory mirror. With --endpoints, it runs as this host's agent for the given members.
 #[derive(Debug, Parser)]
 #[command(name = "cfgstored", version, max_term_width = 100)]
 pub struct Flags {
-    /// Read all flags from this file (in etcd's configuration file format) and ignore other flags
+    /// Read all options from this file (in etcd's configuration file format) and ignore other options
     #[arg(long, value_name = "FILE")]
     config_file: Option<String>,
     /// The etcd flags that were given but have no effect.
@@ -104,7 +104,7 @@ pub struct Flags {
     #[arg(long, value_delimiter = ',', value_name = "ORIGINS")]
     cors: Vec<String>,
     /// Host names accepted in HTTP requests without TLS, or * for all. Others get status 421, which prevents DNS
-    /// rebinding. gRPC is exempt. Without the flag, a loopback address accepts IP addresses, names without a dot,
+    /// rebinding. gRPC is exempt. Without the option, a loopback address accepts IP addresses, names without a dot,
     /// subdomains of localhost and the hosts of --advertise-client-urls [default: all, but no other domain names on a
     /// loopback address]
     #[arg(long, value_delimiter = ',', value_name = "HOSTS")]
@@ -121,7 +121,7 @@ pub struct Flags {
     /// another machine [default: $CFGSTORE_SEED]
     #[arg(long, value_name = "FILE")]
     seed: Option<PathBuf>,
-    /// Grant roles to local processes: user:NAME=ROLES, group:NAME=ROLES or pool:NAME@USER=ROLES. Repeat the flag for
+    /// Grant roles to local processes: user:NAME=ROLES, group:NAME=ROLES or pool:NAME@USER=ROLES. Repeat the option for
     /// more rules. Other users are then refused, except root and the user of cfgstored
     ///
     /// Users and groups are names or numeric ids, and roles are comma-separated. The file local-access in the
@@ -133,7 +133,7 @@ pub struct Flags {
     /// in /proc. On a member, the history names the author as unix:NAME.
     #[arg(long, value_name = "RULE")]
     local_access: Vec<String>,
-    /// Label this host, so that a canary release can target it with the step label:NAME=VALUE. Repeat the flag, or use
+    /// Label this host, so that a canary release can target it with the step label:NAME=VALUE. Repeat the option, or use
     /// commas, for up to 32 labels
     #[arg(long, value_delimiter = ',', value_name = "NAME=VALUE")]
     label: Vec<String>,
@@ -227,7 +227,7 @@ pub struct Flags {
     #[command(flatten)]
     discovery: discovery::DiscoveryFlags,
     /// Turn this existing member into a single-member cluster, to recover from the permanent loss of quorum.
-    /// Afterwards, add new members and remove the flag
+    /// Afterwards, add new members and remove the option
     #[arg(long, switch = false, help_heading = "Cluster")]
     force_new_cluster: bool,
     /// Fail /readyz unless this server is a member of a cluster, and take no writes until it has created, joined or

@@ -35,7 +35,7 @@ pub(crate) struct OidcFlags {
     /// needs no sticky sessions
     #[arg(long, value_name = "URL")]
     oidc_redirect_url: Option<String>,
-    /// Grant a role to the users in a group. Repeat the flag, or use semicolons. All other users are denied access
+    /// Grant a role to the users in a group. Repeat the option, or use semicolons. All other users are denied access
     ///
     /// A user who is no longer in any mapped group is denied at the next login, and loses the roles then. A role that
     /// does not exist is left out, with a warning in the log.

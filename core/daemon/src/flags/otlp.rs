@@ -24,15 +24,15 @@ pub(super) struct OtlpFlags {
     /// Send metrics and spans to this OpenTelemetry collector, such as http://localhost:4318; env takes the URL
     /// from $OTEL_EXPORTER_OTLP_ENDPOINT, and sends nothing if that is not set
     ///
-    /// OpenTelemetry's variables apply only if a flag names a collector, and those with EXPORTER only to this
-    /// flag. An unusable value is ignored with a warning.
+    /// OpenTelemetry's variables apply only if an option names a collector, and those with EXPORTER only to this
+    /// option. An unusable value is ignored with a warning.
     ///
     /// `OTEL_EXPORTER_OTLP_PROTOCOL` is http/protobuf (the default) or grpc. `OTEL_EXPORTER_OTLP_HEADERS` adds headers
     /// such as an API key, as name=value,… with percent-encoded values. `OTEL_EXPORTER_OTLP_CERTIFICATE` replaces the
     /// system's certificate authorities. `OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE` and `OTEL_EXPORTER_OTLP_CLIENT_KEY`
     /// name a client certificate.
     ///
-    /// `OTEL_SERVICE_NAME` and `OTEL_RESOURCE_ATTRIBUTES` describe the process; flags such as --metrics-tags
+    /// `OTEL_SERVICE_NAME` and `OTEL_RESOURCE_ATTRIBUTES` describe the process; options such as --metrics-tags
     /// override them. `OTEL_TRACES_EXPORTER=none` turns spans off, and `OTEL_METRICS_EXPORTER=none` metrics.
     /// `OTEL_BSP_SCHEDULE_DELAY` (5000) and `OTEL_METRIC_EXPORT_INTERVAL` (60000) are the milliseconds between
     /// requests with spans and with metrics.

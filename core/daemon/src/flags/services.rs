@@ -49,7 +49,7 @@ pub(super) struct ServiceFlags {
     /// Name of this data centre
     #[arg(long, default_value = "dc1", value_name = "NAME")]
     datacenter: String,
-    /// Another data centre and its members. Repeat the flag for each one, in failover order
+    /// Another data centre and its members. Repeat the option for each one, in failover order
     #[arg(long, value_name = "NAME=URLS")]
     other_datacenter: Vec<String>,
     /// Addresses that answer DNS queries for services over UDP and TCP, such as udp://127.0.0.1:8600

@@ -80,7 +80,7 @@ pub(super) struct TlsFlags {
     /// Accept a member that connects from an address that its certificate does not name
     ///
     /// Otherwise, if a certificate names hosts, the address must be in it, or a name in it must resolve to the
-    /// address, or the reverse lookup must match a name or a wildcard. Set this flag behind NAT, and for members
+    /// address, or the reverse lookup must match a name or a wildcard. Set this option behind NAT, and for members
     /// that share a machine without using loopback addresses.
     #[arg(long, switch = false, help_heading = "TLS")]
     peer_skip_client_san_verification: bool,
