@@ -93,6 +93,21 @@ fn everyday_commands_have_examples() {
 }
 
 #[test]
+fn the_commands_of_a_typical_team_have_examples() {
+    let program = command();
+    for family in "env change flag release backup cluster token schema invite protect user role ui".split(' ')
+    {
+        for command in descendants(program.find_subcommand(family).unwrap()) {
+            assert!(
+                command.get_after_help().is_some(),
+                "{family} {}",
+                command.get_name()
+            );
+        }
+    }
+}
+
+#[test]
 fn every_example_is_shown_and_parses() {
     let program = command();
     let texts = descendants(&program)
