@@ -243,6 +243,8 @@ pub enum Command {
     /// Print the server's status
     ///
     /// Also names the keys that use most of the history and of the old revisions, among those that you may read.
+    ///
+    /// If something does not work, run `cfgctl doctor` first.
     Status,
     #[command(flatten)]
     Doctor(DoctorCommand),

@@ -6,6 +6,9 @@ use clap::Subcommand;
 pub enum DoctorCommand {
     /// Diagnose problems on this host, and suggest fixes
     ///
+    /// Run this command first. After it, `cluster status` checks the whole cluster, `env status` says whether processes
+    /// have an environment's values, and `status` prints the state of one server.
+    ///
     /// It shows which store cfgctl, PHP and Python use, and checks permissions, free space, versions, staleness,
     /// members, certificates and control groups. It does not start or change anything. Run it as root to check every
     /// php-fpm pool as its own user. It exits with 1 if it finds a problem.

@@ -1,7 +1,38 @@
-//! The layout of the top-level help. `-h` fits on a screen, and `--help` adds a summary of each command.
+//! The layout of the help of `cfgctl` and `cfgctl env`. `cfgctl -h` fits on a screen and begins with the everyday
+//! commands, and `--help` has a summary of each command.
 
 use clap::builder::Styles;
 use clap::{Arg, Command};
+
+/// The commands with which `-h` begins, each with its purpose.
+pub const EVERYDAY: &[(&str, &str)] = &[
+    (
+        "get, put, set, del",
+        "Read a key, write it, change one field, delete it",
+    ),
+    ("ls, watch", "List the keys, follow their changes"),
+    ("lock", "Run a program while holding a lock"),
+    ("env setup", "Move an application's .env into the store"),
+    ("env set, env list", "Change and show its variables and secrets"),
+    ("env status", "See whether every process has the new values"),
+    (
+        "history, rollback",
+        "See who changed a key, restore an earlier value",
+    ),
+    ("ui", "Open the web console"),
+    (
+        "doctor",
+        "Find out what is wrong; run it before any status command",
+    ),
+];
+
+/// The commands that undo something, each with the situation that it fits.
+pub const WAYS_TO_UNDO: &[(&str, &str)] = &[
+    ("rollback", "A write to a key, a variable or a prefix"),
+    ("change revert", "A published change set (proposal)"),
+    ("release withdraw", "A canary release that is still running"),
+    ("backup restore", "A loss that the history no longer covers"),
+];
 
 /// Each visible command is in exactly one group.
 pub const GROUPS: &[(&str, &str)] = &[
@@ -28,6 +59,18 @@ pub const GROUPS: &[(&str, &str)] = &[
     ),
     ("Maintenance", "stop lease compaction defrag move-leader"),
     ("Help", "help completion"),
+];
+
+/// Each command of `env` is in exactly one group.
+pub const ENV_GROUPS: &[(&str, &str)] = &[
+    ("Move an application into the store", "setup clean import"),
+    ("Read and change variables", "list get set unset override"),
+    ("Check what applications get", "status explain"),
+    ("Give variables to applications", "link unlink links run export"),
+    ("Manage environments", "create copy delete allow"),
+    ("Control access to secrets", "grant revoke access"),
+    ("Manage encryption keys", "recovery-key unlock rotate"),
+    ("Help", "help"),
 ];
 
 const GLOBAL_OPTIONS: &str = "Global options";
@@ -68,22 +111,29 @@ const EXIT_CODES: &str = "  0   success
 `exec` and `entrypoint` exit with the program's exit code, or with 127 if it is not found and 126 if it cannot run.
 `ls`, `tree`, `search` and `service find` exit with 1 if they find nothing, and `doctor` if it finds a problem.";
 
-/// Replaces clap's list of commands, which cannot have groups, and gives the global options their heading.
+/// Replaces clap's lists of commands, which cannot have groups, and gives the global options their heading.
 pub fn attach(program: Command) -> Command {
-    let commands = heading("Commands");
-    let options = heading(GLOBAL_OPTIONS);
     let examples = format!("{}{EXAMPLES}", heading("Examples"));
-    let summaries = summaries(&program);
+    let summaries = summaries(&program, GROUPS);
     program
         .mut_args(global_option)
-        // Unlike the template, the text of `before-help` can differ between `-h` and `--help`.
-        .help_template(format!(
-            "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{commands}{{before-help}}{options}{{options}}{{after-help}}"
-        ))
+        .mut_subcommand("env", group_env_commands)
+        .help_template(template())
         .before_help(overview())
         .before_long_help(summaries)
-        .after_help(format!("{examples}\n\n{MORE}"))
+        .after_help(MORE)
         .after_long_help(format!("{examples}\n\n{}{EXIT_CODES}", heading("Exit codes")))
+}
+
+fn group_env_commands(env: Command) -> Command {
+    let summaries = summaries(&env, ENV_GROUPS);
+    env.help_template(template()).before_help(summaries)
+}
+
+/// The commands are in `before-help`, whose text can differ between `-h` and `--help`, unlike that of a template.
+fn template() -> String {
+    let options = heading(GLOBAL_OPTIONS);
+    format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\n{{before-help}}{options}{{options}}{{after-help}}")
 }
 
 /// Returns a line in the style of clap's own headings.
@@ -102,21 +152,33 @@ fn global_option(option: Arg) -> Arg {
         .hide_short_help(!is_common)
 }
 
-/// Returns the list of commands for `-h`, with one line for each group.
+/// Returns the commands for `-h`: the everyday ones, the ways to undo, and then one line for each group.
 fn overview() -> String {
     let style = *Styles::default().get_literal();
-    let line =
+    let purpose_line = |(names, purpose): &(&str, &str)| format!("  {style}{names:20}{style:#}{purpose}");
+    let group_line =
         |(task, names): &(&str, &str)| format!("  {task:26}{style}{}{style:#}", names.replace(' ', ", "));
-    Vec::from_iter(GROUPS.iter().map(line)).join("\n")
+
+    let sections = [
+        (
+            "Everyday commands",
+            Vec::from_iter(EVERYDAY.iter().map(purpose_line)),
+        ),
+        ("To undo", Vec::from_iter(WAYS_TO_UNDO.iter().map(purpose_line))),
+        ("All commands", Vec::from_iter(GROUPS.iter().map(group_line))),
+    ];
+    sections
+        .map(|(title, lines)| heading(title) + &lines.join("\n"))
+        .join("\n\n")
 }
 
-/// Returns the list of commands for `--help`. Scripts find the commands by their indentation of two spaces, and stop at
+/// Returns the list of commands with summaries. Scripts find the commands by their indentation of two spaces, and stop at
 /// the first empty line. A group's title therefore has one space, and so has the line between two groups.
-fn summaries(program: &Command) -> String {
+fn summaries(parent: &Command, groups: &[(&str, &str)]) -> String {
     let style = *Styles::default().get_literal();
     let line = |name: &str| {
         // clap adds the command `help` later.
-        let about = program.find_subcommand(name).and_then(Command::get_about);
+        let about = parent.find_subcommand(name).and_then(Command::get_about);
         let about = about.map_or("Print the help of a command".to_owned(), ToString::to_string);
         format!("  {style}{name:13}{style:#}{about}")
     };
@@ -124,5 +186,5 @@ fn summaries(program: &Command) -> String {
         let lines = Vec::from_iter(names.split(' ').map(line));
         format!(" {}{}", heading(task), lines.join("\n"))
     };
-    Vec::from_iter(GROUPS.iter().map(group)).join("\n \n")
+    heading("Commands") + &Vec::from_iter(groups.iter().map(group)).join("\n \n")
 }

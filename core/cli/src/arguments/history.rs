@@ -37,6 +37,9 @@ pub enum HistoryCommand {
     ///
     /// A key that had a TTL or lease at that revision is treated as if it did not exist then. A key that has one now is
     /// left alone, unless it was permanent then. In that case it becomes permanent again, with a warning.
+    ///
+    /// `cfgctl history KEY` shows the revisions. To undo a published change set and keep later edits, use
+    /// `change revert`. To end a running canary release, use `release withdraw`.
     Rollback(Rollback),
     /// Remove a key's old values, such as a leaked password
     ///
@@ -113,7 +116,7 @@ pub struct Diff {
 pub struct Rollback {
     #[command(flatten)]
     pub keys: Keys,
-    /// The revision to restore
+    /// The revision to restore, which `cfgctl history` shows
     #[arg(long, aliases = ["rev", "revision"], value_name = "REVISION")]
     #[arg(value_parser = clap::value_parser!(i64).range(1..))]
     pub to: i64,

@@ -36,7 +36,7 @@ fn the_command_line_is_consistent() {
 fn the_short_help_fits_on_a_screen() {
     let help = help_of("-h");
     assert!(help.split_whitespace().count() <= 450, "{help}");
-    assert!(help.lines().count() <= 40, "{help}");
+    assert!(help.lines().count() <= 50, "{help}");
     assert!(help.lines().all(|line| line.chars().count() <= 80), "{help}");
 }
 
@@ -61,6 +61,39 @@ fn every_visible_command_is_in_exactly_one_group() {
 
     grouped.sort_unstable();
     assert_eq!(grouped, Vec::from_iter(visible));
+}
+
+#[test]
+fn the_short_help_begins_with_everyday_commands_that_have_examples() {
+    let help = help_of("-h");
+    assert_eq!(
+        help.lines().find(|line| line.ends_with(':')),
+        Some("Everyday commands:")
+    );
+
+    let rows = help::EVERYDAY.iter().chain(help::WAYS_TO_UNDO);
+    for name in rows.flat_map(|(names, _)| names.split(", ")) {
+        let help = help_of(&format!("{name} -h"));
+        let (_, examples) = help.split_once("\nExamples:\n").expect(name);
+        assert!(examples.contains(&format!("cfgctl {name}")), "{help}");
+    }
+}
+
+#[test]
+fn scripts_find_every_command_of_env_in_exactly_one_group() {
+    let mut program = command();
+    program.build();
+    let commands = program.find_subcommand("env").unwrap().get_subcommands();
+    let mut names = Vec::from_iter(commands.map(clap::Command::get_name));
+    names.sort_unstable();
+
+    for help in ["env -h", "env --help"].map(help_of) {
+        let (_, list) = help.split_once("\nCommands:\n").unwrap();
+        let lines = list.lines().take_while(|line| !line.is_empty());
+        let mut listed = Vec::from_iter(lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()));
+        listed.sort_unstable();
+        assert_eq!(listed, names);
+    }
 }
 
 #[test]
