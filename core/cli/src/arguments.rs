@@ -17,6 +17,7 @@ mod history;
 mod join;
 mod keyring;
 mod keys;
+mod mistakes;
 mod notify;
 mod operate;
 mod paths;
@@ -52,6 +53,7 @@ pub use history::{Diff, History, HistoryCommand, Keys, Log, Redact, RetentionCom
 pub use join::{ContextCommand, CreateToken, Join, Placement, TokenCommand};
 pub use keyring::KeyringCommand;
 pub use keys::KeysCommand;
+pub use mistakes::NOT_THE_KEYRING;
 pub use notify::{NotifyCommand, SetNotify};
 pub use operate::{AlarmCommand, EndpointCommand, LeaseCommand, MemberCommand, OperateCommand};
 pub use paths::{InLayers, PathWrite};
@@ -81,8 +83,22 @@ pub fn parse(version: &'static str) -> ArgMatches {
             .version(version)
             .get_matches_from(["cfgctl", "--version"]),
         Ok(matches) => matches,
-        Err(_) => command().version(version).get_matches(),
+        Err(_) => command()
+            .version(version)
+            .try_get_matches()
+            .unwrap_or_else(|error| exit_with_hints(error)),
     }
+}
+
+/// Prints the help, the version or the mistake as clap does, and then names the command that was probably meant.
+fn exit_with_hints(mut error: clap::Error) -> ! {
+    let words = Vec::from_iter(std::env::args_os());
+    let hints = mistakes::explain(without_help(), &words, &mut error);
+
+    // The reader may have closed the stream, as `head` does.
+    let _ = error.print();
+    hints.unwrap_or_default().lines().for_each(crate::stderr::hint);
+    std::process::exit(error.exit_code())
 }
 
 fn without_help() -> clap::Command {

@@ -235,6 +235,72 @@ fn familiar_forms_mean_the_same() {
     }
 }
 
+/// Returns the error of a command line that must not parse, and its hints.
+fn refusal(line: &str) -> (String, Option<&'static str>) {
+    let words = Vec::from_iter(format!("cfgctl {line}").split_whitespace().map(OsString::from));
+    let mut error = command().try_get_matches_from(&words).expect_err(line);
+    let hints = mistakes::explain(without_help(), &words, &mut error);
+    assert_eq!(error.exit_code(), 2, "{line}");
+    (error.to_string(), hints)
+}
+
+#[test]
+fn every_known_mistake_fails_with_its_own_hint() {
+    for (command, words, hints) in mistakes::MISTAKES {
+        for word in words.split(' ') {
+            let typed = if word == mistakes::WRONG_ARGUMENTS {
+                ""
+            } else {
+                word
+            };
+            let line = format!("{command} {typed}");
+            let (error, found) = refusal(&line);
+            assert_eq!(found, Some(*hints), "{line}");
+            assert!(!error.contains("tip:"), "{line}: {error}");
+        }
+    }
+}
+
+#[test]
+fn a_mistake_names_the_command_that_was_meant() {
+    for (line, meant) in [
+        ("undo", "cfgctl rollback"),
+        ("proposal list", "cfgctl change list"),
+        ("--timeout 3 env history shop/prod", "cfgctl history"),
+        ("env secrets", "cfgctl env set"),
+        ("keys", "cfgctl ls"),
+        ("keys /shop/", "cfgctl ls"),
+        ("secrets set A=1", "cfgctl env set"),
+        ("rollback /shop/a", "cfgctl history"),
+        ("rollback /shop/a 2", "--to REVISION"),
+        ("env rm shop/prod A", "cfgctl env unset"),
+        ("env set A=1", "cfgctl env set ENVIRONMENT"),
+        ("env setup . shop/prod", "cfgctl env setup shop/prod"),
+        ("flags on /shop/flags/a", "cfgctl flag enable"),
+        ("rm -r /shop/", "cfgctl apply"),
+    ] {
+        let (_, hints) = refusal(line);
+        assert!(
+            hints.is_some_and(|hints| hints.contains(meant)),
+            "{line}: {hints:?}"
+        );
+    }
+}
+
+#[test]
+fn other_mistakes_keep_the_plain_error() {
+    for line in [
+        "env stauts",
+        "env setup shop/prod . --dry-rum",
+        "env set shop/prod A=1 --secret --plain",
+        "rollback k --to 1 --timeout x",
+        "get",
+    ] {
+        assert_eq!(refusal(line).1, None, "{line}");
+    }
+    assert!(refusal("env stauts").0.contains("'status'"));
+}
+
 #[test]
 fn bad_durations_are_refused() {
     assert_eq!(seconds("0"), Ok(0.0));
