@@ -49,6 +49,35 @@ def test_a_refusal_names_the_next_step(world):
         assert transcript.ctl(store, keyring, "keys", "reseal").returncode == 10
 
 
+def test_a_newcomers_mistake_names_the_command_that_was_meant(world: World) -> None:
+    store, site = world.store(), world.dir / "site"
+    site.mkdir()
+    (site / ".env").write_text("A=1\n")
+    store.ctl("put", "/shop/a", "1")
+    for command, code, meant in [
+        ("undo", 2, "`cfgctl rollback KEY --to REVISION`"),
+        ("keys", 2, "`cfgctl ls`"),
+        ("secrets list", 2, "`cfgctl env list`"),
+        ("del /shop/", 1, "--prefix /shop/ --prune --yes --dry-run`"),
+        ("rollback /shop/a", 2, "`cfgctl history KEY`"),
+        ("rollback /shop/a --to 999", 2, "`cfgctl history /shop/a`"),
+        ("diff --prefix /shop/ 999", 2, "`cfgctl history --prefix /shop/`"),
+        ("env set shop/prod A=1", 1, "`cfgctl env setup shop/prod DIR`"),
+        ("env set DB_HOST db2", 1, "`cfgctl env set ENVIRONMENT NAME=VALUE`"),
+        ("env setup site shop/prod --dry-run", 2, "`cfgctl env setup shop/prod site`"),
+        ("env import site shop/prod", 2, "`cfgctl env import shop/prod site`"),
+    ]:
+        done = store.try_ctl(*command.split(), cwd=world.dir)
+        assert done.returncode == code and meant in done.stderr, (command, done.stderr)
+
+    # A mistyped name needs a correction, and not a new environment.
+    store.ctl("env", "create", "shop/prod")
+    assert "env setup" not in store.try_ctl("env", "set", "shop/prd", "A=1").stderr
+
+    report = json.loads(store.try_ctl("--json", "rollback", "/shop/a", "--to=999").stderr)
+    assert list(report) == ["error", "message", "maybe_committed"]
+
+
 def test_a_users_text_is_never_taken_for_a_hint(world: World) -> None:
     agent = world.agent(world.cluster(1))
     texts = "Wrong prices. Store credit is applied twice", "a b; use c: try again", "an open ( bracket"

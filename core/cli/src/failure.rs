@@ -142,6 +142,10 @@ impl Failure {
         ExitCode::from(OTHER)
     }
 
+    pub fn kind(&self) -> ErrorKind {
+        self.error.kind
+    }
+
     pub fn is_refused_handshake(&self) -> bool {
         self.kind == ErrorKind::Tls.name() && !self.error.maybe_committed
     }

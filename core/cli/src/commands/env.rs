@@ -15,6 +15,7 @@ mod reveals;
 mod run;
 mod setup;
 mod status;
+mod swapped;
 mod variables;
 mod wording;
 mod write;
@@ -32,6 +33,7 @@ pub async fn run(
     command: EnvCommand,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
+    let swapped_hint = swapped::hint(&command);
     let done = match command {
         EnvCommand::Files(FilesCommand::Run { environment, running }) => {
             return run::run(&connect(connection)?, &environment, &running, output).await;
@@ -52,5 +54,8 @@ pub async fn run(
         EnvCommand::Variables(command) => variables::run(&connect(connection)?, command, output).await,
     };
 
-    done.map(|()| ExitCode::SUCCESS)
+    match (done, swapped_hint) {
+        (Err(failure), Some(hint)) => Err(failure.with_hint(hint)),
+        (done, _) => done.map(|()| ExitCode::SUCCESS),
+    }
 }

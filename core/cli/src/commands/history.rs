@@ -8,7 +8,7 @@ mod retention;
 
 use std::process::ExitCode;
 
-use cfgstore_client::{Client, HistoryQuery, Range};
+use cfgstore_client::{Client, ErrorKind, HistoryQuery, Range};
 
 use crate::arguments::{Connection, HistoryCommand, Keys};
 use crate::clients::{connect_as_stored, live_keyring};
@@ -16,6 +16,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::stderr;
 use crate::steps::hints;
+use crate::value::quoted;
 
 pub async fn run(
     connection: &Connection,
@@ -36,9 +37,16 @@ pub async fn run(
             log::history(client, keyring().as_deref(), &arguments, output).await?
         }
         HistoryCommand::Log(arguments) => log::log(client, keyring().as_deref(), &arguments, output).await?,
-        HistoryCommand::Diff(arguments) => return compare::diff(client, &arguments, output).await,
+        HistoryCommand::Diff(arguments) => {
+            let result = compare::diff(client, &arguments, output).await;
+            let latest = arguments.from.max(arguments.to.unwrap_or_default());
+            return explain_future_revision(client, &arguments.keys, latest, result).await;
+        }
         HistoryCommand::Blame { key } => return blame::run(client, &key, output).await,
-        HistoryCommand::Rollback(arguments) => return compare::rollback(client, &arguments, output).await,
+        HistoryCommand::Rollback(arguments) => {
+            let result = compare::rollback(client, &arguments, output).await;
+            return explain_future_revision(client, &arguments.keys, arguments.to, result).await;
+        }
         HistoryCommand::Redact(arguments) => redact::run(client, &arguments, output).await?,
         HistoryCommand::Retention(command) => retention::run(client, command, output).await?,
     }
@@ -51,6 +59,29 @@ fn range(keys: &Keys) -> Range {
     } else {
         Range::key(&keys.key)
     }
+}
+
+/// Adds a hint to a refusal if the store has not reached the revision that the user has named.
+async fn explain_future_revision(
+    client: &Client,
+    keys: &Keys,
+    revision: i64,
+    result: Result<ExitCode, Failure>,
+) -> Result<ExitCode, Failure> {
+    let failure = match result {
+        Err(failure) if failure.kind() == ErrorKind::InvalidArgument => failure,
+        other => return other,
+    };
+    let current = match client.range(&range(keys).keys_only().limit(1)).await {
+        Ok(present) if present.revision < revision => present.revision,
+        _ => return Err(failure),
+    };
+
+    let option = if keys.prefix { "--prefix " } else { "" };
+    let selection = format!("{option}{}", quoted(&keys.key));
+    Err(failure.with_hint(format!(
+        "the store is at revision {current}, and `cfgctl history {selection}` shows the revisions to choose from"
+    )))
 }
 
 /// Explains an empty result if neither the store nor its history has the keys, as after a typing mistake.

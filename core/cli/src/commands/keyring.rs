@@ -8,7 +8,7 @@ use cfgstore_client::cause;
 use cfgstore_client::seal::{Keyring, Pattern, Source};
 use serde_json::json;
 
-use crate::arguments::{Connection, KeyringCommand};
+use crate::arguments::{Connection, KeyringCommand, NOT_THE_KEYRING};
 use crate::clients::{connect, keyring_source};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -32,9 +32,13 @@ pub async fn run(
         return create(keyring_source(connection)?, id, &patterns, output);
     }
     let Some(source) = keyring_source(connection)? else {
-        return Err(Failure::invalid(
+        let failure = Failure::invalid(
             "no keyring is configured: use --keyring FILE, or set $CFGSTORE_KEYRING".to_owned(),
-        ));
+        );
+        return Err(match command {
+            KeyringCommand::List => failure.with_hint(NOT_THE_KEYRING),
+            _ => failure,
+        });
     };
     match command {
         KeyringCommand::New { .. } => Ok(()),

@@ -22,6 +22,7 @@ use crate::steps::paths::{self, ValueShape};
 use crate::steps::wait::{Waiter, report_written};
 use crate::steps::{hints, proposal};
 use crate::time::seconds;
+use crate::value::quoted;
 
 /// Returns the warnings about which `put`, `set` and `unset` ask at a terminal.
 fn questions(yes: bool, output: &Output) -> &'static [Kind] {
@@ -264,9 +265,14 @@ async fn delete(
     if !key.ends_with('/') && !io::stderr().is_terminal() {
         return Err(Failure::not_found(key));
     }
-    let advice =
-        "`del` takes one key, and `cfgctl apply -f EMPTY_DIR --prefix PREFIX --prune --yes` deletes many";
-    Ok(hints::report(client, Failure::not_found(key), key, advice, output).await)
+    let folder = quoted(&hints::as_folder(key));
+    let empty_directory = "\"$(mktemp -d)\"";
+    let advice = format!(
+        "`del` takes one key, so apply an empty directory to delete a prefix: \
+         `cfgctl apply -f {empty_directory} --prefix {folder} --prune --yes --dry-run` shows what would go, and \
+         deletes it without --dry-run"
+    );
+    Ok(hints::report(client, Failure::not_found(key), key, &advice, output).await)
 }
 
 /// Prints the changes of a watch. Hints about its key are looked up meanwhile, because a later start would miss changes.

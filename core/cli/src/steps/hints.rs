@@ -236,7 +236,8 @@ fn suggestions(client: &Client) -> Suggestions<impl AsyncFnMut(&str, u32) -> Opt
     })
 }
 
-fn as_folder(name: &str) -> String {
+/// Returns the name with a slash at its end.
+pub fn as_folder(name: &str) -> String {
     format!("{}/", name.strip_suffix('/').unwrap_or(name))
 }
 

@@ -37,7 +37,9 @@ struct Column {
 pub async fn environments(client: &Client, output: &mut Output) -> Result<(), Failure> {
     let all = client.environments().await?;
     if all.is_empty() && !output.is_json() {
-        stderr::hint("there is no environment that you may use; `cfgctl env import` creates one");
+        stderr::hint(
+            "there is no environment that you may use; `cfgctl env setup` or `cfgctl env create` makes one",
+        );
     }
     for environment in all {
         let json = json!({

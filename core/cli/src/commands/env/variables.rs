@@ -31,7 +31,15 @@ use crate::{security, stderr};
 
 pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
-        VariablesCommand::Set(arguments) => set(client, arguments, output).await,
+        VariablesCommand::Set(arguments) => {
+            let environment = arguments.environment.clone();
+            match set(client, arguments, output).await {
+                Err(failure) if failure.kind() == ErrorKind::NotFound => {
+                    Err(suggest_setup(client, &environment, failure).await)
+                }
+                result => result,
+            }
+        }
         VariablesCommand::List { name: None, .. } => list::environments(client, output).await,
         VariablesCommand::List {
             name: Some(name),
@@ -68,6 +76,32 @@ pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output
         } => allow(client, &environment, names, remove, output).await,
         VariablesCommand::Delete { environment, yes } => delete(client, &environment, yes, output).await,
     }
+}
+
+/// Adds the ways to start an environment to a failure, unless the store has one with this name or a similar one.
+async fn suggest_setup(client: &Client, environment: &Name, failure: Failure) -> Failure {
+    let Ok(known) = client.environments().await else {
+        return failure;
+    };
+    if closest(
+        environment.as_str(),
+        known.iter().map(|other| other.name.as_str()),
+    )
+    .is_some()
+    {
+        return failure;
+    }
+
+    // In `env set DB_HOST db2`, the variable stands where the environment belongs.
+    let name = environment.as_str();
+    if !name.contains('/') && name == name.to_uppercase() {
+        return failure.with_hint("the environment comes first: `cfgctl env set ENVIRONMENT NAME=VALUE`");
+    }
+
+    failure.with_hint(format!(
+        "to move an application with its .env, run `cfgctl env setup {environment} DIR`; to start without \
+         variables, run `cfgctl env create {environment}`"
+    ))
 }
 
 async fn create(client: &Client, environment: &Name, output: &mut Output) -> Result<(), Failure> {
