@@ -1,6 +1,6 @@
 # `docker compose up` runs a PHP shop at http://localhost:8000, its worker, the store, and the console at
 # http://localhost:2390. The first start prints the console's password. To copy this file for your own
-# application, see docs/operate/docker.md#try-the-demo.
+# application, see docs/other/laptops.md#plain-docker-compose.
 x-image: &image
   image: ${COMPOSE_PROJECT_NAME}-php
   pull_policy: never
@@ -72,7 +72,7 @@ services:
         fi
         [ -s /run/join/token ] ||
           ctl token create host --env shop/dev --prefix /shop/ --read-only-variables --reusable --ttl 3650d >/run/join/token
-        ctl console enable http://localhost:${CONSOLE_PORT:-2390} --listen 0.0.0.0:2390 --allow-plain-text
+        ctl ui enable http://localhost:${CONSOLE_PORT:-2390} --listen 0.0.0.0:2390 --allow-plain-text
     environment: {CFGSTORE_DATA_DIR: /store/data}
     user: root
     working_dir: /app

@@ -1,4 +1,4 @@
-# Adds the extension, and the server that it starts, to an official PHP image (see docs/operate/docker.md#try-the-demo). Copy these
+# Adds the extension, and the server that it starts, to an official PHP image (see docs/operate/docker.md#build-the-images). Copy these
 # lines into the Dockerfile of your application, or build them in the root of the source:
 #
 #   docker build -f deploy/php.Dockerfile --build-arg PHP_IMAGE=php:8.4-fpm -t php-with-cfgstore .

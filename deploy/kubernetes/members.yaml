@@ -1,6 +1,6 @@
 # For a new cluster, prefer token/members.yaml, whose certificates renew themselves.
 #
-# A cluster of three members, with TLS. docs/operate/kubernetes.md creates its Secret. Replace the image with your own.
+# A cluster of three members, with TLS. docs/other/containers.md creates its Secret. Replace the image with your own.
 
 # Gives each member its name in DNS.
 apiVersion: v1

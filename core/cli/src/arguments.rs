@@ -17,6 +17,7 @@ mod history;
 mod join;
 mod keyring;
 mod keys;
+mod mistakes;
 mod notify;
 mod operate;
 mod paths;
@@ -52,6 +53,7 @@ pub use history::{Diff, History, HistoryCommand, Keys, Log, Redact, RetentionCom
 pub use join::{ContextCommand, CreateToken, Join, Placement, TokenCommand};
 pub use keyring::KeyringCommand;
 pub use keys::KeysCommand;
+pub use mistakes::NOT_THE_KEYRING;
 pub use notify::{NotifyCommand, SetNotify};
 pub use operate::{AlarmCommand, EndpointCommand, LeaseCommand, MemberCommand, OperateCommand};
 pub use paths::{InLayers, PathWrite};
@@ -81,8 +83,22 @@ pub fn parse(version: &'static str) -> ArgMatches {
             .version(version)
             .get_matches_from(["cfgctl", "--version"]),
         Ok(matches) => matches,
-        Err(_) => command().version(version).get_matches(),
+        Err(_) => command()
+            .version(version)
+            .try_get_matches()
+            .unwrap_or_else(|error| exit_with_hints(error)),
     }
+}
+
+/// Prints the help, the version or the mistake as clap does, and then names the command that was probably meant.
+fn exit_with_hints(mut error: clap::Error) -> ! {
+    let words = Vec::from_iter(std::env::args_os());
+    let hints = mistakes::explain(without_help(), &words, &mut error);
+
+    // The reader may have closed the stream, as `head` does.
+    let _ = error.print();
+    hints.unwrap_or_default().lines().for_each(crate::stderr::hint);
+    std::process::exit(error.exit_code())
 }
 
 fn without_help() -> clap::Command {
@@ -200,9 +216,10 @@ pub enum Command {
     /// Manage feature flags: kill switches, percentages and targeting
     #[command(subcommand)]
     Flag(FlagCommand),
-    /// Review, approve, schedule and publish proposed changes
+    /// Review, approve, schedule and publish change sets (proposals)
     ///
-    /// A write with --propose creates a change set, which works like a pull request.
+    /// A change set is what the console and the manual call a proposal. A write with --propose creates one, and it
+    /// works like a pull request.
     #[command(subcommand, name = "change")]
     ChangeSet(ChangeSetCommand),
     /// Roll out a change as a canary release, with automatic rollback
@@ -232,7 +249,7 @@ pub enum Command {
     /// address that works once, and a new one each time you press Enter. With --keyring, the console can show and
     /// change encrypted secrets.
     ///
-    /// `cfgctl console` is the same command. With `enable`, a member serves the console to your team for good.
+    /// With `cfgctl ui enable`, a member serves the console to your team for good. `console` is an alias of `ui`.
     Ui {
         #[command(subcommand)]
         command: Option<ConsoleCommand>,
@@ -242,6 +259,8 @@ pub enum Command {
     /// Print the server's status
     ///
     /// Also names the keys that use most of the history and of the old revisions, among those that you may read.
+    ///
+    /// If something does not work, run `cfgctl doctor` first.
     Status,
     #[command(flatten)]
     Doctor(DoctorCommand),

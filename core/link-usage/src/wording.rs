@@ -348,7 +348,7 @@ fn next_step_of(environment: &Name, laggard: &Laggard) -> String {
         Cause::Unreadable => {
             "run `sudo cfgctl doctor` there; after `cfgctl env revoke`, unlink the site and stop its processes"
         }
-        Cause::UnseenProcesses => "see the limits in docs/env/deploy.md#has-a-change-arrived",
+        Cause::UnseenProcesses => "see the limits in docs/reference/link-rules.md#when-a-host-is-unknown",
         Cause::Other => "run `sudo cfgctl env links` there",
     };
     next_step.into()

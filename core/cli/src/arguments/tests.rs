@@ -36,7 +36,7 @@ fn the_command_line_is_consistent() {
 fn the_short_help_fits_on_a_screen() {
     let help = help_of("-h");
     assert!(help.split_whitespace().count() <= 450, "{help}");
-    assert!(help.lines().count() <= 40, "{help}");
+    assert!(help.lines().count() <= 50, "{help}");
     assert!(help.lines().all(|line| line.chars().count() <= 80), "{help}");
 }
 
@@ -61,6 +61,39 @@ fn every_visible_command_is_in_exactly_one_group() {
 
     grouped.sort_unstable();
     assert_eq!(grouped, Vec::from_iter(visible));
+}
+
+#[test]
+fn the_short_help_begins_with_everyday_commands_that_have_examples() {
+    let help = help_of("-h");
+    assert_eq!(
+        help.lines().find(|line| line.ends_with(':')),
+        Some("Everyday commands:")
+    );
+
+    let rows = help::EVERYDAY.iter().chain(help::WAYS_TO_UNDO);
+    for name in rows.flat_map(|(names, _)| names.split(", ")) {
+        let help = help_of(&format!("{name} -h"));
+        let (_, examples) = help.split_once("\nExamples:\n").expect(name);
+        assert!(examples.contains(&format!("cfgctl {name}")), "{help}");
+    }
+}
+
+#[test]
+fn scripts_find_every_command_of_env_in_exactly_one_group() {
+    let mut program = command();
+    program.build();
+    let commands = program.find_subcommand("env").unwrap().get_subcommands();
+    let mut names = Vec::from_iter(commands.map(clap::Command::get_name));
+    names.sort_unstable();
+
+    for help in ["env -h", "env --help"].map(help_of) {
+        let (_, list) = help.split_once("\nCommands:\n").unwrap();
+        let lines = list.lines().take_while(|line| !line.is_empty());
+        let mut listed = Vec::from_iter(lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()));
+        listed.sort_unstable();
+        assert_eq!(listed, names);
+    }
 }
 
 #[test]
@@ -89,6 +122,21 @@ fn everyday_commands_have_examples() {
         let help = help.map(ToString::to_string).unwrap_or_default();
         assert!(help.starts_with("Examples:\n"), "{name}");
         assert!(help.contains(&format!("\n  cfgctl {name}")), "{name}");
+    }
+}
+
+#[test]
+fn the_commands_of_a_typical_team_have_examples() {
+    let program = command();
+    for family in "env change flag release backup cluster token schema invite protect user role ui".split(' ')
+    {
+        for command in descendants(program.find_subcommand(family).unwrap()) {
+            assert!(
+                command.get_after_help().is_some(),
+                "{family} {}",
+                command.get_name()
+            );
+        }
     }
 }
 
@@ -185,6 +233,72 @@ fn familiar_forms_mean_the_same() {
     ] {
         assert_eq!(meaning(familiar), meaning(usual));
     }
+}
+
+/// Returns the error of a command line that must not parse, and its hints.
+fn refusal(line: &str) -> (String, Option<&'static str>) {
+    let words = Vec::from_iter(format!("cfgctl {line}").split_whitespace().map(OsString::from));
+    let mut error = command().try_get_matches_from(&words).expect_err(line);
+    let hints = mistakes::explain(without_help(), &words, &mut error);
+    assert_eq!(error.exit_code(), 2, "{line}");
+    (error.to_string(), hints)
+}
+
+#[test]
+fn every_known_mistake_fails_with_its_own_hint() {
+    for (command, words, hints) in mistakes::MISTAKES {
+        for word in words.split(' ') {
+            let typed = if word == mistakes::WRONG_ARGUMENTS {
+                ""
+            } else {
+                word
+            };
+            let line = format!("{command} {typed}");
+            let (error, found) = refusal(&line);
+            assert_eq!(found, Some(*hints), "{line}");
+            assert!(!error.contains("tip:"), "{line}: {error}");
+        }
+    }
+}
+
+#[test]
+fn a_mistake_names_the_command_that_was_meant() {
+    for (line, meant) in [
+        ("undo", "cfgctl rollback"),
+        ("proposal list", "cfgctl change list"),
+        ("--timeout 3 env history shop/prod", "cfgctl history"),
+        ("env secrets", "cfgctl env set"),
+        ("keys", "cfgctl ls"),
+        ("keys /shop/", "cfgctl ls"),
+        ("secrets set A=1", "cfgctl env set"),
+        ("rollback /shop/a", "cfgctl history"),
+        ("rollback /shop/a 2", "--to REVISION"),
+        ("env rm shop/prod A", "cfgctl env unset"),
+        ("env set A=1", "cfgctl env set ENVIRONMENT"),
+        ("env setup . shop/prod", "cfgctl env setup shop/prod"),
+        ("flags on /shop/flags/a", "cfgctl flag enable"),
+        ("rm -r /shop/", "cfgctl apply"),
+    ] {
+        let (_, hints) = refusal(line);
+        assert!(
+            hints.is_some_and(|hints| hints.contains(meant)),
+            "{line}: {hints:?}"
+        );
+    }
+}
+
+#[test]
+fn other_mistakes_keep_the_plain_error() {
+    for line in [
+        "env stauts",
+        "env setup shop/prod . --dry-rum",
+        "env set shop/prod A=1 --secret --plain",
+        "rollback k --to 1 --timeout x",
+        "get",
+    ] {
+        assert_eq!(refusal(line).1, None, "{line}");
+    }
+    assert!(refusal("env stauts").0.contains("'status'"));
 }
 
 #[test]

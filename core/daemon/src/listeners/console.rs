@@ -1,4 +1,4 @@
-//! Serves the web console on a member's port, which comes from `--listen-console-urls` or from `cfgctl console enable`.
+//! Serves the web console on a member's port, which comes from `--listen-console-urls` or from `cfgctl ui enable`.
 //!
 //! A call has the rights of the person who has logged in, and no others. So the listener has no unix socket, on which a
 //! process would count as its unix user, and its TLS asks for no client certificate.
