@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-const OURS: &str = "check client common discovery documents environment etcd-snapshot flags gateway http join links local mirror notify os \
-                    paths promotion proto releases replica saved schema seal server-core store tls usage";
+const OURS: &str = "client common discovery documents environment etcd-snapshot flags gateway http join link-fallback link-usage \
+                    links local mirror notify os paths promotion proto releases replica schema seal server-core store tls \
+                    write-warnings";
 const OF_THE_PROGRAMS: &str = "clap hickory-proto mimalloc openidconnect signal-hook tracing-subscriber";
 
 #[test]
