@@ -49,7 +49,8 @@ test("every link leads to a file and a heading, and nothing comes from elsewhere
 
 test("a search finds the right page first", { ...ONCE, slow: true }, async ({ blank }) => {
   const page = await blank();
-  for (const [word, first] of Object.entries({ rollback: "history", Alpine: "platforms", expire: "expiring-keys" })) {
+  const firstPages = { rollback: "changes/history", Alpine: "other/platforms", expire: "code/values" };
+  for (const [word, first] of Object.entries(firstPages)) {
     await page.goto(await address("index.html"));
     await page.locator("#mdbook-search-toggle").click();
     await page.getByRole("searchbox").fill(word);
@@ -62,37 +63,33 @@ test("a search finds the right page first", { ...ONCE, slow: true }, async ({ bl
 
 /** What people type, by the page that they want. */
 const QUERIES = {
-  "bindings/php/README": ["phpunit mock", "phpstan"],
-  "docs/backup": ["backup", "disaster recovery"],
-  "docs/change-sets": ["schedule", "approval"],
-  "docs/choosing": ["alternatives", "vs etcd"],
-  "docs/cluster": ["add server", "high availability"],
-  "docs/console": ["admin UI"],
-  "docs/images": ["docker compose"],
-  "docs/documents": ["dot notation"],
-  "docs/environments": ["environment variables", "rotate database password"],
-  "docs/expiring-keys": ["TTL"],
-  "docs/files": ["import yaml"],
-  "docs/flags": ["feature toggle", "kill switch", "percentage rollout"],
-  "docs/history": ["audit log", "revert", "how do I undo a change"],
-  "docs/importing": ["dotenv"],
-  "docs/install": ["uninstall", "install ubuntu"],
-  "docs/laravel": ["config:cache", "laravel queue"],
-  "docs/laravel-package": ["laravel pennant"],
-  "docs/links": ["link"],
-  "docs/platforms": ["macOS"],
-  "docs/promotion": ["promote"],
-  "docs/recipes": ["mutex", "distributed lock"],
-  "docs/releases": ["canary", "automatic rollback"],
-  "docs/schemas": ["validation"],
-  "docs/sealed-values": ["keyring"],
-  "docs/secrets": ["recovery key", "secrets", "encryption"],
-  "docs/single-sign-on": ["SSO"],
-  "docs/troubleshooting": ['Class "Cfgstore\\Client" not found'],
-  "docs/tutorial": ["quick start"],
-  "docs/users": ["RBAC"],
-  "docs/workers": ["octane"],
-  "php-ext/README": ["php.ini", "transaction"],
+  "docs/changes/canaries": ["canary", "automatic rollback"],
+  "docs/changes/cfgctl": ["import yaml"],
+  "docs/changes/console": ["admin UI"],
+  "docs/changes/history": ["audit log", "revert", "how do I undo a change"],
+  "docs/changes/proposals": ["schedule", "approval", "promote"],
+  "docs/changes/schemas": ["validation"],
+  "docs/code/composer": ["phpunit mock", "phpstan"],
+  "docs/code/flags": ["feature toggle", "kill switch", "percentage rollout"],
+  "docs/code/locks": ["mutex", "distributed lock"],
+  "docs/code/php": ["octane", "transaction"],
+  "docs/code/values": ["dot notation", "TTL"],
+  "docs/env/deploy": ["link"],
+  "docs/env/laravel": ["config:cache", "laravel queue", "laravel pennant"],
+  "docs/env/move": ["dotenv"],
+  "docs/env/secrets": ["recovery key", "secrets", "encryption"],
+  "docs/env/variables": ["environment variables", "rotate database password"],
+  "docs/operate/access": ["SSO", "RBAC"],
+  "docs/operate/backup": ["backup", "disaster recovery"],
+  "docs/operate/cluster": ["add server", "high availability"],
+  "docs/operate/docker": ["docker compose"],
+  "docs/other/keyrings": ["keyring"],
+  "docs/other/platforms": ["macOS"],
+  "docs/reference/settings": ["php.ini"],
+  "docs/start/choosing": ["alternatives", "vs etcd"],
+  "docs/start/install": ["uninstall", "install ubuntu"],
+  "docs/start/quickstart": ["quick start"],
+  "docs/troubleshooting/installation": ['Class "Cfgstore\\Client" not found'],
   "php-ext/cfgstore.stub.php": ["getInt", "Client::put"],
 };
 
