@@ -3,6 +3,9 @@
 
 const REFERENCES = /^(CHANGELOG|include\/|php-ext\/cfgstore\.stub|docs\/reference\/(cfgctl|cfgstored|metrics|situations)\.)/;
 const REFERENCE_WEIGHT = 0.3;
+// The guide answers most questions, so the pages for rare cases and exact rules rank below it.
+const DETAILS = /^docs\/(troubleshooting|reference)\//;
+const DETAIL_WEIGHT = 0.6;
 const INTRODUCTION_WEIGHT = 1.5;
 // Each further section of a page counts this much less, so that one page does not fill the list.
 const REPETITION_WEIGHT = 0.5;
@@ -39,6 +42,12 @@ function sectionsWith(index, query, options) {
   return [...sections.values()].filter((section) => section.words === most);
 }
 
+/** A page with several matching sections is probably about the subject. In a generated reference, that means nothing. */
+function weightOf(page, matchingSections) {
+  if (REFERENCES.test(page)) return REFERENCE_WEIGHT;
+  return (DETAILS.test(page) ? DETAIL_WEIGHT : 1) * (1 + Math.log(matchingSections) / 2);
+}
+
 elasticlunr.Index.prototype.search = function (query, options) {
   const byScore = (a, b) => b.score - a.score;
   const pages = new Map();
@@ -48,8 +57,7 @@ elasticlunr.Index.prototype.search = function (query, options) {
     pages.set(page, [...(pages.get(page) ?? []), section]);
   }
   const results = [...pages].flatMap(([page, sections]) => {
-    // A page with several matching sections is probably about the subject. In a reference, that means nothing.
-    const weight = REFERENCES.test(page) ? REFERENCE_WEIGHT : 1 + Math.log(sections.length) / 2;
+    const weight = weightOf(page, sections.length);
     return sections
       .sort(byScore)
       .map((section, rank) => ({ ...section, score: section.score * weight * REPETITION_WEIGHT ** rank }));

@@ -72,7 +72,7 @@ const QUERIES = {
   "docs/code/composer": ["phpunit mock", "phpstan"],
   "docs/code/flags": ["feature toggle", "kill switch", "percentage rollout"],
   "docs/code/locks": ["mutex", "distributed lock"],
-  "docs/code/php": ["octane", "transaction"],
+  "docs/code/php": ["octane", "transaction", "getInt"],
   "docs/code/values": ["dot notation", "TTL"],
   "docs/env/deploy": ["link"],
   "docs/env/laravel": ["config:cache", "laravel queue", "laravel pennant"],
@@ -90,7 +90,7 @@ const QUERIES = {
   "docs/start/install": ["uninstall", "install ubuntu"],
   "docs/start/quickstart": ["quick start"],
   "docs/troubleshooting/installation": ['Class "Cfgstore\\Client" not found'],
-  "php-ext/cfgstore.stub.php": ["getInt", "Client::put"],
+  "php-ext/cfgstore.stub.php": ["Client::getInt", "Client::put"],
 };
 
 test("an ordinary query has the right page among its first three results", { ...ONCE, slow: true }, async ({ blank }) => {
