@@ -45,7 +45,7 @@ impl Cancellation {
     }
 }
 
-/// Returns whether nobody awaits the call of this thread any more.
+/// Returns whether this thread runs a call for a coroutine that has canceled it.
 pub(crate) fn is_canceled() -> bool {
     CANCELED.with_borrow(|flag| flag.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed)))
 }
@@ -57,7 +57,8 @@ pub(crate) fn module(py: Python<'_>) -> PyResult<&Bound<'_, PyModule>> {
     if let Some(module) = MODULE.get(py) {
         return Ok(module.bind(py));
     }
-    // Python code must not run under the lock of `MODULE`, so threads that race each load their own.
+    // Python code must not run under the lock of `MODULE`. So the module is built outside that lock: threads that race
+    // each build one, and the first to finish is kept.
     let module = PyModule::new(py, "cfgstore.aio")?;
     module.add("Cancellation", py.get_type::<Cancellation>())?;
     module.add("PollSteps", py.get_type::<PollSteps>())?;
@@ -66,12 +67,12 @@ pub(crate) fn module(py: Python<'_>) -> PyResult<&Bound<'_, PyModule>> {
     Ok(MODULE.get_or_init(py, || module.unbind()).bind(py))
 }
 
-/// Calls a function of `aio.py` with one object of this module.
+/// Calls the named function of `aio.py`, with `target` as its only argument.
 pub(crate) fn call<'py>(target: &Bound<'py, PyAny>, function: &str) -> PyResult<Bound<'py, PyAny>> {
     module(target.py())?.call_method1(function, (target,))
 }
 
-/// Returns the coroutine for the end of an async with statement.
+/// Implements `__aexit__` by calling `leave` of `aio.py`. `failure` holds the arguments of `__aexit__`.
 pub(crate) fn exit<'py>(
     target: &Bound<'py, PyAny>,
     failure: Bound<'py, PyTuple>,

@@ -19,8 +19,11 @@ unsafe extern "C" {
 }
 
 thread_local! {
+    /// The record of this thread's cleanup handler, which the first access registers.
+    ///
     /// glibc runs a handler as soon as the unwinder is above its record. A record outside the stack counts as below
-    /// every frame, so its handler runs first. Thread-local values are dropped after all handlers.
+    /// every frame, so its handler runs before any frame is unwound. Thread-local values are dropped after all
+    /// handlers.
     static HANDLER: Box<Record> = {
         let record = Box::<Record>::default();
         // SAFETY: the record is large enough, and keeps its address until the thread has ended.
@@ -32,9 +35,11 @@ thread_local! {
 /// Protects this thread for the rest of its life. Call it before anything that may run Python code.
 #[inline]
 pub(crate) fn protect_thread() {
+    // The access alone registers the handler. It fails only while the thread's locals are being destroyed.
     let _ = HANDLER.try_with(|_| ());
 }
 
+/// The cleanup handler. It blocks the exiting thread for ever if the interpreter is finalizing.
 extern "C" fn hang_if_finalizing(_: *mut c_void) {
     // SAFETY: the call needs neither the GIL nor an interpreter. It returns 0 from the start of the finalization.
     if unsafe { pyo3::ffi::Py_IsInitialized() } == 0 {

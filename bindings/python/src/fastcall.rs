@@ -4,6 +4,9 @@
 //! each keyword. That costs as much as the read. Python 3.9 already has the calling convention that avoids it
 //! (`METH_FASTCALL`), and 3.10 added it unchanged to the stable ABI. So this file replaces those methods with its own,
 //! which handle the usual forms of a call. All others, including the wrong ones, go to the method that PyO3 generated.
+//!
+//! A call begins in [`enter`], and takes the first of three paths that applies: [`remembered`] for a cached result,
+//! [`dispatch`] for a usual form, and [`call_generated`] for everything else.
 
 use std::ffi::{CStr, CString, c_int};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -99,6 +102,7 @@ impl<'a, 'py> Arguments<'a, 'py> {
         unsafe { Borrowed::from_ptr(self.py, *self.values.add(index)) }
     }
 
+    /// Returns the `default` of the read, which is the second positional argument.
     fn default(&self) -> Fallback {
         match self.positional {
             2 => Fallback::Value(self.at(1).to_owned().unbind()),
@@ -106,7 +110,8 @@ impl<'a, 'py> Arguments<'a, 'py> {
         }
     }
 
-    /// Returns the value of `frozen`, if it is a bool and no other keyword is given.
+    /// Returns the value of the keyword `frozen`, which is false in a call without keywords. Returns `None` if that
+    /// value is no bool, or if there is another keyword.
     fn frozen(&self) -> Option<bool> {
         let Some(names) = self.keywords else {
             return Some(false);
@@ -125,14 +130,16 @@ fn dispatch<'py>(
     client: &Bound<'py, Reader>,
     given: &Arguments<'_, 'py>,
 ) -> PyResult<Bound<'py, PyAny>> {
-    let is_plain = given.keywords.is_none();
+    let has_no_keywords = given.keywords.is_none();
+    // A call with the keyword `exact` goes to PyO3's method.
+    let exact = false;
     match (method, given.positional, given.frozen()) {
-        (GET, 1 | 2, Some(frozen)) => client.get().get(&given.at(0), given.default(), frozen, false),
-        (GET_BYTES, 1 | 2, _) if is_plain => client.get().get_bytes(&given.at(0), given.default()),
-        (HAS, 1, _) if is_plain => Ok(PyBool::new(given.py, client.get().has(&given.at(0), false)?)
+        (GET, 1 | 2, Some(frozen)) => client.get().get(&given.at(0), given.default(), frozen, exact),
+        (GET_BYTES, 1 | 2, _) if has_no_keywords => client.get().get_bytes(&given.at(0), given.default()),
+        (HAS, 1, _) if has_no_keywords => Ok(PyBool::new(given.py, client.get().has(&given.at(0), exact)?)
             .to_owned()
             .into_any()),
-        (FIRST_TYPED.., 1 | 2, _) if is_plain => client.get().typed(
+        (FIRST_TYPED.., 1 | 2, _) if has_no_keywords => client.get().typed(
             ValueType::ALL[method - FIRST_TYPED],
             &given.at(0),
             given.default(),
@@ -145,6 +152,7 @@ fn dispatch<'py>(
 /// no `Py`, so PyO3 need not be told that the thread has the GIL.
 #[inline(always)]
 fn remembered<'py>(method: usize, reader: &Reader, given: &Arguments<'_, 'py>) -> Option<Bound<'py, PyAny>> {
+    // The memo holds no raw bytes. A second positional argument is a default, which `has()` does not take.
     if method == GET_BYTES
         || given.keywords.is_some()
         || !matches!((method, given.positional), (_, 1) | (GET | FIRST_TYPED.., 2))
@@ -162,12 +170,14 @@ fn remembered<'py>(method: usize, reader: &Reader, given: &Arguments<'_, 'py>) -
                 .to_owned()
                 .into_any(),
         ),
+        // Without a default, or for a value of another type, the slower path raises the error or converts the value.
         (_, Remembered::Absent) => (given.positional == 2).then(|| given.at(1).to_owned()),
         (GET, Remembered::Value(value)) => Some(value),
         (_, Remembered::Value(value)) => ValueType::ALL[method - FIRST_TYPED].has(&value).then_some(value),
     }
 }
 
+/// Calls the method that PyO3 generated, with the arguments in a tuple and a dict.
 #[cold]
 fn call_generated<'py>(
     method: usize,
@@ -188,7 +198,7 @@ fn call_generated<'py>(
         .call(PyTuple::new(py, positional)?, Some(&keywords))
 }
 
-/// What the interpreter calls.
+/// The C function that the interpreter calls for the method with the index `METHOD`.
 unsafe extern "C" fn enter<const METHOD: usize>(
     client: Object,
     values: *const Object,

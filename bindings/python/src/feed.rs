@@ -1,7 +1,7 @@
 //! The waiting and closing that the Python module's watches share.
 //!
-//! A [`Feed`] takes what has arrived without blocking, and otherwise waits for the watch's descriptor. Another thread can
-//! close the watch at any time, which ends that wait.
+//! A [`Feed`] returns an item that has already arrived, or else waits until the watch's file descriptor is readable.
+//! Another thread can close the watch at any time, which ends that wait.
 
 use std::os::fd::{AsFd, AsRawFd};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -27,17 +27,20 @@ pub(crate) trait Source: Send {
     /// Returns an item that has already arrived.
     fn take(&mut self) -> Result<Option<Self::Item>>;
 
+    /// Returns a file descriptor that becomes readable when there may be an item.
     fn fd(&mut self) -> Result<i32>;
 }
 
+/// A watch that several threads can wait for and close.
 pub(crate) struct Feed<S: Source> {
-    /// How long an iteration waits for an item.
+    /// How long an iteration waits for an item. `None` waits for ever.
     pub timeout: Option<Duration>,
+    /// The watch, or `None` once it is closed.
     open: Mutex<Option<DetachOnDrop<S>>>,
     /// One flag for each waiting thread, with which `close` wakes it.
     waiters: Mutex<Vec<Weak<Event>>>,
-    /// Whether the last loop began while the watch was open.
-    has_loop: AtomicBool,
+    /// Whether the last `for` loop began while the watch was open. A loop over a watch that was closed before raises.
+    loop_began_open: AtomicBool,
 }
 
 impl<S: Source> Feed<S> {
@@ -46,7 +49,7 @@ impl<S: Source> Feed<S> {
             timeout,
             open: Mutex::new(Some(DetachOnDrop::new(source))),
             waiters: Mutex::default(),
-            has_loop: AtomicBool::new(false),
+            loop_began_open: AtomicBool::new(false),
         }
     }
 
@@ -82,13 +85,16 @@ impl<S: Source> Feed<S> {
 
     /// Marks the start of a for statement.
     pub fn begin_loop(&self) {
-        self.has_loop.store(!self.is_closed(), Relaxed);
+        self.loop_began_open.store(!self.is_closed(), Relaxed);
     }
 
-    /// Returns the next item of an iteration. Closing the watch ends a running loop, which is no error.
+    /// Returns the next item of a `for` loop, or `None` to end the loop. If the watch is closed during the loop, this
+    /// module's error is swallowed. Other exceptions, such as `KeyboardInterrupt`, still pass.
     pub fn next_of_loop(&self, py: Python<'_>) -> PyResult<Option<S::Item>> {
         match self.wait(py, self.timeout) {
-            Err(error) if self.has_loop.load(Relaxed) && self.is_closed() && is_ours(py, &error) => Ok(None),
+            Err(error) if self.loop_began_open.load(Relaxed) && self.is_closed() && is_ours(py, &error) => {
+                Ok(None)
+            }
             next => next,
         }
     }
@@ -97,6 +103,7 @@ impl<S: Source> Feed<S> {
         self.open.lock().ignore_poison().is_none()
     }
 
+    /// Returns a new event that [`Feed::close`] will set.
     fn add_waiter(&self) -> Result<Arc<Event>> {
         let closed = Arc::new(Event::new().map_err(|error| {
             let message = format!("cannot wait for a change: {error}; check the limit on open files");

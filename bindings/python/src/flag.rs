@@ -1,5 +1,5 @@
-//! Evaluates feature flags for Python. [`FlagDetails`] is the result, and [`Attribute`] lets a flag's rules read the context
-//! that the program has passed, without converting it first.
+//! Evaluates feature flags for Python. [`FlagDetails`] is the result, and [`Attribute`] lets a flag's rules read the
+//! context that the program has passed, without converting it first.
 
 use cfgstore_local::flags::{Context, Fault, FaultCode, FlagOutcome, MAX_CONTEXT_BYTES, Shape, VariantKind};
 use pyo3::exceptions::PyException;
@@ -43,6 +43,7 @@ impl FlagDetails {
 }
 
 impl FlagDetails {
+    /// Reads the flag `name`, and evaluates it for `context`. If the caller gives no default, it is `False`.
     pub fn read(
         handle: &Handle,
         name: &Bound<'_, PyAny>,
@@ -78,6 +79,7 @@ impl FlagDetails {
         {
             None => default,
             Some((VariantKind::Bool, json)) => PyBool::new(py, json == "true").to_owned().into_any(),
+            // A caller with a float as the default gets a float, even if the variant is an integer.
             Some((VariantKind::Int | VariantKind::Float, json)) if wanted == VariantKind::Float => {
                 py.get_type::<PyFloat>().call1((json,))?
             }
@@ -114,8 +116,8 @@ impl<'py> Attribute<'py> {
         self.0.is_instance_of::<PyList>() || self.0.is_instance_of::<PyTuple>()
     }
 
-    /// Returns the value of an enum, or the string of a UUID. Other objects are not converted, because every object has a
-    /// `str()`, whether or not that identifies it.
+    /// Returns the value of an enum, or the string of a UUID. Other objects are not converted, because every object has
+    /// a `str()`, whether or not that identifies it.
     #[cold]
     fn converted(&self) -> Option<Bound<'py, PyAny>> {
         static ENUM: PyOnceLock<Py<PyType>> = PyOnceLock::new();
@@ -135,6 +137,8 @@ impl<'py> Attribute<'py> {
     /// Returns the shape of a value of one of Python's built-in types, and otherwise [`Shape::Other`].
     fn plain_shape(&self) -> Shape<'static, impl Iterator<Item = Self> + use<'py>> {
         let value = &self.0;
+        // `None` stands for an unknown type, a string that is too long, or a failed conversion. A bool is tested before
+        // an int, because it is also an int in Python.
         let shape = if let Ok(text) = value.cast::<PyString>() {
             let is_short = value.len().is_ok_and(|length| length <= MAX_CONTEXT_BYTES);
             let text = if is_short { text.to_cow().ok() } else { None };
@@ -164,6 +168,7 @@ impl<'py> Attribute<'py> {
 }
 
 impl Context<'static> for Attribute<'_> {
+    /// Looks up `name` in a mapping, or uses it as an index into a list.
     fn member(&self, name: &str) -> Option<Self> {
         let found = match self.0.cast::<PyDict>() {
             Ok(dict) => dict.get_item(name).ok()?,
@@ -177,6 +182,7 @@ impl Context<'static> for Attribute<'_> {
         found.map(Attribute)
     }
 
+    /// Returns whether the value has none of the supported built-in types. A string that is too long does not count.
     fn is_foreign(&self) -> bool {
         !self.0.is_instance_of::<PyString>() && matches!(self.plain_shape(), Shape::Other)
     }

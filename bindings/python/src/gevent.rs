@@ -28,8 +28,9 @@ thread_local! {
     static WAITER: RefCell<Weak<()>> = const { RefCell::new(Weak::new()) };
 }
 
-/// What a greenlet shares with the thread that runs its call.
+/// The state that a greenlet shares with the thread that runs its call.
 struct Call<T> {
+    /// The call's result or panic, or `None` while it runs.
     outcome: Mutex<Option<std::thread::Result<Result<T>>>>,
     /// Readable once there is an outcome. The thread keeps both ends of the pipe open, so its write cannot fail.
     done_reader: PipeReader,
@@ -57,21 +58,24 @@ pub(crate) fn is_active(py: Python<'_>) -> PyResult<bool> {
 }
 
 /// Runs `call` while other greenlets run. An exception in this greenlet, such as `gevent.Timeout`, cancels it.
+///
+/// The outer result holds such an exception, and the inner one is the call's own.
 pub(crate) fn yielding<T: Send + 'static>(
     py: Python<'_>,
     call: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> PyResult<Result<T>> {
+    // The thread has only a weak reference to this token, so leaving this function in any way cancels the call.
     let waiter = Arc::new(());
     let shared = match start(call, Arc::downgrade(&waiter)) {
         Ok(shared) => shared,
         Err(error) => return Ok(Err(error)),
     };
 
-    let process = std::process::id();
+    let original_pid = std::process::id();
     loop {
         let waited = wait_readable(py, &[shared.done_reader.as_raw_fd()], CHECK_FORK_EVERY);
-        if std::process::id() != process {
-            // The outcome and the descriptors belong to the parent, which continues the call.
+        if std::process::id() != original_pid {
+            // This is a forked child. The outcome and the descriptors belong to the parent, which continues the call.
             std::mem::forget(shared);
             let message = "the call was canceled: it belongs to the process that this one was forked from";
             return waited.map(|()| {

@@ -1,8 +1,11 @@
 //! The store behind a Python client or view, and the ways to call it.
 //!
-//! A read of a value tries three steps: the memo of recent reads, which costs one look-up in a dict; the cache of decoded
-//! values; and the store. The first two are valid for one *serial*, the number of a state of the store. The GIL is
-//! released only if the read has to block.
+//! A read of a value tries three places: the *memo* of recent reads, which costs one look-up in a dict; the cache of
+//! decoded values; and the store. The first two are valid for one *serial*, a number that identifies a state of the
+//! store. The store answers from its *mirror*, the host's copy of the keys in shared memory, or else asks a server. The
+//! GIL is released only if the read has to block.
+//!
+//! A *path* is a dotted name such as `database.host`, which selects a part of a key's JSON value.
 
 use std::sync::Arc;
 
@@ -27,7 +30,7 @@ pub(crate) struct Handle {
 }
 
 struct OpenHandle {
-    /// The memo of the last read that missed it.
+    /// The memo that reads try first. It is `None` before the first read, and replaced when the serial changes.
     memo: Option<Arc<Memo>>,
     source: DetachOnDrop<Source>,
 }
@@ -50,7 +53,8 @@ impl Handle {
         Handle::with_cache(store, None, Arc::default())
     }
 
-    /// Returns a handle for another pin of the same store, or for a view.
+    /// Returns a handle that shares this one's cache. It stays at the revision of `view`, or follows `store` if that is
+    /// `None`.
     pub fn sibling(&self, store: Store, view: Option<ReadGuard>) -> Handle {
         Handle::with_cache(store, view, self.cache.clone())
     }
@@ -120,7 +124,8 @@ impl Handle {
         self.reading_if(py, Store::is_current, call)
     }
 
-    /// Like [`Handle::reading`]. `is_immediate` says whether the read will need no wait.
+    /// Like [`Handle::reading`], but `is_immediate` decides whether the read can be answered without any wait. Such a
+    /// read only releases the GIL.
     pub fn reading_if<T: Send + 'static>(
         &self,
         py: Python<'_>,
@@ -138,7 +143,7 @@ impl Handle {
         wait(py, move || call(&store))?.into_python(py)
     }
 
-    /// Like [`Handle::reading`], for a read of `key`, or of the keys that begin with it.
+    /// Like [`Handle::reading`], for a read that copies `key`, or the keys that begin with it, out of the store.
     pub fn copying<T: Send + 'static>(
         &self,
         py: Python<'_>,
@@ -151,9 +156,10 @@ impl Handle {
         self.reading_if(py, |_| is_immediate, move |store| call(store, &guard, &key))
     }
 
-    /// Begins a read.
+    /// Begins a read, and returns the guard that fixes the state which it sees.
     #[inline]
     pub fn begin(&self, py: Python<'_>) -> PyResult<ReadGuard> {
+        // `None` means that the read cannot begin without blocking.
         let begun = self.with(py, |store, revision| match revision {
             Revision::Following(_) => store.try_read().map(Ok),
             Revision::Fixed(guard) => Some(guard.check().map(|()| guard.clone()).map_err(Box::new)),
@@ -172,7 +178,7 @@ impl Handle {
         fixed.map_or_else(|| self.reading(py, Store::revision), Ok)
     }
 
-    /// Returns what the memo has for a name, if the memo is still valid.
+    /// Returns the memo's result for a name, or `None` if it has none or is out of date.
     #[inline(always)]
     pub fn remembered<'py>(&self, name: &Bound<'py, PyAny>, read: Read) -> Option<Remembered<'py>> {
         let mut open = self.open.borrow_mut(name.py());
@@ -180,6 +186,7 @@ impl Handle {
         let memo = memo.as_ref()?;
         let is_valid = match &mut source.revision {
             Revision::Following(cursor) => cursor.serial() == Some(memo.serial),
+            // A view never changes, but it becomes unreadable when the process loses a permission.
             Revision::Fixed(guard) => !guard.is_withdrawn(),
         };
         if is_valid { memo.get(name, read) } else { None }
@@ -203,7 +210,7 @@ impl Handle {
         memo
     }
 
-    /// Returns the decoded value of a key or path.
+    /// Returns the decoded value of a key or path, or `None` if it does not exist. A `frozen` value is read-only.
     pub fn value<'py>(&self, key: &Bound<'py, PyAny>, frozen: bool) -> PyResult<Option<Bound<'py, PyAny>>> {
         let read = if frozen { Read::Frozen } else { Read::Plain };
         match self.remembered(key, read) {
@@ -225,7 +232,8 @@ impl Handle {
             })?,
         };
 
-        // Remember a value that callers can share, and the absence of a name.
+        // Remember the absence of a name, and a value that callers can share. For a value of which each caller needs
+        // its own copy, `shared_bytes` is `None`.
         let (value, shared_bytes) = match found {
             Some(Decoded { value, shared_bytes }) => (Some(value), shared_bytes),
             None => (None, Some(0)),
@@ -254,8 +262,10 @@ impl Handle {
         Ok(found.is_some())
     }
 
-    /// Passes the JSON of a key or path to `convert`. It clears `serial` if the result must not be cached, which is
-    /// the case for results from the server, for opened secrets and for released keys.
+    /// Passes the JSON of a key or path to `convert`, or returns `None` if it does not exist.
+    ///
+    /// It sets `serial` to `None` if the result must not be cached. That is the case for results from the server, for
+    /// decrypted secrets, and for keys whose new value is being released gradually.
     #[inline]
     fn find<T>(
         &self,
@@ -265,6 +275,7 @@ impl Handle {
         serial: &mut Option<u64>,
         convert: impl FnOnce(&[u8], Option<u64>) -> PyResult<T>,
     ) -> PyResult<Option<T>> {
+        // The outer `None` means that the mirror alone cannot answer, and the inner one that the name does not exist.
         let mirrored = self.with(py, |store, _| {
             let entry = store.try_find(&guard, name)?;
             store.note_read(&guard, name, entry.map(|entry| entry.key.len()));
@@ -330,7 +341,8 @@ impl Handle {
         }
     }
 
-    /// Passes the bytes of a key in the first layer to `convert`.
+    /// Passes the undecoded bytes of a key to `convert`. Of a client's layers (the prefixes that it searches in order),
+    /// only the first is read.
     #[inline]
     pub fn stored<T>(
         &self,

@@ -1,6 +1,7 @@
 //! The first and fastest cache of the Python module: the results of recent reads, by the program's own str objects.
 //!
-//! A memo belongs to one state of the store, and is replaced as a whole when that changes.
+//! A memo belongs to one state of the store, which a *serial* number identifies. It is replaced as a whole when the
+//! state changes.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -20,7 +21,7 @@ pub(crate) struct Memo {
     pub serial: u64,
     /// One for each [`Read`]. Their keys are exactly str, so no look-up runs Python code.
     values: [Py<PyDict>; 3],
-    /// Stands for a name that does not exist. No value decodes to it.
+    /// The sentinel that is stored for a name that does not exist. It is `Ellipsis`, to which no value decodes.
     absent: Py<PyAny>,
     size_bytes: AtomicUsize,
 }
@@ -34,6 +35,7 @@ pub(crate) enum Read {
     Presence,
 }
 
+/// The cached result of a read.
 pub(crate) enum Remembered<'py> {
     Value(Bound<'py, PyAny>),
     Absent,
@@ -51,6 +53,7 @@ impl Memo {
         }
     }
 
+    /// Returns the cached result for a name, or `None` if there is none.
     #[inline(always)]
     pub fn get<'py>(&self, name: &Bound<'py, PyAny>, read: Read) -> Option<Remembered<'py>> {
         if !name.is_exact_instance_of::<PyString>() {
@@ -69,7 +72,7 @@ impl Memo {
         })
     }
 
-    /// Adds a value, or the absence of a name, unless the memo is full. `size_bytes` includes the name.
+    /// Adds a value, or with `None` the absence of the name, unless the memo is full. `size_bytes` includes the name.
     pub fn insert(
         &self,
         name: &Bound<'_, PyAny>,

@@ -17,6 +17,7 @@ use crate::argument::Key;
 use crate::exit::protect_thread;
 use crate::wait::waiting_untraced;
 
+/// Python's names for the remedies that the warnings recommend.
 const CURES: Cures = Cures {
     watch_value: "watch_value",
     with_lock: "a with statement",
@@ -32,7 +33,7 @@ const PASSED_OVER: [&str; 7] = [
     "JUMP_BACKWARD_NO_INTERRUPT",
     "END_SEND",
 ];
-/// The beginnings of the names of the instructions and the method that only test or drop a lock.
+/// Prefixes of the instructions that only test or drop a result. `is_held` is the lock's method that only tests it.
 const DROPPING: [&str; 6] = [
     "POP_TOP",
     "POP_JUMP_",
@@ -52,8 +53,10 @@ pub(crate) fn log(py: Python<'_>, pitfall: Pitfall, name: &[u8]) -> PyResult<()>
     Ok(())
 }
 
-/// Logs `pitfall` if one of the names is a field of a document. That may need requests, so call it only after a call that
-/// has succeeded.
+/// Logs `pitfall` if one of the names is a field of a document. That may need requests, so call it only after a call
+/// that has succeeded.
+///
+/// A *field* is a dotted name such as `database.host` that is no key, but a part of a key's JSON value.
 pub(crate) fn check_keys(
     py: Python<'_>,
     store: Store,
@@ -72,7 +75,8 @@ pub(crate) fn check_keys(
 
 /// Logs if the caller only tests or drops the lock that the running call returns.
 pub(crate) fn check_lock_is_kept(py: Python<'_>, name: &[u8]) -> PyResult<()> {
-    check_caller(py, name, false)
+    let is_awaited = false;
+    check_caller(py, name, is_awaited)
 }
 
 /// Logs if a coroutine is about to wait for a lock with a blocking call.
@@ -91,7 +95,8 @@ pub(crate) fn check_wait_is_no_block(py: Python<'_>, name: &[u8], wait: Duration
 /// Like [`check_lock_is_kept`], for a coroutine of `aio.py`, which calls this just before it returns a lock.
 #[pyfunction]
 pub(crate) fn check_awaited_lock(py: Python<'_>, name: Key) -> PyResult<()> {
-    check_caller(py, &name.0, true)
+    let is_awaited = true;
+    check_caller(py, &name.0, is_awaited)
 }
 
 fn check_caller(py: Python<'_>, name: &[u8], is_awaited: bool) -> PyResult<()> {
@@ -107,8 +112,10 @@ fn check_caller(py: Python<'_>, name: &[u8], is_awaited: bool) -> PyResult<()> {
     }
 }
 
-/// Looks at the caller's next instruction, and follows the result through the functions that only return it.
+/// Returns whether the caller only tests or drops the result of the running call. This looks at the caller's next
+/// instruction, and follows the result up through the functions that only return it.
 fn drops_result(py: Python<'_>, mut is_awaited: bool) -> PyResult<bool> {
+    // For an awaited call, the innermost frame is the coroutine of `aio.py`, which is skipped.
     let mut frame = frame_at(py, usize::from(is_awaited))?;
 
     // The result of a coroutine goes to the frame that has resumed it only if that one awaits it, and is no event loop.
@@ -164,6 +171,7 @@ fn next_instruction(frame: &Bound<'_, PyAny>) -> PyResult<String> {
         if PASSED_OVER.contains(&name.as_str()) || (name == "CALL" && std::mem::take(&mut skips_call)) {
             continue;
         }
+        // The argument is an index into `co_names`. Since Python 3.12, the lowest bit of that of LOAD_ATTR is a flag.
         let method = match name.as_str() {
             "LOAD_METHOD" => instruction[1],
             "LOAD_ATTR" if py.version_info() >= (3, 12) => instruction[1] >> 1,

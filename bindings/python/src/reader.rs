@@ -1,6 +1,7 @@
 //! The Python class `Reader`, which has the methods that read, and `View`, a reader that stays at one revision.
 //!
-//! `Client` also extends `Reader`. The [`Handle`] does the work, and `fastcall.rs` gives the hottest methods a faster entry.
+//! `Client` also extends `Reader`. The [`Handle`] does the work, and `fastcall.rs` gives the hottest methods a faster
+//! entry.
 
 use std::sync::Arc;
 
@@ -44,8 +45,10 @@ impl Reader {
         key: &Bound<'py, PyAny>,
         default: Fallback,
     ) -> PyResult<Bound<'py, PyAny>> {
-        match (self.0.value(key, false)?, default) {
+        let frozen = false;
+        match (self.0.value(key, frozen)?, default) {
             (None, default) => missing(key, default),
+            // A caller whose default is `None` also accepts a stored null.
             (Some(value), Fallback::Value(default)) if value.is_none() && default.is_none(key.py()) => {
                 Ok(value)
             }
@@ -54,6 +57,7 @@ impl Reader {
     }
 }
 
+/// Returns the caller's default for a missing key, or raises `NotFound` if there is no default.
 fn missing<'py>(key: &Bound<'py, PyAny>, fallback: Fallback) -> PyResult<Bound<'py, PyAny>> {
     match fallback {
         Fallback::Value(value) => Ok(value.into_bound(key.py())),
@@ -202,9 +206,10 @@ impl Reader {
             if let Some(error) = &kv.unopened {
                 return Err(raised(py, error));
             }
-            // A promotion list is no setting. But a listing of the whole store may be a backup, so it stays complete.
-            let is_complete = prefix.0.is_empty() && kv.key.starts_with(b"/");
-            if is_complete || !is_promotion_list(&kv.key, &kv.value) {
+            // A promotion list names the keys that are not copied between environments. It is no setting, and is left
+            // out. But a listing of the whole store may be a backup, so it stays complete.
+            let lists_whole_store = prefix.0.is_empty() && kv.key.starts_with(b"/");
+            if lists_whole_store || !is_promotion_list(&kv.key, &kv.value) {
                 all.set_item(value::key(py, &kv.key)?, value::decode(py, &kv.value)?)?;
             }
         }

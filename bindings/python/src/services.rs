@@ -24,9 +24,11 @@ use crate::{aio, value};
 #[pyclass(frozen, module = "cfgstore")]
 pub(crate) struct Services {
     handle: Arc<Handle>,
+    /// Why the last change had not reached the store when its call returned, or `None` if it had.
     pending: GilCell<Option<String>>,
 }
 
+/// Converts instances into a Python list of dicts.
 fn list<'py>(py: Python<'py>, instances: &[Instance]) -> PyResult<Bound<'py, PyAny>> {
     value::decode(py, to_json(instances).as_bytes())
 }
@@ -39,7 +41,8 @@ impl Services {
         }
     }
 
-    /// Makes a call that changes an instance of this host, notes whether that is pending, and returns the instance's id.
+    /// Makes a call that changes an instance of this host, notes whether that is pending, and returns the instance's
+    /// id.
     fn change(
         &self,
         py: Python<'_>,
@@ -51,6 +54,7 @@ impl Services {
     }
 
     fn look_up(&self, py: Python<'_>, query: Query) -> PyResult<Arc<Listing>> {
+        // The local data centre can be read from the mirror. Any other needs a call to the agent.
         if query.datacenter.is_empty() && !query.fallback {
             self.handle.reading(py, move |store| store.find_service(&query))
         } else {

@@ -1,6 +1,7 @@
 //! The Python class `ValueWatch`, which yields the present value of one name and then each new one.
 //!
-//! [`cfgstore_local::ValueWatch`] does the watching. This file releases the GIL around its waits, and decodes its values.
+//! [`cfgstore_local::ValueWatch`] does the watching. This file releases the GIL around its waits, and decodes its
+//! values.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -36,7 +37,8 @@ impl ValueWatch {
         default: Fallback,
         timeout: Option<Duration>,
     ) -> PyResult<ValueWatch> {
-        // A default that is no JSON equals no stored value.
+        // The watch compares values with the default's JSON. A default that cannot be encoded equals no stored value,
+        // so the error is ignored.
         let default_json = match &default {
             Fallback::Value(default) => value::encode(default.bind(py)).ok(),
             Fallback::Raise => None,
@@ -56,6 +58,7 @@ impl ValueWatch {
                 deadline.saturating_duration_since(Instant::now())
             });
             let watch = Arc::clone(&self.watch);
+            // A look into shared memory with no time left cannot block, so it only releases the GIL.
             let has_news = if left.is_zero() && watch.reads_mirror() {
                 without_gil(py, move || watch.wait(left))?
             } else {
@@ -81,6 +84,7 @@ impl ValueWatch {
     }
 }
 
+/// Returns `None`, which means no deadline, if there is no timeout or it is too long to represent.
 fn deadline_after(timeout: Option<Duration>) -> Option<Instant> {
     Instant::now().checked_add(timeout?)
 }
