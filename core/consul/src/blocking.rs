@@ -16,14 +16,14 @@ use crate::response::Refusal;
 pub(crate) const MAX_BLOCKING_QUERIES: usize = 10_000;
 const DEFAULT_WAIT: Duration = Duration::from_secs(300);
 const MAX_WAIT: Duration = Duration::from_secs(600);
-/// The longest wait for an index from the future. Such an index comes from a host that is a little ahead, or from before a
-/// restore, and waiting for it the whole time would hide changes.
+/// The longest wait for an index from the future. Such an index comes from a host that is a little ahead, or from
+/// before a restore, and waiting for it the whole time would hide changes.
 const FUTURE_WAIT: Duration = Duration::from_secs(1);
 
-/// What the blocking queries of a connection need.
+/// The limit and the stop signal for the blocking queries of a connection.
 #[derive(Clone)]
 pub(crate) struct Waiting {
-    /// One place for each query that waits. All connections share them.
+    /// One permit for each query that may wait at the same time. All connections share them.
     pub places: Arc<Semaphore>,
     /// Turns true when the server stops.
     pub is_stopping: watch::Receiver<bool>,
@@ -40,8 +40,8 @@ pub(crate) fn parse(query: &Query) -> Result<Option<(i64, Duration)>, Refusal> {
     Ok(index.map(|index| (i64::try_from(index).unwrap_or(i64::MAX), wait)))
 }
 
-/// Returns when the request is due: at once if it does not block, and else when its result has a higher index, its time
-/// is over, or the server stops. The caller reads the result afterwards, so that no waiting query holds one.
+/// Waits until the request is due: not at all if it does not block, and else until its result has a higher index, its
+/// time is over, or the server stops. The caller reads the result afterwards, so that no waiting query holds one.
 ///
 /// `observe` returns the present index of the result, and a future that ends when that index may have changed.
 pub(crate) async fn until_due<Observed, Changed>(
@@ -72,22 +72,24 @@ impl Waiting {
         // The random part keeps clients that started together from asking together for ever.
         let wait = wait.mul_f64(1.0 + rand::random::<f64>() / 16.0);
         let start = Instant::now();
-        let mut place = None;
+        let mut permit = None;
         let mut is_stopping = self.is_stopping.clone();
         loop {
             let (index, changed) = observe().await?;
-            let end = match index.max(1) {
+            // Clients are never told the index 0, so it counts as 1 here too.
+            let deadline = match index.max(1) {
                 index if index > seen => return Ok(()),
                 index if index < seen => start + wait.min(FUTURE_WAIT),
                 _ => start + wait,
             };
-            if place.is_none() {
-                place = Some(self.places.try_acquire().map_err(|_| too_many())?);
+            // Only a query that really waits takes a permit, and keeps it until it returns.
+            if permit.is_none() {
+                permit = Some(self.places.try_acquire().map_err(|_| too_many())?);
             }
             tokio::select! {
                 biased;
                 _ = is_stopping.wait_for(|is_stopping| *is_stopping) => return Ok(()),
-                () = sleep_until(end) => return Ok(()),
+                () = sleep_until(deadline) => return Ok(()),
                 () = changed => {}
             }
         }

@@ -7,11 +7,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::response::Refusal;
 
-/// A body up to this size is always accepted, so that large ones cannot stop heartbeats. The limit on connections bounds
-/// the memory of such small ones.
+/// A body up to this size is always accepted, so that large ones cannot stop heartbeats. The limit on connections
+/// bounds the memory of such small ones.
 const FREE_BYTES: usize = 4 << 10;
 
-/// Clones share the limit.
+/// A number of bytes that bodies can reserve. Clones share the limit.
 #[derive(Clone)]
 pub(crate) struct Budget {
     bytes: Arc<Semaphore>,
@@ -38,7 +38,8 @@ impl Budget {
         }
     }
 
-    /// Reserves room until the result is dropped. A body above half of the total counts as half, so that it can be sent.
+    /// Reserves room until the permit is dropped. A small body needs no permit, and gets `None`. A body above half of
+    /// the total counts as half, so that it can be sent at all.
     pub fn reserve(&self, size_bytes: usize) -> Result<Option<OwnedSemaphorePermit>, Refusal> {
         if size_bytes <= FREE_BYTES {
             return Ok(None);

@@ -41,6 +41,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Connection<'a> {
     consul: &'a Consul,
+    /// Authenticates the requests of this connection by their tokens.
     visitors: &'a dyn Visitors,
     waiting: Waiting,
     /// The write in progress. It may have several steps, so it must go on if its client disconnects.
@@ -49,6 +50,7 @@ struct Connection<'a> {
 
 type Write<'a> = Shared<BoxFuture<'a, Result<Response, Refusal>>>;
 
+/// Serves requests until the client disconnects, or until `stopped` has ended and the current request is answered.
 pub(crate) async fn serve(
     consul: &Consul,
     stream: Box<dyn Stream>,
@@ -86,7 +88,8 @@ pub(crate) async fn serve(
         }
     }
 
-    // Finish a write whose client has left. The stream is still open, so the limit on connections also covers such writes.
+    // Finish a write whose client has left. The stream is still open, so the limit on connections also covers such
+    // writes.
     let abandoned = connection.write.lock().ignore_poison().take();
     if let Some(write) = abandoned {
         let _ = write.await;
@@ -99,9 +102,11 @@ impl Connection<'_> {
         request: hyper::Request<Incoming>,
     ) -> Result<hyper::Response<Full<Bytes>>, Infallible> {
         let (head, mut body) = request.into_parts();
-        let awaits_permission = head.headers.contains_key(EXPECT);
+        let expects_continue = head.headers.contains_key(EXPECT);
         let response = self.handle(head, &mut body).await.unwrap_or_else(Response::from);
-        if !body.is_end_stream() && !awaits_permission && response.status != StatusCode::REQUEST_TIMEOUT {
+        // Drain the unread body of a refused request, so that the client receives the refusal. That is pointless if the
+        // client waits for `100 Continue` before it sends the body, or has already been too slow.
+        if !body.is_end_stream() && !expects_continue && response.status != StatusCode::REQUEST_TIMEOUT {
             let _ = timeout(TRANSFER_TIMEOUT, discard(&mut body)).await;
         }
 
@@ -190,6 +195,7 @@ impl Connection<'_> {
         outcome
     }
 
+    /// Reads the whole body, and counts it against the budget for requests.
     async fn receive(&self, body: &mut Incoming) -> Result<Bytes, Refusal> {
         let announced = body.size_hint().exact();
         let room = announced.map_or(MAX_BODY_BYTES, |size| usize::try_from(size).unwrap_or(usize::MAX));
@@ -197,6 +203,7 @@ impl Connection<'_> {
             return Err(too_large());
         }
 
+        // While the body arrives, its largest possible size is reserved. Afterwards only its real size counts.
         let share = self.consul.requests.reserve(room)?;
         let mut bytes = Vec::with_capacity(announced.map_or(0, |_| room));
         while let Some(frame) = body.frame().await {
@@ -212,6 +219,7 @@ impl Connection<'_> {
     }
 }
 
+/// Reads and drops the rest of a body, up to [`MAX_DISCARDED_BYTES`].
 async fn discard(body: &mut Incoming) {
     let mut size_bytes = 0;
     while size_bytes <= MAX_DISCARDED_BYTES
@@ -221,6 +229,7 @@ async fn discard(body: &mut Incoming) {
     }
 }
 
+/// Returns a redirect to `path` that keeps the query.
 fn moved(path: String, query: Option<&str>) -> Result<Response, Refusal> {
     let location = match query {
         Some(query) => format!("{path}?{query}"),

@@ -1,4 +1,5 @@
-//! Reads the JSON bodies of Consul's API as Go does: names match without regard to case, and `null` is the same as no field.
+//! Reads the JSON bodies of Consul's API as Go does: names match without regard to case, and `null` is the same as no
+//! field.
 //!
 //! A parser takes the fields that it knows out of [`Fields`], and then refuses whatever else is set.
 
@@ -35,19 +36,21 @@ impl Fields {
     /// configuration files, such as `tls_skip_verify`.
     pub fn value(&mut self, name: &str) -> Option<Value> {
         let mut found = None;
-        self.0.retain(|own, value| {
-            let letters = own.bytes().filter(|byte| *byte != b'_');
-            let is_meant = letters
+        // All spellings of the name are removed. The last one that is not null gives the value.
+        self.0.retain(|spelling, value| {
+            let letters = spelling.bytes().filter(|byte| *byte != b'_');
+            let is_match = letters
                 .map(|byte| byte.to_ascii_lowercase())
                 .eq(name.bytes().map(|byte| byte.to_ascii_lowercase()));
-            if is_meant && !value.is_null() {
+            if is_match && !value.is_null() {
                 found = Some(value.take());
             }
-            !is_meant
+            !is_match
         });
         found
     }
 
+    /// Takes a field out and deserializes it. Returns `None` if it is missing or null.
     pub fn take<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>, Refusal> {
         let read = |value| T::deserialize(value).map_err(|error| undecodable(format!("{name}: {error}")));
         self.value(name).map(read).transpose()
@@ -97,7 +100,8 @@ impl Fields {
     }
 }
 
-/// Returns whether a value is what Go sends for a field that is not set. The parser has limited the depth of this recursion.
+/// Returns whether a value is what Go sends for a field that is not set. The parser has limited the depth of this
+/// recursion.
 fn is_zero(value: &Value) -> bool {
     match value {
         Value::Null => true,

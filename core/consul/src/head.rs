@@ -1,4 +1,5 @@
-//! Reads the head of an HTTP request to Consul's API: refuses what a web page has sent, cleans the path, and finds the token.
+//! Reads the head of an HTTP request to Consul's API: refuses requests from web pages, cleans the path, and finds the
+//! token.
 
 use std::net::IpAddr;
 
@@ -12,6 +13,7 @@ use crate::request::Query;
 use crate::response::Refusal;
 use crate::router::NO_TENANCY;
 
+/// The characters that are percent-encoded in the path of a redirect.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'/')
     .remove(b'-')
@@ -19,7 +21,8 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'.')
     .remove(b':');
 
-/// Keeps web pages away from a port that may need no token.
+/// Refuses a request that a web page has made a browser send. The port may need no token, so any page could otherwise
+/// use it.
 pub(crate) fn refuse_browsers(headers: &HeaderMap, settings: &Settings) -> Result<(), Refusal> {
     // In this header, `none` means that the user has typed the address.
     let is_of_page = headers.get("sec-fetch-site").is_some_and(|site| site != "none");
@@ -30,7 +33,8 @@ pub(crate) fn refuse_browsers(headers: &HeaderMap, settings: &Settings) -> Resul
         ));
     }
 
-    // The owner of any domain can point it at a loopback port (DNS rebinding). Browsers always send a host.
+    // The owner of any domain can point it at a loopback port (DNS rebinding), so such a port accepts only addresses
+    // and known names. A request without `Host` passes, because browsers always send that header.
     let is_own = |host: Authority| {
         let name = host.host();
         name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
@@ -61,6 +65,7 @@ pub(crate) enum Target {
     Moved(String),
 }
 
+/// Decodes the path of a request, and decides whether it names a call or needs a redirect.
 pub(crate) fn target(encoded: &str) -> Result<Target, Refusal> {
     const KV_ROOT: &str = "/v1/kv";
     let path = percent_decode_str(encoded).decode_utf8();
@@ -81,6 +86,7 @@ pub(crate) fn target(encoded: &str) -> Result<Target, Refusal> {
     call.ok_or_else(|| Refusal::not_found("this port of cfgstore serves Consul's HTTP API below /v1/"))
 }
 
+/// Removes empty parts and resolves `.` and `..`. A final slash is kept.
 fn cleaned(path: &str) -> String {
     let mut parts = Vec::new();
     for part in path.split('/') {

@@ -63,7 +63,9 @@ pub struct Settings {
 pub struct Consul {
     settings: Settings,
     discovery: Arc<Discovery>,
+    /// One permit for each blocking query that may wait at the same time.
     blocking_places: Arc<Semaphore>,
+    /// The limit on the memory of request bodies. `responses` is its counterpart.
     requests: Budget,
     responses: Budget,
     services: Services,
@@ -100,6 +102,8 @@ impl Consul {
 
     /// Serves HTTP/1 until the connection ends. After `stopped`, it only completes the current request, and a blocking
     /// query gets the present result.
+    ///
+    /// `visitors` authenticates the requests of this connection.
     pub async fn serve(
         &self,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,

@@ -17,7 +17,8 @@ use crate::router::{NO_PEERING, NO_TENANCY};
 
 const MAX_PARAMETERS: usize = 128;
 
-/// Every call accepts these. The router checks `dc`. The others choose where an answer comes from, or how it looks.
+/// The parameters that every call accepts. The router checks `dc`, and `token` authenticates. The others choose when
+/// and from where an answer comes, or how it looks.
 const COMMON: [&str; 9] = [
     "dc",
     "index",
@@ -37,7 +38,8 @@ pub(crate) struct Request {
     pub query: Query,
     pub body: Bytes,
     pub caller: Arc<dyn Caller>,
-    /// See [`cfgstore_discovery::Visitors::applied_revision`].
+    /// The store's present revision, if this process knows it without asking. See
+    /// [`cfgstore_discovery::Visitors::applied_revision`].
     pub applied_revision: Option<i64>,
     pub waiting: Waiting,
 }
@@ -132,6 +134,7 @@ impl Query {
         for (name, value) in &self.0 {
             let reason = match (&**name, &**value) {
                 (name, _) if COMMON.contains(&name) || known.contains(&name) => continue,
+                // These values ask for no unsupported feature.
                 ("filter" | "peer" | "sameness-group", "") | ("ns" | "partition", "" | "default") => continue,
                 ("filter", _) => "cfgstore has no filter expressions; use tag, passing or node-meta",
                 ("ns" | "partition", _) => NO_TENANCY,

@@ -68,7 +68,8 @@ impl Consul {
         }
 
         let (part, _) = request.path.split_once('/').unwrap_or((&request.path, ""));
-        self.check_datacenter(request, matches!(part, "health" | "catalog"))?;
+        let may_read_other_datacenter = matches!(part, "health" | "catalog");
+        self.check_datacenter(request, may_read_other_datacenter)?;
 
         // Each part's future is boxed on its own, so that a waiting query does not take the memory of the largest one.
         let responding: BoxFuture<'_, Result<Response, Refusal>> = match part {
@@ -80,6 +81,7 @@ impl Consul {
         responding.await
     }
 
+    /// Checks the parameter `dc`. It may name another known data centre only if `may_be_other` is set.
     fn check_datacenter(&self, request: &Request, may_be_other: bool) -> Result<(), Refusal> {
         let name = request.query.get("dc").unwrap_or_default();
         if name.is_empty() || name.eq_ignore_ascii_case(&self.discovery.settings().datacenter) {

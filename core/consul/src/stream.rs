@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-/// The trait object keeps HTTP from being compiled for each kind of socket.
+/// Any kind of socket. As a trait object, it keeps the HTTP code from being compiled once for each kind.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
@@ -18,6 +18,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 pub(crate) struct Impatient {
     stream: Box<dyn Stream>,
     patience: Duration,
+    /// Set when the output first has to wait, and cleared by a completed flush.
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
@@ -67,7 +68,7 @@ impl AsyncWrite for Impatient {
         self.limit(context, outcome)
     }
 
-    /// Always claims this, because hyper would otherwise copy each body into a buffer that no limit covers.
+    /// Always returns true, because hyper would otherwise copy each body into a buffer that no limit covers.
     fn is_write_vectored(&self) -> bool {
         true
     }

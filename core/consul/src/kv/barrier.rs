@@ -1,8 +1,8 @@
 //! Asks the members for the store's present revision, once for all reads that are waiting.
 //!
-//! A consistent read may be answered from the host's cache once that has reached the present revision. The question for
-//! that revision is expensive, so concurrent reads share one. Each read gets a number when it arrives, and may use the
-//! answer to any question that was sent after that.
+//! A consistent read may be answered from the host's cache once that has reached the present revision. The *question*,
+//! which is the request to the cluster's members for that revision, is expensive, so concurrent reads share one. Each
+//! read gets a number when it arrives, and may use the answer to any question that was sent after that.
 
 use std::time::Duration;
 
@@ -12,8 +12,10 @@ use tokio::time::{Instant, timeout_at};
 use super::snapshot::Position;
 use crate::response::Refusal;
 
-/// Busy clients read again as soon as they have an answer. A question costs more than ten reads, so the next one waits
-/// up to this long for those clients. A single client never waits, and neither does a read after a pause.
+/// The longest time for which a question is delayed so that more reads can share it.
+///
+/// Busy clients read again as soon as they have an answer, and a question costs more than ten reads, so the next one
+/// waits for those clients. A single client never waits, and neither does a read after a pause.
 const GATHER: Duration = Duration::from_millis(1);
 
 #[derive(Default)]
@@ -26,10 +28,11 @@ pub(super) struct Barrier {
 
 struct LastQuestion {
     result: Result<Position, Refusal>,
-    /// The newest read that had arrived before the question.
+    /// The number of the newest read that had arrived before the question. All reads up to it may use `result`.
     covered: u64,
     /// The value that `arrived` will have once each client that the question served has sent its next read.
     expected: u64,
+    /// Until this time, the next question waits for `arrived` to reach `expected`.
     gather_until: Instant,
 }
 
@@ -40,11 +43,12 @@ impl Barrier {
         ask: impl Future<Output = Result<Position, Refusal>>,
     ) -> Result<Position, Refusal> {
         self.arrived.send_modify(|arrived| *arrived += 1);
-        let own = *self.arrived.borrow();
+        let own_number = *self.arrived.borrow();
 
         let mut last = self.last.lock().await;
         match &*last {
-            Some(last) if last.covered >= own => return last.result.clone(),
+            Some(last) if last.covered >= own_number => return last.result.clone(),
+            // Give the clients of the last question a moment to come back. The timeout is no error.
             Some(last) if Instant::now() < last.gather_until => {
                 let mut arrived = self.arrived.subscribe();
                 let _ = timeout_at(
@@ -66,10 +70,11 @@ impl Barrier {
             .as_ref()
             .is_err_and(|refusal| refusal.status.is_client_error());
         if !is_callers_fault {
+            let served_reads = covered - own_number + 1;
             *last = Some(LastQuestion {
                 result: result.clone(),
                 covered,
-                expected: *self.arrived.borrow() + (covered - own + 1),
+                expected: *self.arrived.borrow() + served_reads,
                 gather_until: Instant::now() + GATHER,
             });
         }

@@ -34,8 +34,8 @@ const READ_RETRIES: [Duration; 3] = [
     Duration::from_millis(300),
     Duration::from_secs(1),
 ];
-/// The first attempt of a read is given up after this time.
-const STALL: Duration = Duration::from_millis(2_500);
+/// The timeout of a read's first attempt.
+const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(2_500);
 const TXN: &str = "/etcdserverpb.KV/Txn";
 pub(crate) const NO_RESPONSE: &str = "the members do not respond";
 
@@ -58,15 +58,22 @@ async fn call<T: Message + Default>(
     let attempts = async {
         let retries: &[_] = if is_read { &READ_RETRIES } else { &[] };
         for (attempt, pause) in retries.iter().enumerate() {
-            // An agent leaves a member that does not respond only when a call is cancelled.
-            let limit = if attempt == 0 { STALL } else { PATIENCE };
+            // The first timeout is short, because the host's agent switches from a silent member to another one only
+            // when a call is cancelled.
+            let limit = if attempt == 0 {
+                FIRST_ATTEMPT_TIMEOUT
+            } else {
+                PATIENCE
+            };
             match timeout(limit, caller.call(path, request.clone())).await {
+                // An unavailable store and a timeout lead to a retry. Every other outcome is final.
                 Ok(Err(status)) if status.code() == Code::Unavailable => {}
                 Ok(outcome) => return outcome,
                 Err(_) => {}
             }
             sleep(*pause).await;
         }
+        // This is the last attempt of a read, and the only one of a write.
         caller.call(path, request).await
     };
 
@@ -86,7 +93,8 @@ async fn call<T: Message + Default>(
 }
 
 pub(super) async fn write(caller: &dyn Caller, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
-    call(caller, TXN, request, false).await
+    let is_read = false;
+    call(caller, TXN, request, is_read).await
 }
 
 /// Returns the store's present revision. The caller must be able to read the key.
@@ -110,6 +118,7 @@ pub(super) async fn read(
     let mut stored = Vec::new();
     // A caller with many permissions has more ranges than one transaction.
     for chunk in ranges.chunks(MAX_OPERATIONS) {
+        // The first chunk reads the newest revision, for which 0 stands. The others read that same revision.
         let revision = first.map_or(0, |at| at.revision);
         let ranges = chunk.iter().map(|pair| range(pair.clone(), reading, revision));
         let response: TxnResponse = call(caller, TXN, &unconditional(ranges), true).await?;
@@ -124,7 +133,8 @@ pub(super) fn collect(outcomes: Vec<ResponseOp>, stored: &mut Vec<KeyValue>) -> 
     for outcome in outcomes {
         if let Some(OpResponse::ResponseRange(range)) = outcome.response {
             stored.extend(range.kvs);
-            // Each value may have a side record.
+            // Each value may have a side record, a second key with its flags and holder, so twice as many keys are
+            // allowed.
             if range.more || stored.len() > 2 * MAX_LISTED_KEYS {
                 return Err(too_many());
             }
@@ -133,13 +143,15 @@ pub(super) fn collect(outcomes: Vec<ResponseOp>, stored: &mut Vec<KeyValue>) -> 
     Ok(())
 }
 
-/// Fails unless the caller may write the ranges. It is for the calls in which the caller itself writes nothing.
+/// Fails unless the caller may write the ranges. This permission check is for calls that send no write in the caller's
+/// name, so that the store makes no check of its own.
 pub(crate) async fn check_writable(
     caller: &dyn Caller,
     ranges: impl IntoIterator<Item = Pair>,
     what: &str,
 ) -> Result<(), Refusal> {
     let needed = KeyRanges::from_pairs(ranges);
+    // `None` means that the caller is not restricted.
     match caller.writable().await? {
         Some(writable) if writable.intersection(&needed) != needed => {
             Err(Status::permission_denied(format!("this call needs the permission to write {what}")).into())
@@ -155,6 +167,7 @@ pub(super) fn unconditional(operations: impl IntoIterator<Item = RequestOp>) -> 
     }
 }
 
+/// Builds a read of a range at `revision`, where 0 stands for the newest.
 pub(super) fn range((key, range_end): Pair, reading: ReadMode, revision: i64) -> RequestOp {
     let request = Some(Op::RequestRange(RangeRequest {
         key,

@@ -1,9 +1,9 @@
 //! An entry of Consul's key-value API: a key of the store, together with its *side record*.
 //!
-//! The record is a second key, with what Consul has and the store lacks: flags, a lock index, and the session that holds
-//! the key. cfgstore's other clients write the key and know nothing of the record, so the revisions of both decide what of
-//! the record still counts. Such a client's put resets the flags and the lock index and keeps the holder, as Consul's
-//! plain put does. Its deletion ends all three.
+//! The side record is a second key with the fields that Consul has and the store lacks: flags, a lock index, and the
+//! session that holds the key. cfgstore's other clients write the key and know nothing of the record, so the revisions
+//! of both decide which of its fields still count. Such a client's put resets the flags and the lock index and keeps
+//! the holder, as Consul's plain put does. Its deletion ends all three.
 
 use std::fmt::Write;
 
@@ -19,18 +19,19 @@ use crate::response::Refusal;
 pub(super) const MAX_LISTED_KEYS: usize = 200_000;
 const MAX_LISTED_BYTES: usize = 32 << 20;
 
-/// What an entry has besides its value.
+/// The fields of an entry that the store has no place for.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct SideRecord {
     pub flags: u64,
+    /// Consul's `LockIndex`, which counts the acquisitions of the key's lock.
     pub lock_index: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holder: Option<Box<Holder>>,
 }
 
-/// The session that holds a key. It repeats facts from the session's own record, because they are needed when the session
-/// has ended, and that record is gone.
+/// The session that holds a key. It repeats facts from the session's own record, because they are needed when the
+/// session has ended, and that record is gone.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Holder {
@@ -44,7 +45,7 @@ pub(crate) struct Holder {
 }
 
 impl SideRecord {
-    /// Another client may have written anything to the record. That counts as no content.
+    /// Parses a record. Another client may have written anything to it, so invalid JSON counts as an empty record.
     pub fn decode(value: &[u8]) -> SideRecord {
         serde_json::from_slice(value).unwrap_or_default()
     }
@@ -66,7 +67,8 @@ pub(crate) struct KvEntry {
 }
 
 impl KvEntry {
-    /// Combines a stored key with its side record. A record from before the key's creation is a leftover, and is ignored.
+    /// Combines a stored key with its side record. A record from before the key's creation is a leftover, and is
+    /// ignored.
     pub fn of(name: Bytes, stored: &KeyValue, record: Option<&KeyValue>) -> KvEntry {
         let mut entry = KvEntry {
             name,

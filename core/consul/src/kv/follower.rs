@@ -24,7 +24,9 @@ use crate::response::Refusal;
 use crate::session::Holdings;
 
 const RETRY: Duration = Duration::from_millis(500);
+/// The pause between two probes of [`Follower::verify`].
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+/// The longest wait for a permit to read.
 const LONGEST_QUEUE: Duration = Duration::from_secs(30);
 const PAGE_KEYS: i64 = 1_000;
 
@@ -36,7 +38,7 @@ pub(crate) struct Follower {
     advanced: Notify,
     /// Makes a watch of only some keys ask the server how far it has got.
     catch_up: Arc<Notify>,
-    /// What the host may read. `None` until a member has said so.
+    /// The keys that the host may read. `None` until a member of the cluster has reported them.
     readable: watch::Sender<Option<Arc<KeyRanges>>>,
     /// Changes whenever the members fail to confirm a read.
     pub(super) outages: watch::Sender<()>,
@@ -67,7 +69,7 @@ impl Follower {
         self.topics.lock().ignore_poison()
     }
 
-    /// Returns what the host may read, or `None` for all keys.
+    /// Returns the keys that the host may read, or `None` if it may read all or its rights are not known yet.
     pub(super) fn readable(&self) -> Option<Arc<KeyRanges>> {
         self.readable.borrow().clone().filter(|ranges| !ranges.is_all())
     }
@@ -97,8 +99,8 @@ impl Follower {
         timeout(patience, reached).await.is_ok()
     }
 
-    /// Waits for one of the places that limit the reads in progress. It gives up at an outage, when the read's turn would
-    /// come too late.
+    /// Waits for a permit of a semaphore that limits the reads in progress. It gives up at an outage, because the
+    /// permit would then come too late.
     pub async fn turn<'a>(&self, places: &'a Semaphore) -> std::result::Result<SemaphorePermit<'a>, Refusal> {
         let mut outages = self.outages.subscribe();
         tokio::select! {
@@ -113,10 +115,12 @@ impl Follower {
         tokio::join!(self.follow_rights(), self.follow_keys());
     }
 
+    /// Keeps `readable` up to date. It never returns.
     async fn follow_rights(&self) {
         let report = |access: WatchAccessResponse| {
             let ranges = access.readable.iter().map(|range| (&range.key, &range.range_end));
             let new = Some(Arc::new(KeyRanges::from_pairs(ranges)));
+            // Only a real change wakes the receivers, because it restarts the watch.
             self.readable
                 .send_if_modified(|old| std::mem::replace(old, new.clone()) != new);
         };
@@ -129,6 +133,7 @@ impl Follower {
         }
     }
 
+    /// Runs the watch, and restarts it after a failure or a change of rights. It never returns.
     async fn follow_keys(&self) {
         let mut rights = self.readable.subscribe();
         let mut logged = None;
@@ -138,9 +143,11 @@ impl Follower {
                 _ = rights.changed() => None,
                 Err(error) = self.follow(readable.as_deref()) => Some(error),
             };
+            // Changes go unseen until the next watch runs, so drop all cached answers and wake all blocking queries.
             *self.topics() = Topics::default();
             if let Some(error) = failure {
-                if logged.replace(error.kind) != Some(error.kind) {
+                let previous_kind = logged.replace(error.kind);
+                if previous_kind != Some(error.kind) {
                     tracing::warn!(%error, "the watch for Consul's blocking queries has ended; retrying");
                 }
                 sleep(RETRY).await;
@@ -168,6 +175,8 @@ impl Follower {
         };
         watch.opened().await?;
 
+        // The state is loaded at `start`, and the watch supplies all later changes. That needs the same store, and a
+        // watch that does not begin after the revision that follows `start`.
         let start = Position::from(self.client.range_as_is(probe.clone()).await?.header);
         if start.cluster_id != watch.cluster_id() || start.revision + 1 < watch.position() {
             return Err(Error::new(ErrorKind::Compacted, "the store was replaced"));
@@ -211,6 +220,7 @@ impl Follower {
                     );
                 }
                 match page.kvs.last() {
+                    // The next page begins at the smallest key after the last one.
                     Some(last) if page.more => request.key = [&last.key[..], b"\0"].concat().into(),
                     _ => break,
                 }
@@ -222,11 +232,13 @@ impl Follower {
     /// Passes on the changes of one revision.
     fn report(&self, ChangeBatch { revision, changes }: ChangeBatch) {
         let mut topics = self.topics();
+        // The watch was opened before the state was loaded, so it may repeat revisions that the state includes.
         if revision <= topics.at.revision {
             return;
         }
         for change in &changes {
             let meaning = self.layout.meaning(&change.key);
+            // The new value and its lease, or `None` for a deletion.
             let put = (change.kind == ChangeKind::Put).then_some((&change.value[..], change.lease));
             match (&meaning, put) {
                 (Meaning::Value(name), None) => topics.deleted(name, revision),
@@ -244,13 +256,14 @@ impl Follower {
         self.advanced.notify_waiters();
     }
 
-    /// Probes the members regularly, and announces an outage if they do not respond. A watch is silent while its host is
-    /// cut off, but the holder of a lock must then learn that it may have lost it.
+    /// Probes the members regularly, and announces an outage if they do not respond. A watch is silent while its host
+    /// is cut off, but the holder of a lock must then learn that it may have lost it.
     ///
     /// It returns only if the members respond and the watch does not keep up.
     async fn verify(&self, probe: RangeRequest) -> Error {
         loop {
             sleep(PROBE_INTERVAL).await;
+            // No probe is needed while no answer is cached and nobody listens for an outage.
             if self.topics().is_idle() && self.outages.is_closed() {
                 continue;
             }

@@ -31,6 +31,7 @@ const SESSIONS: [&str; 2] = [
 const SIDES: [&str; 1] =
     [r#"{"flags":9,"lock_index":2,"holder":{"session":"s","node":"n","lock_delay_ms":5}}"#];
 
+/// Parses a path with its query as each kind of request. Returns `Some` if it is accepted as a read.
 fn read_target(input: &str, side: SideRecord) -> Option<()> {
     let (name, query) = input.split_once('?').unwrap_or((input, ""));
     let query = judged(input, Query::parse(query))?;
@@ -51,6 +52,7 @@ fn read_target(input: &str, side: SideRecord) -> Option<()> {
     Some(())
 }
 
+/// Returns `Some` if the definition of a session is accepted, which must then survive encoding and decoding.
 fn read_session(input: &str) -> Option<()> {
     let definition =
         match Fields::parse(input.as_bytes()).and_then(|fields| Definition::parse(fields, "host")) {

@@ -1,8 +1,15 @@
 //! Maps the keys of Consul's API to those of the store. Here, a *name* is Consul's key, and a *key* is the store's.
 //!
-//! A name's value is at the configured prefix followed by the name. What the store does not know of is in *records*: the
-//! *side* record with a name's flags and holder, its lock-delay, and each session. The records are in the namespace of
-//! cfgstore's locks, so that a permission on a prefix covers them too.
+//! A name's value is at the configured prefix followed by the name. Consul's state that the store has no place for is
+//! in further keys, the *records*. They are in the namespace of cfgstore's locks, so that a permission on a prefix
+//! covers them too. With the prefix `/app/` and the name `a`:
+//!
+//! ```text
+//! /app/a                                       the value
+//! /_cfgstore/lock//app/a##consul/entry         its side record: flags, lock index and holder
+//! /_cfgstore/lock//app/a##consul/delay         its lock-delay
+//! /_cfgstore/lock//app/##consul/sessions/ID    a session
+//! ```
 
 use bytes::Bytes;
 use cfgstore_client::services::PREFIX as SERVICES;
@@ -12,6 +19,7 @@ use cfgstore_mirror::KeyRanges;
 
 use crate::response::{Refusal, quoted};
 
+/// The start of the ending of every record. No name may contain it.
 const MARK: &str = "##consul/";
 const SIDE: &[u8] = b"##consul/entry";
 const DELAY: &[u8] = b"##consul/delay";
@@ -22,15 +30,18 @@ const HIDDEN: [&[u8]; 2] = [RESERVED_PREFIX, SERVICES.as_bytes()];
 /// A range of keys in etcd's notation: the first key, and the end, which is empty for a single key.
 pub(crate) type Pair = (Bytes, Bytes);
 
-/// What a key of the store means.
+/// The role of a key of the store in Consul's API.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Meaning<'a> {
+    /// The value of this name.
     Value(&'a [u8]),
     /// The flags and the holder of this name.
     Side(&'a [u8]),
     /// The lock-delay of this name.
     Delay(&'a [u8]),
+    /// The session with this id.
     Session(&'a [u8]),
+    /// A key that Consul's API does not use.
     Foreign,
 }
 
@@ -91,6 +102,8 @@ impl Layout {
     }
 
     /// Returns the values and records that a list reads. It has no key that the caller may not read.
+    ///
+    /// Here and below, a `readable` of `None` allows all keys.
     pub fn listed(&self, start: &[u8], readable: Option<&KeyRanges>) -> KeyRanges {
         let values = pairs(&self.values_below(start));
         let all = KeyRanges::from_pairs(values.into_iter().chain([self.records_below(start)]));
@@ -148,6 +161,7 @@ pub(crate) fn pair_of(prefix: &[u8]) -> Pair {
     (Bytes::copy_from_slice(start), prefix_range_end(prefix))
 }
 
+/// Returns the range of exactly one key.
 pub(crate) fn single(key: Bytes) -> Pair {
     (key, Bytes::new())
 }

@@ -1,7 +1,7 @@
 //! Consul's key-value API: the calls below `kv/`, and `txn`.
 //!
-//! Consul's keys are the store's keys, and are read and written with the caller's rights. A second key, the *side record*,
-//! holds what the store does not know of: flags, the lock index and the holder. Most keys need none.
+//! Consul's keys are the store's keys, and are read and written with the caller's rights. A second key, the *side
+//! record*, holds what the store does not know of: flags, the lock index and the holder. Most keys need none.
 //!
 //! The record is `/_cfgstore/lock/KEY##consul/entry`, so only a permission on a prefix covers it. With a permission on
 //! one exact key, reads and writes work without flags and locks, and a read shows none. The permission to write alone
@@ -47,16 +47,21 @@ use follower::Follower;
 use layout::Layout;
 use operation::Operation;
 
-/// These bound the memory of the reads in progress, when one change wakes thousands of queries.
+/// The limits on concurrent reads of single keys and of lists. They bound the memory in use when one change wakes
+/// thousands of queries.
 const MAX_LOOKUPS: usize = 64;
 const MAX_LISTS: usize = 8;
 
 pub(crate) struct Kv {
     layout: Arc<Layout>,
+    /// The host's watch of the store, which also keeps the cached answers.
     follower: Arc<Follower>,
     pub sessions: Sessions,
+    /// Lets concurrent reads share one request for the present revision.
     barrier: Barrier,
+    /// The permits for reads of single keys.
     lookups: Semaphore,
+    /// The permits for lists and for large transactions.
     lists: Semaphore,
     responses: Budget,
 }
@@ -82,7 +87,8 @@ impl Kv {
         tokio::join!(self.follower.run().boxed(), self.sessions.run().boxed());
     }
 
-    /// Reads and writes are boxed separately, so that a waiting query does not take the memory that a transaction needs.
+    /// Answers a call below `kv/`, or `txn`. Reads and writes are boxed separately, so that a waiting query does not
+    /// take the memory that a transaction needs.
     pub fn respond<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Response, Refusal>> {
         match request.path.strip_prefix("kv/") {
             Some(name) if request.method == Method::GET => self.get(request, name).boxed(),
@@ -90,6 +96,7 @@ impl Kv {
         }
     }
 
+    /// Handles a write or a transaction. `name` is the path below `kv/`, or `None` for any other path.
     async fn change(&self, request: &Request, name: Option<&str>) -> Result<Response, Refusal> {
         let operation = match (name, &request.method) {
             (None, _) if request.path == "txn" => return self.txn(request).await,

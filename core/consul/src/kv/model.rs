@@ -18,8 +18,10 @@ use super::overlay::{Overlay, PENDING};
 use super::snapshot::{Position, Snapshot};
 
 const NAMES: [&str; 5] = ["a", "a/", "a/b", "ab", "s"];
+/// Keys outside Consul's API, which no transaction may delete.
 const FOREIGN: [&str; 3] = ["/services/a/1", "/_cfgstore/lock//a/1", "a"];
 
+/// Applies writes to a model of the store, and asserts that no key is put twice, or both put and deleted.
 fn commit(store: &mut BTreeMap<Bytes, KeyValue>, writes: Vec<RequestOp>, revision: i64) {
     let mut put_keys = Vec::new();
     let mut deletions = Vec::new();
@@ -45,6 +47,7 @@ fn commit(store: &mut BTreeMap<Bytes, KeyValue>, writes: Vec<RequestOp>, revisio
     store.retain(|key, _| !deleted.contains(key));
 }
 
+/// Returns a random operation. It expects the key's present index, and a prefix is sometimes one character shorter.
 fn operation(random: &mut StdRng, before: &Snapshot) -> Operation {
     let (_, verb) = *VERBS.choose(random).unwrap();
     let name = *NAMES.choose(random).unwrap();
@@ -84,10 +87,11 @@ fn the_store_holds_what_a_transaction_saw() {
         let before = read(&store);
         let mut operations =
             Vec::from_iter((0..random.random_range(1..5)).map(|_| operation(&mut random, &before)));
-        let earlier = Overlay::run(&operations, [&before; 2], &sessions)
+        let earlier_results = Overlay::run(&operations, [&before; 2], &sessions)
             .unwrap()
             .results
             .len();
+        // A final read of all keys shows what the transaction believes the store to hold.
         operations.push(Operation {
             verb: Verb::GetTree,
             ..Operation::default()
@@ -102,7 +106,7 @@ fn the_store_holds_what_a_transaction_saw() {
         commit(&mut store, writes, revision);
 
         let known = |index| if index == PENDING { revision } else { index };
-        let seen = overlay.results[earlier..].iter().map(|entry| KvEntry {
+        let seen = overlay.results[earlier_results..].iter().map(|entry| KvEntry {
             create_index: known(entry.create_index),
             modify_index: known(entry.modify_index),
             ..entry.clone()

@@ -18,6 +18,7 @@ const MAX_VALUE_BYTES: usize = 512 << 10;
 /// The key of a record is longer than its name, and cfgstore's clients accept keys of 64 KiB.
 const MAX_NAME_BYTES: usize = 16 << 10;
 
+/// The kind of an operation, as in Consul. `Cas` is check-and-set, and a *tree* is all keys with a prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) enum Verb {
     #[default]
@@ -72,6 +73,7 @@ pub(super) struct Operation {
     pub flags: u64,
     /// The `ModifyIndex` that a conditional verb expects.
     pub index: u64,
+    /// The id of the session that locks, unlocks or is checked. Empty if none is given.
     pub session: String,
 }
 
@@ -124,6 +126,7 @@ impl Operation {
         })
     }
 
+    /// Parses the body of `PUT txn`. A body of `null` has no operations.
     pub fn of_transaction(body: &[u8]) -> Result<Vec<Operation>, Refusal> {
         let items: Option<Vec<Value>> = serde_json::from_slice(body).map_err(undecodable)?;
         let items = items.unwrap_or_default();

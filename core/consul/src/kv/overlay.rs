@@ -1,4 +1,5 @@
-//! Runs the operations of a Consul transaction on a snapshot, and finds the writes that have the same effect on the store.
+//! Runs the operations of a Consul transaction on a snapshot, and finds the writes that have the same effect on the
+//! store.
 //!
 //! Consul lets a transaction write a key twice and read its own writes, which the store's transactions do not. So the
 //! operations first write into an [`Overlay`] in memory. Only its final state is sent to the store.
@@ -50,20 +51,23 @@ impl Failure {
 }
 
 pub(super) struct Overlay<'a> {
-    /// Has the keys that the operations name.
+    /// The snapshot in which single keys are looked up.
     keys: &'a Snapshot,
-    /// Has the keys below their prefixes.
+    /// The snapshot from which `get-tree` lists. It may be the same as `keys`.
     trees: &'a Snapshot,
     /// The live sessions that the operations name.
     sessions: &'a HashMap<String, Holder>,
-    /// What the operations have written so far. `None` is a deletion.
+    /// The entries that the operations have written so far, by name. `None` is a deletion.
     written: BTreeMap<Bytes, Option<KvEntry>>,
+    /// The prefixes that `delete-tree` has removed. An entry in `written` is newer than these deletions.
     deleted_trees: Vec<&'a [u8]>,
     pub results: Vec<KvEntry>,
+    /// The failed operations, by their positions.
     pub failures: Vec<(usize, Failure)>,
 }
 
 impl<'a> Overlay<'a> {
+    /// Applies all operations in order. It goes on after a failed one, so that every failure is reported.
     pub fn run(
         operations: &'a [Operation],
         [keys, trees]: [&'a Snapshot; 2],
@@ -91,6 +95,7 @@ impl<'a> Overlay<'a> {
         !self.written.contains_key(name) && !self.deleted_trees.iter().any(|start| name.starts_with(start))
     }
 
+    /// Returns an entry as the next operation sees it.
     fn entry(&self, name: &[u8]) -> Option<KvEntry> {
         if self.is_untouched(name) {
             self.keys.entry(name)
@@ -113,6 +118,7 @@ impl<'a> Overlay<'a> {
             // For a missing key, the expected index is 0.
             (Verb::Cas, None) if operation.index != 0 => return Err(Failure::StaleSet),
             (Verb::Cas, Some(old)) if !has_index(&old) => return Err(Failure::StaleSet),
+            // As in Consul, a plain write resets the lock index to 0, and keeps the holder.
             (Verb::Set | Verb::Cas, old) => self.set(operation, old, 0, holder),
 
             (Verb::Lock | Verb::Unlock, _) if operation.session.is_empty() => {
@@ -126,6 +132,7 @@ impl<'a> Overlay<'a> {
                 if holder.is_some() && !is_holder {
                     return Err(Failure::AlreadyLocked);
                 }
+                // Only a new acquisition counts, and not a repeated one by the holder.
                 let lock_index = lock_index.saturating_add(u64::from(!is_holder));
                 self.set(operation, old, lock_index, Some(Box::new(new_holder.clone())));
             }
@@ -213,6 +220,7 @@ impl<'a> Overlay<'a> {
         self.results.push(KvEntry { value, ..entry });
     }
 
+    /// Adds the entries whose names begin with `start` to the results, including this transaction's own writes.
     fn list(&mut self, start: &[u8]) {
         let stored = self
             .trees
@@ -247,7 +255,8 @@ impl<'a> Overlay<'a> {
             put_keys.push(single(layout.key(name)));
             writes.push(put(layout.key(name), new.value.clone()));
 
-            // A put alone resets the flags and keeps the holder. The side record is written only if that is not enough.
+            // The side record is the second key that holds an entry's flags, lock index and holder. A put of the value
+            // alone resets the first two and keeps the holder, so the record is written only if that is not enough.
             let after_plain_put = SideRecord {
                 holder: old.and_then(|old| old.side.holder),
                 ..SideRecord::default()

@@ -19,6 +19,7 @@ pub(super) enum Shape {
     Names(String),
 }
 
+/// A parsed read. A *name* is a key as Consul's clients see it.
 #[derive(Debug)]
 pub(super) struct Question<'a> {
     /// A name, or for a list the beginning of the names.
@@ -59,7 +60,7 @@ impl<'a> Question<'a> {
         Ok(Question { name, shape })
     }
 
-    /// Returns `None` if nothing was found.
+    /// Renders the body of the answer, or returns `None` if there are no entries.
     pub fn body(&self, entries: &[KvEntry]) -> Option<Bytes> {
         let first = entries.first()?;
         let mut json = String::new();
@@ -83,7 +84,8 @@ impl<'a> Question<'a> {
             return name;
         }
         let mut start = self.name.len();
-        // The search in a text takes linear time, which one in bytes would not.
+        // A name need not be UTF-8. Its valid parts are searched as `str`, because that takes linear time, which a
+        // plain search in bytes would not.
         for chunk in name[start..].utf8_chunks() {
             if let Some(found) = chunk.valid().find(separator) {
                 return &name[..start + found + separator.len()];

@@ -1,8 +1,11 @@
 //! Answers `GET kv/…` of Consul's API, with one call to the store or from the host's cache.
 //!
-//! The host's watch (the [`Follower`]) tracks a *topic* for each name or prefix that somebody asks for. The first change
-//! ends the topic, which wakes its blocking queries and drops its cached answers. So a cached answer is current once the
-//! watch has reached the revision that the request must see.
+//! The host's watch (the [`Follower`]) tracks a *topic* for each name or prefix that somebody asks for. The first
+//! change ends the topic, which wakes its blocking queries and drops its cached answers. So a cached answer is current
+//! once the watch has reached the revision that the request must see.
+//!
+//! A *question* is a parsed read, and a *name* is a key as Consul's clients see it. Sets of readable keys are passed as
+//! options, in which `None` allows all keys.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -25,12 +28,14 @@ use crate::blocking::{self, until_due};
 use crate::request::Request;
 use crate::response::{JSON, Refusal, Response};
 
-/// How long a read waits for the watch, before it does without.
+/// How long a read waits for the watch to catch up. After that it uses neither the cache nor the watch's knowledge of
+/// deletions.
 pub(crate) const WATCH_LAG: Duration = Duration::from_secs(1);
 /// The interval of a blocking query whose changes the watch does not see.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a read looks in the cache before it asks the store in any case. Keys that keep changing must not starve it.
-const CHANCES_OF_CACHE: u32 = 3;
+/// How often a read looks in the cache before it asks the store in any case. Keys that keep changing must not starve
+/// it.
+const MAX_CACHE_ATTEMPTS: u32 = 3;
 
 enum CacheLookup {
     Current(Answer),
@@ -51,6 +56,7 @@ struct Subscription<'a> {
     question: &'a Question<'a>,
     /// Present until the drop.
     receiver: Option<watch::Receiver<()>>,
+    /// The watch's position when the topic began. Its revision is 0 if the watch was not running.
     since: Position,
 }
 
@@ -70,6 +76,7 @@ impl<'a> Subscription<'a> {
         self.since.cluster_id == read.cluster_id && (1..=read.revision).contains(&self.since.revision)
     }
 
+    /// Waits until a change ends the topic.
     async fn ended(mut self) {
         if let Some(receiver) = &mut self.receiver {
             let _ = receiver.changed().await;
@@ -110,13 +117,16 @@ impl Kv {
         question: &Question<'_>,
         seen: i64,
     ) -> Result<Answer, Refusal> {
+        // The last observed answer, if it is newer than `seen`. Keeping it saves a second read.
         let due = Mutex::new(None);
         let observe = || async {
             let subscription = Subscription::new(&self.follower, question);
             let mut outages = self.follower.outages.subscribe();
             let FollowedAnswer { answer, is_followed } = self.answer(request, question).await?;
             let topics = self.follower.topics();
-            // A client may send the index of another query. Only one that this store has not reached is from the future.
+            // A client may send the index of another query, which can be above this answer's. If the store has reached
+            // that index, it is reported as the present one, so that the query waits its full time. Only an index
+            // outside the watch's range may count as one from the future, for which the wait is short.
             let index = if (topics.floor..=topics.at.revision).contains(&seen) {
                 answer.index.max(seen)
             } else {
@@ -141,20 +151,20 @@ impl Kv {
 
     /// Returns the present answer, from the cache if possible.
     async fn answer(&self, request: &Request, question: &Question<'_>) -> Result<FollowedAnswer, Refusal> {
-        let own = request.caller.readable().await?;
-        let of_host = self.follower.readable();
+        let caller_readable = request.caller.readable().await?;
+        let host_readable = self.follower.readable();
         // All who may read everything that a question is about get the same answer, so only they share the cache.
-        let is_shared =
-            self.is_covered(question, own.as_deref()) && self.is_covered(question, of_host.as_deref());
-        let places = if question.shape.is_list() {
+        let is_shared = self.is_covered(question, caller_readable.as_deref())
+            && self.is_covered(question, host_readable.as_deref());
+        let permits = if question.shape.is_list() {
             &self.lists
         } else {
             &self.lookups
         };
 
-        let mut chances = if is_shared { CHANCES_OF_CACHE } else { 0 };
+        let mut cache_attempts_left = if is_shared { MAX_CACHE_ATTEMPTS } else { 0 };
         loop {
-            if chances > 0 {
+            if cache_attempts_left > 0 {
                 match self.look_in_cache(request, question).await? {
                     CacheLookup::Current(answer) => {
                         return Ok(FollowedAnswer {
@@ -162,15 +172,16 @@ impl Kv {
                             is_followed: true,
                         });
                     }
-                    CacheLookup::Absent => chances -= 1,
-                    CacheLookup::Unconfirmed => chances = 0,
+                    CacheLookup::Absent => cache_attempts_left -= 1,
+                    CacheLookup::Unconfirmed => cache_attempts_left = 0,
                 }
             }
             // The boxes keep a waiting query small.
-            let _turn = Box::pin(self.follower.turn(places)).await?;
-            // One change wakes many queries, and the first of them may have read for all.
-            if chances == 0 || self.follower.topics().answer(question).is_none() {
-                return Box::pin(self.fetch(request, question, own.as_deref(), is_shared)).await;
+            let _permit = Box::pin(self.follower.turn(permits)).await?;
+            // One change wakes many queries, and the first of them may have filled the cache while this one waited for
+            // its permit. In that case the loop tries the cache again.
+            if cache_attempts_left == 0 || self.follower.topics().answer(question).is_none() {
+                return Box::pin(self.fetch(request, question, caller_readable.as_deref(), is_shared)).await;
             }
         }
     }
@@ -194,7 +205,8 @@ impl Kv {
         request: &Request,
         question: &Question<'_>,
     ) -> Result<CacheLookup, Refusal> {
-        // A store with one member knows its present revision, and a stale read needs only this host's own writes.
+        // Find the position that the request must see, if that needs no call. A store with one member knows its present
+        // revision, and a stale read needs only this host's own writes.
         let known = {
             let topics = self.follower.topics();
             let Some(answer) = topics.answer(question) else {
@@ -212,7 +224,7 @@ impl Kv {
             }
         };
 
-        // Otherwise the members have to tell it.
+        // Otherwise ask the cluster's members for the present revision.
         let wanted = match known {
             Some(known) => known,
             None => {
@@ -232,17 +244,17 @@ impl Kv {
             .map_or(CacheLookup::Absent, CacheLookup::Current))
     }
 
-    /// Reads the answer from the store, and caches it if it `is_shared`. `own` are the keys that the caller may read.
+    /// Reads the answer from the store, and caches it if it `is_shared`.
     async fn fetch(
         &self,
         request: &Request,
         question: &Question<'_>,
-        own: Option<&KeyRanges>,
+        caller_readable: Option<&KeyRanges>,
         is_shared: bool,
     ) -> Result<FollowedAnswer, Refusal> {
         let is_list = question.shape.is_list();
-        let of_host = self.follower.readable();
-        let ranges = self.ranges(question, own.or(of_host.as_deref()));
+        let host_readable = self.follower.readable();
+        let ranges = self.ranges(question, caller_readable.or(host_readable.as_deref()));
         let reading = ReadMode {
             is_serializable: request.applied_revision.is_some() || request.query.has("stale"),
             keys_only: matches!(question.shape, Shape::Names(_)),
@@ -265,9 +277,10 @@ impl Kv {
         };
         check_size(&entries)?;
 
-        let is_watched = of_host.is_none_or(|of_host| {
+        // The host's watch sees changes only of the keys that the host itself may read.
+        let is_watched = host_readable.is_none_or(|host_readable| {
             let read = KeyRanges::from_pairs(ranges);
-            read.intersection(&of_host) == read
+            read.intersection(&host_readable) == read
         });
         let mut index = entries
             .iter()
@@ -275,7 +288,8 @@ impl Kv {
         let mut is_followed = is_watched && subscription.follows(at);
         if is_list || entries.is_empty() {
             // A deletion leaves no trace in a read, so only the watch knows the index of the last one. The read's own
-            // revision is a safe substitute. But that would end a blocking query for nothing, so such a query waits longer.
+            // revision is a safe substitute. But that would end a blocking query for nothing, so such a query waits
+            // longer.
             let patience = if request.query.has("index") {
                 PATIENCE
             } else {

@@ -1,5 +1,5 @@
-//! The result of one read from the store, sorted into what Consul's key-value API needs: values, their side records (with
-//! flags and holders), and their lock-delays.
+//! The result of one read from the store, sorted into what Consul's key-value API needs: values, their side records
+//! (with flags and holders), and their lock-delays.
 
 use std::collections::HashMap;
 
@@ -36,7 +36,7 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    /// The values must come in key order.
+    /// Sorts the keys of a read into the three tables. The values must come in key order.
     pub fn new(layout: &Layout, at: Position, stored: Vec<KeyValue>) -> Snapshot {
         let mut snapshot = Snapshot {
             at,
@@ -68,6 +68,7 @@ impl Snapshot {
         self.entries(name).next().filter(|entry| entry.name == name)
     }
 
+    /// Returns the entries whose names begin with `start`, in order.
     pub fn entries<'a>(&'a self, start: &'a [u8]) -> impl Iterator<Item = KvEntry> + 'a {
         let below = self
             .values_from(start)

@@ -1,8 +1,9 @@
-//! The cache and the waiting room of Consul's key-value reads: who waits for which names, which answers no change has
-//! touched yet, and what has been deleted lately.
+//! The bookkeeping of Consul's key-value reads: the waiting blocking queries, the cached answers, and the recent
+//! deletions.
 //!
 //! A *topic* is a name or a prefix. It lives until the first change that concerns it, which wakes its waiters and drops
-//! its answers. So an answer is current if it was read after its topic began, and other changes cost its waiters nothing.
+//! its answers. So an answer is current if it was read after its topic began, and other changes cost its waiters
+//! nothing.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound::{Included, Unbounded};
@@ -16,9 +17,9 @@ use super::snapshot::Position;
 const MAX_CACHED_BYTES: usize = 4 << 20;
 const MAX_ANSWERS_OF_TOPIC: usize = 8;
 const MAX_DELETION_BYTES: usize = 512 << 10;
-/// What an entry of a table costs besides its texts.
+/// The estimated memory of an entry of `deletions`, besides its name.
 const OVERHEAD_BYTES: usize = 128;
-/// A topic costs more, because it has a channel.
+/// The estimated memory of a cached answer besides its texts. It is larger, because a topic has a channel.
 const TOPIC_BYTES: usize = 768;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -29,8 +30,9 @@ pub(super) struct Answer {
 }
 
 struct Topic {
-    /// Nothing is ever sent. Dropping it wakes the receivers.
+    /// The channel of the topic's waiters. Nothing is ever sent: dropping it wakes them.
     life: watch::Sender<()>,
+    /// The watch's position when the topic began.
     since: Position,
     answers: Vec<(Shape, Answer)>,
     cached_bytes: usize,
@@ -47,7 +49,8 @@ pub(super) struct Topics {
     /// The revision at which each name was last deleted. A read cannot show that, but its index must include it.
     deletions: BTreeMap<Bytes, i64>,
     deletion_bytes: usize,
-    /// Prefixes are grouped by their length, so that a change costs one look-up for each length. Names have none.
+    /// The live topics. Prefixes are grouped by their length, so that a change costs one look-up for each length. The
+    /// group `None` has the topics of exact names.
     groups: BTreeMap<Option<usize>, HashMap<Bytes, Topic>>,
     cached_bytes: usize,
 }
@@ -77,7 +80,8 @@ impl Topics {
         self.groups.get(&group_of(question))?.get(question.name)
     }
 
-    /// Returns a receiver that is closed at the first change after the position.
+    /// Joins or begins the topic of a question. Returns a receiver that is closed when the topic ends, and the position
+    /// at which the topic began.
     pub fn subscribe(&mut self, question: &Question) -> (watch::Receiver<()>, Position) {
         let group = self.groups.entry(group_of(question)).or_default();
         let topic = group.entry(Bytes::copy_from_slice(question.name));
@@ -119,6 +123,7 @@ impl Topics {
     pub fn keep(&mut self, question: &Question, receiver: &watch::Receiver<()>, answer: &Answer) {
         let body_bytes = answer.body.as_ref().map_or(0, Bytes::len);
         let size_bytes = TOPIC_BYTES + question.name.len() + question.shape.separator().len() + body_bytes;
+        // `has_changed` fails once the topic has ended, and the answer may then be out of date.
         if size_bytes > MAX_CACHED_BYTES || receiver.has_changed().is_err() || self.answer(question).is_some()
         {
             return;
@@ -136,6 +141,7 @@ impl Topics {
         }
     }
 
+    /// Empties the cache. Only the topics that have waiters remain.
     fn forget_answers(&mut self) {
         self.cached_bytes = 0;
         self.groups.retain(|_, topics| {
@@ -150,6 +156,7 @@ impl Topics {
 
     /// Ends the topics of a name and of all its prefixes.
     pub fn changed(&mut self, name: &[u8]) {
+        // `None` sorts first, so this range has the exact names, and all prefixes that are not longer than `name`.
         let concerned = self
             .groups
             .range(..=Some(name.len()))
@@ -162,14 +169,12 @@ impl Topics {
         }
     }
 
+    /// Ends the topics of a deleted name, and records the revision of the deletion.
     pub fn deleted(&mut self, name: &[u8], revision: i64) {
         self.changed(name);
         let size_bytes = |name: &[u8]| OVERHEAD_BYTES + name.len();
-        if self
-            .deletions
-            .insert(Bytes::copy_from_slice(name), revision)
-            .is_none()
-        {
+        let previous = self.deletions.insert(Bytes::copy_from_slice(name), revision);
+        if previous.is_none() {
             self.deletion_bytes += size_bytes(name);
         }
 

@@ -3,6 +3,9 @@
 //! An attempt reads the keys that the operations name, runs the operations on an [`Overlay`] in memory, and commits the
 //! resulting writes on the condition that nothing that it has read has changed. Otherwise it is repeated. A *tree* is
 //! all keys with a prefix.
+//!
+//! A *name* is a key as Consul's clients see it. Its *records* are further keys of the store: the *side record* with
+//! its flags and the session that holds it, and its lock-delay.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -27,7 +30,7 @@ use crate::session::is_delayed;
 /// The results, or the operations that failed with their positions.
 pub(super) type TransactionResult = Result<Vec<KvEntry>, Vec<(usize, Failure)>>;
 
-/// One call with operations.
+/// The operations of one request, and the keys that they need to read.
 struct Transaction<'a> {
     kv: &'a Kv,
     caller: &'a dyn Caller,
@@ -35,10 +38,12 @@ struct Transaction<'a> {
     reading: ReadMode,
     /// The names outside trees, and whether the caller sees their records.
     names: Vec<(&'a [u8], bool)>,
+    /// The ranges that the `get-tree` operations read.
     trees: Vec<Pair>,
 }
 
 impl Kv {
+    /// Runs the operations atomically. The outer error refuses the request, and the inner one lists failed operations.
     pub(super) async fn transact(
         &self,
         request: &Request,
@@ -51,7 +56,7 @@ impl Kv {
             return Ok(Err(nameless));
         }
 
-        // Find out what has to be read.
+        // Find out which keys have to be read. A caller without restrictions of its own has those of the host.
         let readable = request
             .caller
             .readable()
@@ -72,6 +77,7 @@ impl Kv {
                     }
                     names.insert((name, layout.has_records(name, readable)));
                 }
+                // A read of a name that this API hides finds nothing.
                 _ => {}
             }
         }
@@ -91,7 +97,7 @@ impl Kv {
         };
 
         let is_large = !transaction.trees.is_empty() || operations.len() > 8;
-        let _turn = self
+        let _permit = self
             .follower
             .turn(if is_large { &self.lists } else { &self.lookups })
             .await?;
@@ -100,6 +106,7 @@ impl Kv {
 }
 
 impl Transaction<'_> {
+    /// Repeats the attempt with random, growing pauses until it meets no conflict.
     async fn run(&self) -> Result<TransactionResult, Refusal> {
         let start = Instant::now();
         let mut pause = Duration::from_micros(500);
@@ -121,15 +128,16 @@ impl Transaction<'_> {
             .filter(move |operation| operation.verb == verb)
     }
 
-    /// Returns `None` if a key changed in the meantime.
+    /// Makes one attempt. Returns `None` if it must be repeated, because a key has changed since it was read.
     async fn attempt(&self) -> Result<Option<TransactionResult>, Refusal> {
         let layout = &self.kv.layout;
         let sessions = self.live_sessions().await?;
         let snapshot = self.read().await?;
-        if self.releases_abandoned(&snapshot).await? {
+        if self.release_abandoned_locks(&snapshot).await? {
             return Ok(None);
         }
 
+        // After its holder has ended, a key cannot be locked for a while. Such failures replace all others.
         let delayed = failing(self.operations, |operation| {
             let delay = snapshot.delays.get(operation.name.as_bytes());
             let has_to_wait =
@@ -162,7 +170,9 @@ impl Transaction<'_> {
 
         for tree in self.with_verb(Verb::DeleteTree) {
             // A failure does not matter, because a record that remains has no effect.
-            let _ = self.sweep(tree.name.as_bytes(), committed.revision).await;
+            let _ = self
+                .remove_side_records(tree.name.as_bytes(), committed.revision)
+                .await;
         }
 
         // The commit has read the trees anew, so the results are made again from those.
@@ -216,8 +226,8 @@ impl Transaction<'_> {
         commit
     }
 
-    /// Returns the sessions that want to lock a key, as far as they exist. One that ends between this and the commit loses
-    /// the key right afterwards, like any other.
+    /// Returns the sessions that want to lock a key, as far as they exist. One that ends between this and the commit
+    /// loses the key right afterwards, like any other.
     async fn live_sessions(&self) -> Result<HashMap<String, Holder>, Refusal> {
         let mut live = HashMap::new();
         for Operation { session: id, .. } in self.with_verb(Verb::Lock) {
@@ -230,9 +240,9 @@ impl Transaction<'_> {
         Ok(live)
     }
 
-    /// Frees the keys that are to be locked if their holder has ended, in case no host has done that yet. Returns whether
-    /// it has freed one.
-    async fn releases_abandoned(&self, snapshot: &Snapshot) -> Result<bool, Refusal> {
+    /// Frees the keys that are to be locked if their holder has ended, in case no host has done that yet. Returns
+    /// whether it has freed one.
+    async fn release_abandoned_locks(&self, snapshot: &Snapshot) -> Result<bool, Refusal> {
         let mut has_released = false;
         for wanted in self.with_verb(Verb::Lock) {
             if let Some(entry) = snapshot.entry(wanted.name.as_bytes())
@@ -245,7 +255,8 @@ impl Transaction<'_> {
         Ok(has_released)
     }
 
-    /// Checks the permission for the writes when none is sent. A caller who lacks it must hear that, and not `false`.
+    /// Checks the permission for the writes when none is sent to the store. A caller who lacks it must get a refusal,
+    /// and not the answer `false`.
     async fn check_rights(&self) -> Result<(), Refusal> {
         let writing = self.operations.iter().filter(|operation| operation.verb.writes());
         let ranges = writing.flat_map(|operation| match operation.verb {
@@ -256,7 +267,7 @@ impl Transaction<'_> {
     }
 
     /// Removes the side records of a deleted tree. Their range also has cfgstore's own locks, which must stay.
-    async fn sweep(&self, start: &[u8], deleted_at: i64) -> Result<(), Refusal> {
+    async fn remove_side_records(&self, start: &[u8], deleted_at: i64) -> Result<(), Refusal> {
         let layout = &self.kv.layout;
         let reading = ReadMode {
             keys_only: true,

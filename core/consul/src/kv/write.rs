@@ -1,6 +1,7 @@
 //! Answers the writes of Consul's key-value API: `PUT` and `DELETE kv/…`, and `PUT txn`.
 //!
-//! A plain put or deletion is sent straight to the store. Everything else has to read first, which `transaction.rs` does.
+//! A plain put or deletion is sent straight to the store. Everything else has to read first, which `transaction.rs`
+//! does.
 
 use std::fmt::Write;
 
@@ -20,12 +21,16 @@ use crate::response::{JSON, Refusal, Response};
 
 impl Kv {
     pub(super) async fn write(&self, request: &Request, operation: Operation) -> Result<Response, Refusal> {
-        if self.writes_without_reading(&*request.caller, &operation).await? {
+        if self
+            .try_write_without_reading(&*request.caller, &operation)
+            .await?
+        {
             return Ok(Response::json(&true));
         }
 
         let operations = [operation];
         let outcome = self.transact(request, &operations).await?;
+        // As in Consul, a condition that does not hold is the answer `false`, and an invalid operation is status 500.
         match outcome.err().and_then(|mut failures| failures.pop()) {
             None => Ok(Response::json(&true)),
             Some((position, failure)) if failure.is_invalid() => {
@@ -36,8 +41,9 @@ impl Kv {
         }
     }
 
-    /// A plain put or deletion takes one call, which other writers cannot make fail. Returns whether it is done.
-    async fn writes_without_reading(
+    /// Tries to make a put or deletion without flags in one call, which other writers cannot make fail. Returns false
+    /// if the operation needs a full transaction instead.
+    async fn try_write_without_reading(
         &self,
         caller: &dyn Caller,
         operation: &Operation,
@@ -49,14 +55,15 @@ impl Kv {
         let name = operation.name.as_bytes();
         let key = self.layout.key(name);
         if operation.verb == Verb::Delete {
+            // The key's side record, which holds its flags and holder, is deleted with it.
             let bare = delete(single(key));
             let both = unconditional([bare.clone(), delete(single(self.layout.side(name)))]);
             self.send(caller, &both, bare).await?;
             return Ok(true);
         }
 
-        // An equal value must make no revision, unless there are flags to reset. Only a read can tell that, so such a put
-        // is left to the caller.
+        // The put happens only if the value differs or the key has a lease. An equal value must make no revision,
+        // unless there are flags to reset. Only a read can tell that, so that case is left to the full transaction.
         let bare = put(key.clone(), operation.value.clone());
         let unless_equal = TxnRequest {
             compare: vec![

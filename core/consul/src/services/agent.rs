@@ -1,5 +1,5 @@
-//! The reads below `agent/` in Consul's API. They describe this host, and its own instances with the last results of their
-//! checks.
+//! The reads below `agent/` in Consul's API. They describe this host, and its own instances with the last results of
+//! their checks.
 
 use std::collections::BTreeMap;
 
@@ -21,6 +21,7 @@ const MIN_SESSION_TTL_NANOS: u64 = 10_000_000_000;
 /// Consul's code for a member that is alive.
 const ALIVE: u8 = 1;
 
+/// Answers a read. `call` is the path below `agent/`.
 pub(super) async fn respond(
     discovery: &Discovery,
     request: &Request,
@@ -55,7 +56,7 @@ pub(super) async fn respond(
                 instance.ok_or_else(|| Refusal::not_found(format!("unknown service ID: {}", quoted(id))))?;
             let mut service = json!(Service::new(instance, None));
             service["ContentHash"] = format!("{:x}", fnv1a(service.to_string().as_bytes())).into();
-            // Go's client demands the headers here too.
+            // Go's client demands the index headers here too, although this call never blocks.
             Ok(Response::json(&service).with_index(1))
         }
         _ => Err(Refusal::unknown_call(&request.path)),
@@ -73,6 +74,7 @@ async fn local(discovery: &Discovery, request: &Request) -> Result<Vec<Instance>
     Ok(instances)
 }
 
+/// Returns the body of `agent/self`.
 fn describe(discovery: &Discovery) -> Value {
     let settings = discovery.settings();
     json!({
@@ -92,6 +94,7 @@ fn describe(discovery: &Discovery) -> Value {
     })
 }
 
+/// Answers `agent/members`. A *member* in Consul's sense is a host: this one, or one with a readable instance.
 async fn members(discovery: &Discovery, request: &Request) -> Result<Response, Refusal> {
     request.expect(Method::GET, &["segment", "wan"])?;
     let wants_wan = request.query.flag("wan")? == Some(true);
@@ -107,6 +110,7 @@ async fn members(discovery: &Discovery, request: &Request) -> Result<Response, R
 
     let settings = discovery.settings();
     let readable = request.caller.readable().await?;
+    // The empty name stands for the local data centre.
     let table = discovery.catalogue("")?.table().await?;
     let view = CatalogView {
         table: &table,

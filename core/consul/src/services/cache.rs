@@ -16,7 +16,8 @@ use crate::budget::Budget;
 use crate::response::{JSON, Refusal, Response};
 
 const MAX_BYTES: usize = 8 << 20;
-/// A question is at most as large as the head of a request.
+/// The limit on entries. It bounds the memory of their keys, because a question (a parsed request) is at most as large
+/// as the head of a request.
 const MAX_ENTRIES: usize = 256;
 
 /// The keys that a caller may read, or `None` for all.
@@ -42,6 +43,7 @@ impl Cache {
         }
     }
 
+    /// Returns the cached body for this question, table and rights, or else calls `make` and caches its body.
     pub fn get_or_make(
         &self,
         question: &Question,
@@ -77,6 +79,7 @@ impl Cache {
         })
     }
 
+    /// Adds a body, and removes those of dropped tables. If the cache is still full, it is emptied first.
     fn keep(&self, question: &Question, new: CachedBody) {
         if new.body.len() > MAX_BYTES {
             return;

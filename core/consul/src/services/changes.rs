@@ -22,10 +22,13 @@ const DEFAULT_REASON: &str = "no reason was given";
 pub(super) enum Change<'a> {
     Register,
     Deregister(&'a str),
+    /// Turns the maintenance mode of an instance on or off.
     Maintain(&'a str),
     AddCheck,
     RemoveCheck(&'a str),
+    /// A heartbeat for a TTL check, with the status in the path.
     Report(&'a str, Health),
+    /// A heartbeat for a TTL check, with the status in the body.
     Update(&'a str),
 }
 
@@ -48,8 +51,8 @@ pub(super) fn parse(call: &str) -> Option<Change<'_>> {
 
 pub(super) struct Changes {
     discovery: Arc<Discovery>,
-    /// A change of checks reads a registration and writes it back, so it needs a lock. The hash of the instance's id
-    /// chooses which.
+    /// Striped locks, of which the hash of an instance's id chooses one. A change of checks needs a lock, because it
+    /// reads a registration and writes it back.
     locks: [Mutex<()>; LOCKS],
     hasher: RandomState,
 }
@@ -111,7 +114,8 @@ impl Changes {
         self.store(request, new).await
     }
 
-    /// Registers the instance. Its checks are sorted as in Consul, so that their order does not depend on how they were added.
+    /// Registers the instance. Its checks are sorted as in Consul, so that their order does not depend on how they were
+    /// added.
     async fn store(&self, request: &Request, mut registration: Registration) -> Result<(), Refusal> {
         registration.checks.sort_by(|left, right| left.id.cmp(&right.id));
         self.discovery.register(&*request.caller, registration).await?;
@@ -144,8 +148,10 @@ impl Changes {
         self.store(request, registration).await
     }
 
-    /// An unknown check is no error: a program that ends may remove its instance first, and then the check.
+    /// Removes a check. An unknown one is no error: a program that ends may remove its instance first, and then the
+    /// check.
     async fn remove_check(&self, request: &Request, check: &str) -> Result<(), Refusal> {
+        // Maintenance appears as a check, and removing that check ends it.
         if let Some(id) = check.strip_prefix(MAINTENANCE_CHECK) {
             return unless_gone(self.discovery.maintain(&*request.caller, id, None).await);
         }

@@ -12,7 +12,8 @@ use crate::fields::Fields;
 use crate::response::{Refusal, quoted};
 use crate::router::{NO_MESH, NO_TENANCY};
 
-/// Consul raises shorter times to these. A new check is critical, so a short time would remove a healthy instance.
+/// The lower limits of `DeregisterCriticalServiceAfter` and `Interval`, to which Consul raises shorter times. A new
+/// check is critical, so a short time until removal would remove a healthy instance.
 const MIN_REMOVAL: Duration = Duration::from_secs(60);
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -114,6 +115,7 @@ fn weights(mut fields: Fields) -> Result<Weights, Refusal> {
     fields.finish().map(|()| weights)
 }
 
+/// Reads the definition of a health check.
 fn check(mut fields: Fields) -> Result<Check, Refusal> {
     refuse_unsupported_checks(&mut fields)?;
 

@@ -1,5 +1,5 @@
-//! Feeds damaged requests to the parsers of the calls about services. `CFGSTORE_FUZZ_ROUNDS` asks for more requests, and
-//! `CFGSTORE_FUZZ_SEED` for other ones.
+//! Feeds damaged requests to the parsers of the calls about services. `CFGSTORE_FUZZ_ROUNDS` asks for more requests,
+//! and `CFGSTORE_FUZZ_SEED` for other ones.
 
 use cfgstore_client::services::Registration;
 use rand::rngs::StdRng;
@@ -28,6 +28,7 @@ const BODIES: [&str; 3] = [
 const PIECES: &str = "/ // .. . % %2F %2e %ff %00 %0d%0a ? & = + \" \\ \\u0000 \\ud800 { } [ ] , : null true - 0 1e999 \
     99999999999999999999 h µs é \u{202e} _";
 
+/// Reads a number from an environment variable.
 pub(crate) fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
@@ -48,7 +49,7 @@ pub(crate) fn damaged(random: &mut StdRng, samples: &[&str]) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// Returns what was accepted. A refusal must blame the client, in one short line.
+/// Returns the parsed value, or `None` for a refusal. It asserts that a refusal blames the client, in one short line.
 pub(crate) fn judged<T>(input: &str, outcome: Result<T, Refusal>) -> Option<T> {
     if let Err(Refusal { status, text }) = &outcome {
         let is_line = text.len() < 4_096 && !text.contains(char::is_control);

@@ -1,5 +1,7 @@
-//! Makes the answers of Consul's `health/` and `catalog/` calls from the table of a data centre's instances. Like Consul,
-//! it silently omits what the caller may not read.
+//! Makes the answers of Consul's `health/` and `catalog/` calls from the table of a data centre's instances. Like
+//! Consul, it silently omits what the caller may not read.
+//!
+//! A *node* is Consul's word for a host. A [`Listed`] is an instance in the table, with its key and revisions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +17,7 @@ use crate::response::Response;
 /// A table as one caller sees it.
 pub(super) struct CatalogView<'a> {
     pub table: &'a Table,
+    /// The keys that the caller may read, or `None` for all.
     pub readable: Option<&'a KeyRanges>,
     pub datacenter: &'a str,
     /// The name and the address of this host, if it is in the data centre.
@@ -84,10 +87,10 @@ impl<'a> CatalogView<'a> {
         instances.filter(|listed| self.may_read(listed))
     }
 
-    /// Returns the instances of a service that the question wants, in Consul's order. The order matters, because Traefik
-    /// pairs the entries of two calls by their position.
+    /// Returns the instances of a service that the question wants, in Consul's order. The order matters, because
+    /// Traefik pairs the entries of two calls by their position.
     fn instances(&self, name: &str, question: &Question) -> impl Iterator<Item = &'a Listed> {
-        let is_meant = |listed: &&Listed| {
+        let is_wanted = |listed: &&Listed| {
             self.may_read(listed)
                 && (!question.only_passing || listed.instance.status == Health::Passing)
                 && question.tags.iter().all(|tag| listed.instance.has_tag(tag))
@@ -97,7 +100,7 @@ impl<'a> CatalogView<'a> {
             .service(name)
             .into_iter()
             .flat_map(|service| &service.instances);
-        let mut found = Vec::from_iter(instances.filter(is_meant));
+        let mut found = Vec::from_iter(instances.filter(is_wanted));
         found.sort_by_key(|listed| (&listed.instance.host, &listed.instance.id));
         found.into_iter()
     }
@@ -133,13 +136,15 @@ impl<'a> CatalogView<'a> {
         })
     }
 
-    fn checks(&self, is_meant: impl Fn(&Check<'a>) -> bool) -> impl Iterator<Item = Check<'a>> {
+    /// Returns the matching checks of all hosts and readable instances, sorted by host and id.
+    fn checks(&self, is_wanted: impl Fn(&Check<'a>) -> bool) -> impl Iterator<Item = Check<'a>> {
         let of_hosts = self.nodes().map(|node| Check::of_host(node.node));
-        let mut found = Vec::from_iter(of_hosts.chain(self.all().flat_map(checks)).filter(is_meant));
+        let mut found = Vec::from_iter(of_hosts.chain(self.all().flat_map(checks)).filter(is_wanted));
         found.sort_by_key(|check| (check.node, check.id));
         found.into_iter()
     }
 
+    /// Returns the tags of each service's readable instances. A service without such an instance is left out.
     fn tags_by_service(&self) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
         let entry = |service: &'a cfgstore_discovery::Service| {
             let mut instances = service

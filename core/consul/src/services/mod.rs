@@ -1,7 +1,7 @@
 //! The part of Consul's API that is about services: the calls below `agent/`, `catalog/`, `health/` and `status/`.
 //!
-//! Writes go to this host's registry (`changes.rs`). Lists come from the table of all instances (`lists.rs`), and may wait
-//! for a change.
+//! Writes go to this host's registry (`changes.rs`). Lists come from the table of all instances (`lists.rs`), and may
+//! wait for a change.
 
 mod agent;
 mod cache;
@@ -45,7 +45,8 @@ impl Services {
         }
     }
 
-    /// Each kind of call is boxed on its own, so that a waiting query does not take the memory of the largest one.
+    /// Answers a call. Each kind is boxed on its own, so that a waiting query does not take the memory of the largest
+    /// one.
     pub fn respond<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Response, Refusal>> {
         match request.path.split_once('/').unwrap_or_default() {
             ("agent", call) => match changes::parse(call) {
@@ -57,6 +58,7 @@ impl Services {
         }
     }
 
+    /// Answers a read below `health/` or `catalog/`. A blocking query first waits for a change.
     async fn list(&self, request: &Request) -> Result<Response, Refusal> {
         let question = Question::parse(&request.path, &request.query)?;
         request.expect(Method::GET, question.list.parameters())?;

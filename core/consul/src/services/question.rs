@@ -6,7 +6,7 @@ use cfgstore_discovery::Table;
 use crate::request::Query;
 use crate::response::{Refusal, quoted};
 
-/// Everything of a request that decides its result, besides the caller's rights.
+/// The parts of a request that decide its result, besides the caller's rights.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Question {
     pub list: List,
@@ -15,7 +15,7 @@ pub(super) struct Question {
     /// An instance must have all of them.
     pub tags: Vec<String>,
     pub only_passing: bool,
-    /// No host has meta data, so such a condition matches none.
+    /// Whether the request has a `node-meta` condition. No host has metadata, so such a condition matches none.
     pub demands_node_meta: bool,
 }
 
@@ -90,7 +90,8 @@ impl List {
         }
     }
 
-    /// Returns the index of the result, for which a blocking query waits to move.
+    /// Returns the index of the result, which is the revision of its last change. A blocking query waits for it to
+    /// rise.
     pub fn index(&self, table: &Table) -> i64 {
         match self {
             List::HealthOfService(name) | List::ChecksOfService(name) | List::Service(name) => {

@@ -6,6 +6,7 @@ use cfgstore_client::services::{CheckState, Health, Instance};
 use cfgstore_discovery::Listed;
 use serde::{Serialize, Serializer};
 
+/// The revisions of creation and last change, which Consul calls indexes.
 #[derive(Clone, Copy, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Indexes {
@@ -28,6 +29,7 @@ impl Indexes {
     }
 }
 
+/// Serializes as `{}`, for the fields that cfgstore has no content for.
 #[derive(Serialize)]
 pub(super) struct Empty {}
 
@@ -37,6 +39,7 @@ struct TaggedAddresses<'a> {
     wan: &'a str,
 }
 
+/// A host, which Consul calls a node.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Node<'a> {
@@ -75,6 +78,7 @@ struct Weights {
     warning: u16,
 }
 
+/// An instance of a service.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Service<'a> {
@@ -192,6 +196,7 @@ pub(super) struct Check<'a> {
 
 enum CheckName<'a> {
     Given(&'a str),
+    /// Consul's default name for a check of this service.
     OfService(&'a str),
 }
 

@@ -36,6 +36,7 @@ pub(super) async fn respond(discovery: &Discovery, request: &Request) -> Result<
         .map_err(|error| failed(&error.message))
 }
 
+/// Returns the leader's address if `wants_leader`, and otherwise the addresses of all voting members.
 async fn ask(discovery: &Discovery, wants_leader: bool) -> Result<Response, Error> {
     let client = discovery.client();
     let address = |member: &Member| match member.peer_urls.first().and_then(|url| url.split_once("://")) {

@@ -1,7 +1,8 @@
-//! The definition of a Consul session: what a client asks for when it creates one. It is also the value of the session's
-//! record in the store.
+//! The definition of a Consul session: what a client asks for when it creates one. It is also the value of the
+//! session's record in the store.
 //!
-//! A session holds locks on keys until it ends. It ends when its TTL is not renewed, when it is destroyed, or with its host.
+//! A session holds locks on keys until it ends. It ends when its TTL is not renewed, when it is destroyed, or with its
+//! host.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use crate::response::{Refusal, quoted, shortened};
 const TTL: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_secs(24 * 3600);
 const DEFAULT_LOCK_DELAY: Duration = Duration::from_secs(15);
 const MAX_TEXT_BYTES: usize = 512;
+/// Consul's name for the check that a host is alive.
 const HOST_CHECK: &str = "serfHealth";
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -38,8 +40,9 @@ pub(crate) struct Definition {
 pub(crate) struct Session {
     pub(super) id: String,
     pub(super) definition: Definition,
-    /// 0 if the session ends only when it is destroyed.
+    /// The id of the record's lease, or 0 if the session ends only when it is destroyed.
     pub(super) lease: i64,
+    /// The revision that created the record.
     pub(super) index: i64,
 }
 
@@ -73,7 +76,7 @@ impl Definition {
         Ok(definition)
     }
 
-    /// Another client may have written anything to the record. That counts as no content.
+    /// Parses a record. Another client may have written anything to it, so invalid JSON counts as an empty definition.
     pub fn decode(value: &[u8]) -> Definition {
         serde_json::from_slice(value).unwrap_or_default()
     }
@@ -86,12 +89,15 @@ impl Definition {
         duration::parse(&self.ttl).ok().filter(|ttl| !ttl.is_zero())
     }
 
+    /// Returns whether the session lasts as long as its host, which then renews its lease. A TTL takes precedence.
     pub(super) fn ends_with_host(&self) -> bool {
         self.has_host_check && self.ttl().is_none()
     }
 }
 
 impl Session {
+    /// Returns the facts that are stored with each key that the session locks. `prefix` is this host's
+    /// `--consul-prefix`.
     pub fn holder(&self, prefix: String) -> Holder {
         Holder {
             session: self.id.clone(),
@@ -155,19 +161,21 @@ fn lock_delay(fields: &mut Fields) -> Result<Duration, Refusal> {
             .map(|number| Duration::from_nanos(number as u64)),
     };
     let delay = delay.ok_or_else(|| undecodable("LockDelay is not a duration such as \"15s\""))?;
-    // Consul takes a small number for seconds.
+    // Consul reads a number below 1,000 as seconds, and not as nanoseconds.
     if delay < Duration::from_micros(1) {
         return Ok(Duration::from_secs(delay.subsec_nanos().into()));
     }
     Ok(delay)
 }
 
-/// Reads the session's checks. A client that names no list at all gets the host's check, as in Consul.
+/// Returns whether the session depends on its host's check, and refuses any other check. A client that sends no list at
+/// all gets the host's check, as in Consul.
 fn has_host_check(fields: &mut Fields) -> Result<bool, Refusal> {
     const REASON: &str = "only its host's serfHealth can end a session; give it a TTL instead";
     fields.refuse("ServiceChecks", REASON)?;
     let lists: [Option<Vec<String>>; 2] = [fields.take("Checks")?, fields.take("NodeChecks")?];
-    let checks = Vec::from_iter(lists.iter().flatten().flatten());
+    let given_lists = lists.iter().flatten();
+    let checks = Vec::from_iter(given_lists.flatten());
     match checks.iter().find(|check| **check != HOST_CHECK) {
         Some(other) => Err(Refusal::bad(format!(
             "the check {} is not supported: {REASON}",

@@ -4,6 +4,8 @@
 //! A session is a record on a lease, and disappears with it. But a lease can only delete keys, and a held key has to be
 //! released, so a host must do that. Every host tries, and comparisons let one succeed. For the session's *lock-delay*,
 //! a further record then keeps others from locking the key.
+//!
+//! The holder of a key is named in a second key, its *side record*. A *name* is a key as Consul's clients see it.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -25,8 +27,8 @@ const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
 const MIN_LOCK_DELAY: Duration = Duration::from_millis(2);
 /// No lease is shorter.
 const MIN_LEASE: Duration = Duration::from_secs(2);
-/// The time that other hosts leave to the session's own host, so that they do not all write.
-const DEFERENCE_MS: std::ops::Range<u64> = 100..600;
+/// The random head start that other hosts give to the session's own host, so that they do not all write.
+const HEAD_START_MS: std::ops::Range<u64> = 100..600;
 const RETRY: Duration = Duration::from_secs(1);
 const FOREIGN_INTERVAL: Duration = Duration::from_secs(5);
 const CONCURRENT_CALLS: usize = 16;
@@ -37,7 +39,8 @@ fn unix_ms() -> u128 {
         .map_or(0, |time| time.as_millis())
 }
 
-/// Returns whether the record of a lock-delay still applies. It lasts as long as its lease, unless it states an earlier end.
+/// Returns whether the record of a lock-delay still applies. An empty record applies as long as it exists, which its
+/// lease decides. Otherwise it holds the end of the delay, in Unix milliseconds.
 pub(crate) fn is_delayed(record: &[u8]) -> bool {
     let end_ms = std::str::from_utf8(record)
         .ok()
@@ -91,7 +94,7 @@ impl Sessions {
             let host = &self.discovery.settings().host;
             abandoned.retain(|(_, holder)| holder.node == *host);
             let mut outcome = self.release_all(abandoned).await;
-            sleep(Duration::from_millis(rand::random_range(DEFERENCE_MS))).await;
+            sleep(Duration::from_millis(rand::random_range(HEAD_START_MS))).await;
             let mut rest = holdings.borrow().abandoned(&prefix).of_own_prefix;
             rest.retain(|(_, holder)| holder.node != *host);
             outcome = outcome.and(self.release_all(rest).await);
@@ -106,8 +109,8 @@ impl Sessions {
         }
     }
 
-    /// Regularly checks the holders whose sessions are below another `--consul-prefix`. This host's watch does not report
-    /// their end, and the last host with that prefix may be gone.
+    /// Regularly checks the holders whose sessions are below another `--consul-prefix`. This host's watch does not
+    /// report their end, and the last host with that prefix may be gone.
     async fn release_foreign(&self) {
         loop {
             sleep(FOREIGN_INTERVAL).await;
@@ -117,6 +120,7 @@ impl Sessions {
                 .borrow()
                 .abandoned(&self.layout.prefix())
                 .of_other_prefixes;
+            // The next round repeats whatever fails.
             let _ = self.release_all(foreign).await;
         }
     }
@@ -136,11 +140,12 @@ impl Sessions {
         outcome
     }
 
-    /// Takes a key from a session, and returns true, unless the session still lives.
+    /// Releases the key `name` if its holder's session has ended. Returns false if the session lives, or may live.
     pub async fn release_if_ended(&self, name: &[u8], holder: &Holder) -> Result<bool, Refusal> {
         let id = &holder.session;
-        let home = holder.prefix.as_deref().map(Layout::new);
-        let key = home.as_ref().unwrap_or(&self.layout).session(id);
+        // The session's record is below the prefix of the host that created it.
+        let holder_layout = holder.prefix.as_deref().map(Layout::new);
+        let key = holder_layout.as_ref().unwrap_or(&self.layout).session(id);
         let is_foreign = key != self.layout.session(id);
         super::await_host_call(async {
             let record = RangeRequest {
@@ -150,16 +155,17 @@ impl Sessions {
             match self.discovery.leases().range_as_is(record).await {
                 Ok(found) if found.kvs.is_empty() => {}
                 Ok(_) => return Ok(false),
-                // Only the hosts that may read its record can tell.
+                // This host may not read below the other prefix, so it leaves the key to the hosts that may.
                 Err(error) if error.kind == ErrorKind::Denied && is_foreign => return Ok(false),
                 Err(error) => return Err(error),
             }
 
+            // Retry after each conflict, until the timeout of `await_host_call`.
             let mut may_delete = true;
             loop {
                 match self.release(name, id, may_delete).await {
                     Err(error) if error.kind == ErrorKind::Conflict => {}
-                    // The key has become protected, but must not stay locked.
+                    // The key has been protected against deletion, but must not stay locked, so it is only released.
                     Err(error) if error.kind == ErrorKind::Protected && may_delete => may_delete = false,
                     outcome => return outcome.map(|()| true),
                 }
@@ -230,7 +236,7 @@ impl Sessions {
             return Ok(txn);
         }
         let lease = self.discovery.client().lease_grant(delay.max(MIN_LEASE)).await?;
-        // The hosts' clocks may differ, so they decide only what a lease cannot.
+        // The hosts' clocks may differ, so the record states a time only if the delay is too short for a lease.
         let end = (delay < MIN_LEASE).then(|| (unix_ms() + delay.as_millis()).to_string());
         Ok(txn.put_with_lease(self.layout.delay(name), end.unwrap_or_default(), lease))
     }

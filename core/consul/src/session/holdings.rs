@@ -1,4 +1,4 @@
-//! Which Consul sessions exist in the whole cluster, and which keys they hold, as the host's watch reports it.
+//! Tracks the Consul sessions of the whole cluster and the keys that they hold, as the host's watch reports them.
 //!
 //! A key whose holder is no longer among the sessions is *abandoned*, and has to be released.
 
@@ -12,7 +12,7 @@ use crate::kv::layout::Meaning;
 use crate::response::Refusal;
 
 pub(super) const MAX_SESSIONS: usize = 10_000;
-/// The host renews a lease for each of these.
+/// The limit for one host, which has to renew a lease for each such session.
 const MAX_SESSIONS_WITHOUT_TTL: usize = 1_000;
 
 /// The held keys whose sessions this host does not know.
@@ -27,12 +27,14 @@ pub(super) struct Abandoned {
 pub(crate) struct Holdings {
     /// For each id, the lease if this host must renew it.
     sessions: HashMap<Bytes, Option<i64>>,
-    /// The holder in each side record. The key may have been deleted since.
+    /// The holder of each locked key, from its side record (a second key with the lock's state). The key itself may
+    /// have been deleted since.
     holders: HashMap<Bytes, Box<Holder>>,
 }
 
 impl Holdings {
-    /// Takes the new value and lease of a key, or its deletion. Returns whether that may need a release or a renewal.
+    /// Applies a change of one key: `put` is its new value and lease, or `None` for a deletion. Returns whether a
+    /// background task may now have to release a key or renew a lease.
     pub fn apply(&mut self, meaning: &Meaning, put: Option<(&[u8], i64)>, host: &str) -> bool {
         match (meaning, put) {
             (Meaning::Session(id), Some((value, lease))) => {
@@ -60,6 +62,7 @@ impl Holdings {
         !self.sessions.contains_key(holder.session.as_bytes())
     }
 
+    /// Refuses a new session if the cluster or this host has reached its limit.
     pub(super) fn check_room(&self, new: &Definition) -> Result<(), Refusal> {
         let full = if self.sessions.len() >= MAX_SESSIONS {
             format!("the cluster has {MAX_SESSIONS} sessions")

@@ -1,8 +1,8 @@
 //! Consul's sessions, which hold locks on keys: the calls below `session/`.
 //!
-//! A session is a record in the store, with a lease. No client's permissions cover that record, so the host writes it with
-//! its own rights. For its callers, it applies the store's rule for leases: whoever uses a session must be able to write
-//! all keys that the session holds.
+//! A session is a record in the store, with a lease. No client's permissions cover that record, so the host writes it
+//! with its own rights. For its callers, it applies the store's rule for leases: whoever uses a session must be able to
+//! write all keys that the session holds.
 
 pub(crate) mod definition;
 mod ending;
@@ -33,12 +33,13 @@ pub(crate) use ending::is_delayed;
 pub(crate) use holdings::Holdings;
 use holdings::MAX_SESSIONS;
 
-/// So many lists of all sessions may be read at a time.
+/// The limit on concurrent reads of all sessions.
 const MAX_LISTS: usize = 2;
 
 pub(crate) struct Sessions {
     discovery: Arc<Discovery>,
     layout: Arc<Layout>,
+    /// The host's watch of the store. Its *holdings* say which session holds which key.
     follower: Arc<Follower>,
     lists: Semaphore,
 }
@@ -98,6 +99,7 @@ impl Sessions {
 
         // Consul ends a session after twice its TTL, and its clients count on that.
         let ttl = definition.ttl().map(|ttl| 2 * ttl);
+        // Without a TTL and without the host's check, the session has no lease, and lasts until it is destroyed.
         let lease = match ttl.or(definition.ends_with_host().then_some(settings.host_ttl)) {
             Some(ttl) => await_host_call(client.lease_grant(ttl)).await?,
             None => 0,
@@ -149,7 +151,8 @@ impl Sessions {
     /// Answers `info`, `node` and `list`.
     async fn list(&self, caller: &dyn Caller, call: &str, argument: &str) -> Result<Response, Refusal> {
         let readable = caller.readable().await?;
-        let _turn = if call == "info" {
+        // Only the reads of all sessions are large enough to need a permit.
+        let _permit = if call == "info" {
             None
         } else {
             Some(self.follower.turn(&self.lists).await?)
@@ -164,17 +167,20 @@ impl Sessions {
             sessions.retain(|session| session.definition.node.eq_ignore_ascii_case(argument));
         }
 
-        // A caller sees no session that holds a key which it may not read.
+        // A restricted caller sees no session that holds a key which it may not read, and none at all if it may read
+        // nothing.
         if let Some(readable) = readable {
             self.catch_up(at).await?;
             let holdings = self.follower.holdings.borrow();
-            let foreign = holdings
+            let unreadable = holdings
                 .holders()
                 .filter(|(name, _)| !readable.contains(&self.layout.key(name)));
-            let hidden: HashSet<&str> = foreign.map(|(_, holder)| &*holder.session).collect();
+            let hidden: HashSet<&str> = unreadable.map(|(_, holder)| &*holder.session).collect();
             sessions.retain(|session| !readable.is_empty() && !hidden.contains(&*session.id));
         }
 
+        // Only the watch knows when a session last began or ended. If it lags, the read's own revision is a safe
+        // substitute.
         let index = if self.follower.reach(at, WATCH_LAG).await {
             at.revision.min(*self.follower.sessions_index.borrow())
         } else {
@@ -205,6 +211,7 @@ impl Sessions {
         Ok(())
     }
 
+    /// Reads one session, and returns it with the position of the read.
     async fn find(&self, id: &str) -> Result<(Position, Option<Session>), Refusal> {
         // A malformed id reads the bare prefix, which is no session's key, and so still gets a revision.
         let key = self.layout.session(if is_id(id) { id } else { "" });
