@@ -1,5 +1,5 @@
-//! What service discovery and its protocols (DNS and Consul's API) need to know about the client that asks: who it is,
-//! and which keys it may use. The server implements both traits, so that these crates need not depend on it.
+//! The traits through which service discovery and its protocols (DNS and Consul's API) authenticate a client and learn
+//! which keys it may use. The server implements both, so that these crates need not depend on it.
 
 use std::sync::Arc;
 
@@ -26,10 +26,10 @@ pub trait Caller: Send + Sync {
     fn is_unrestricted(&self) -> bool;
 }
 
-/// Identifies the clients of a port, which have no unix user.
+/// An authenticator for the clients of a network port (the *visitors*), which have no unix user.
 pub trait Visitors: Send + Sync {
-    /// Returns the caller for a token, which is `USER:PASSWORD` or the result of a login, or for none. Fails with
-    /// `Unauthenticated` for a wrong token, and with `PermissionDenied` if strangers have no rights.
+    /// Authenticates a token, which is `USER:PASSWORD` or the result of a login. `None` is an anonymous client. Fails
+    /// with `Unauthenticated` for a wrong token, and with `PermissionDenied` if anonymous clients have no rights.
     fn admit<'a>(&'a self, token: Option<&'a str>) -> BoxFuture<'a, Result<Arc<dyn Caller>, Status>>;
 
     /// Returns the store's present revision, if this process is its only member. A serializable read is then

@@ -1,8 +1,9 @@
 //! Keeps the newest [`Table`] of the service instances in one data centre.
 //!
-//! The table of this data centre comes from the host's mirror in shared memory, and that of another one from its members.
-//! A catalogue follows its source only from the first question on, so a host that is never asked pays nothing. It keeps
-//! the last table while the source is away.
+//! The table of this data centre comes from the host's *mirror*, its copy of the store in shared memory. That of
+//! another one comes from the servers (*members*) of its cluster. A catalogue follows its source only after the first
+//! request for a table, so a host that is never asked pays nothing. It keeps the last table while the source is
+//! unreachable.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -36,10 +37,12 @@ struct CopiedKey {
 /// The instances of one data centre.
 pub struct Catalogue {
     name: String,
-    /// `None` until the first attempt to load a table has ended.
+    /// The newest table, or why none has ever been loaded. `None` until the first attempt to load one has ended.
     state: watch::Sender<Option<Result<Arc<Table>, String>>>,
+    /// Starts the task that follows the source.
     asked: Notify,
-    /// The mirror, and the generation that the table shows.
+    /// The open mirror, and its generation (the number of a published state) that the table shows. That number is
+    /// `u64::MAX` before the first read.
     reader: Mutex<Option<(Reader, u64)>>,
 }
 
@@ -132,26 +135,30 @@ impl Catalogue {
         loop {
             let published = mirror.published();
             let is_usable = |(reader, _): &(Reader, u64)| reader.is_current(reader.dir());
-            if !self.reader.lock().ignore_poison().as_ref().is_some_and(is_usable) {
+            let has_usable_reader = self.reader.lock().ignore_poison().as_ref().is_some_and(is_usable);
+            if !has_usable_reader {
                 match mirror.open().await {
                     Ok(reader) => *self.reader.lock().ignore_poison() = Some((reader, u64::MAX)),
                     Err(status) => self.fail(status.message().to_owned()),
                 }
             }
             self.read_mirror();
+            // Wait for the mirror's next publication, but not so long that a broken mirror is never opened again.
             let _ = timeout(RETRY, published).await;
             // Every write of any key is a publication, and each costs a pass over the instances. The pause bounds that.
             sleep(Duration::from_millis(5)).await;
         }
     }
 
-    /// Keeps the table current from the members of another data centre, once somebody has asked for it. It never returns.
+    /// Keeps the table current from the members of another data centre, once somebody has asked for it. It never
+    /// returns.
     pub(crate) async fn follow_members(&self, client: &Client) {
         self.asked.notified().await;
         let mut logged = None;
         loop {
             let Err(error) = self.copy(client).await;
-            if logged.replace(error.kind) != Some(error.kind) {
+            let previous_kind = logged.replace(error.kind);
+            if previous_kind != Some(error.kind) {
                 tracing::warn!(datacenter = self.name, %error, "the services of another data centre cannot be read");
             }
             self.fail(error.message);

@@ -13,20 +13,22 @@ use tokio::time::Instant;
 
 use crate::{Settings, is_wildcard};
 
-/// So many recoveries of an instance are published at once, before it counts as flapping.
+/// The number of recoveries in quick succession that are published without delay. After that, the instance counts as
+/// flapping.
 const FREE_RECOVERIES: u32 = 5;
 
 /// The part of an instance that is saved, and survives a restart of the server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct InstanceRecord {
     pub registration: Registration,
-    /// The name of the file in the folder of services that defines it.
+    /// The name of the file in `--services-dir` that defines it, or `None` if a client has registered it.
     pub file: Option<String>,
     /// The reason, if the instance has been taken out of service.
     pub maintenance: Option<String>,
     /// The published state of each check.
     pub states: Vec<Health>,
-    /// The name of the host on which it was registered, if it spells out that host's address.
+    /// The name of the host on which it was registered, if the registration spells out that host's address. This
+    /// reveals a data directory that was copied to another machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address_of_host: Option<String>,
 }
@@ -45,7 +47,8 @@ pub(crate) struct LocalInstance {
     pub record: InstanceRecord,
     /// The last result of each check.
     results: Vec<LastResult>,
-    /// Moves ahead by one interval with each published recovery. Once it is too far ahead, further recoveries wait.
+    /// The state of the rate limit on recoveries, a leaky bucket. Each published recovery moves this time ahead by one
+    /// interval. Once it is too far in the future, further recoveries wait.
     recoveries_until: Instant,
 }
 
@@ -62,7 +65,8 @@ struct LastResult {
 }
 
 impl LocalInstance {
-    /// A check that `record` has no state for starts with its initial one.
+    /// Starts an instance from a new or saved record. A check without a saved state gets the initial status of its
+    /// definition, which is critical by default.
     pub fn new(mut record: InstanceRecord, now: Instant) -> LocalInstance {
         let checks = &record.registration.checks;
         let is_inherited = !record.states.is_empty();
@@ -129,7 +133,7 @@ impl LocalInstance {
         has_changed
     }
 
-    /// Stops trusting the states from before a restart.
+    /// Makes every check critical whose last result is from before a restart.
     pub fn forget_inherited(&mut self, now: Instant) {
         for index in 0..self.results.len() {
             if self.results[index].is_inherited {
@@ -143,7 +147,8 @@ impl LocalInstance {
         }
     }
 
-    /// Expires TTLs, and publishes what is due. Returns when it must be called again, if nothing else happens.
+    /// Expires TTLs, and updates the published states. Returns when it must be called again, or `None` if nothing is
+    /// scheduled.
     pub fn advance(&mut self, recovery_interval: Duration, now: Instant) -> Option<Instant> {
         let next_expiry = self.expire_ttls(now);
         let next_recovery = self.publish_results(recovery_interval, now);
@@ -182,6 +187,8 @@ impl LocalInstance {
         // A greater `Health` is a worse one.
         let mut pairs = self.results.iter().zip(&self.record.states);
         let recovers = pairs.any(|(result, published)| result.status < *published);
+        // `debt` is the time that earlier recoveries have used up. A recovery may go ahead unless that exceeds the
+        // allowance.
         let debt = self.recoveries_until.saturating_duration_since(now);
         let wait = debt.saturating_sub(recovery_interval * (FREE_RECOVERIES - 1));
         let may_recover = wait.is_zero();
@@ -222,6 +229,8 @@ impl LocalInstance {
         })
     }
 
+    /// Builds the instance. `result` gives the status and output of the check with an index. Maintenance appears as a
+    /// further, critical check, and the instance has the worst status of all.
     fn instance(&self, settings: &Settings, result: impl Fn(usize) -> (Health, String)) -> Instance {
         let InstanceRecord {
             registration,

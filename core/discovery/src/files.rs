@@ -1,7 +1,7 @@
 //! Registers the instances that the files of `--services-dir` define, and follows the changes of that folder.
 //!
-//! A file with a mistake is counted in the metric `cfgstore_services_bad_files`, and its instances stay as they were. An
-//! instance that a file defines is deregistered only when it is removed from the files.
+//! A file with a mistake is counted in the metric `cfgstore_services_bad_files`, and its instances stay as they were.
+//! An instance that a file defines is deregistered only when it is removed from the files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -17,17 +17,20 @@ use cfgstore_client::documents::Format;
 use cfgstore_client::services::Registration;
 use serde_json::Value;
 
+use crate::entry::LocalInstance;
 use crate::registry::{MAX_INSTANCES, Registry};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 const MAX_FILE_BYTES: u64 = 1 << 20;
 const EXTENSIONS: [&str; 4] = ["json", "yaml", "yml", "toml"];
+/// The bit of a file mode that lets every user write.
+const WORLD_WRITABLE: u32 = 0o002;
 
-/// For the name of each file, its registrations or what is wrong with it.
+/// The content of the folder: for each file name, the file's registrations or the reason why it cannot be used.
 type Folder = BTreeMap<String, Result<Vec<Registration>, String>>;
 
-/// Applies the folder again and again, and never returns. Without a folder, it only removes the instances that the files
-/// of an earlier start defined.
+/// Reads and applies the folder every [`INTERVAL`], until the future is dropped. If `dir` is `None`, it instead removes
+/// the instances that the files of an earlier start defined, and returns.
 pub(crate) async fn follow(registry: &Arc<Registry>, dir: Option<PathBuf>, bad_files: &AtomicUsize) {
     let Some(dir) = dir else {
         apply(registry, Folder::new()).await;
@@ -39,9 +42,11 @@ pub(crate) async fn follow(registry: &Arc<Registry>, dir: Option<PathBuf>, bad_f
         let folder = tokio::task::spawn_blocking(move || read_folder(&path)).await;
         let problems = match folder.unwrap_or_else(|error| Err(error.into())) {
             Ok(folder) => apply(registry, folder).await,
+            // The empty name stands for the folder itself.
             Err(error) => BTreeMap::from([(String::new(), format!("the folder cannot be read: {error}"))]),
         };
 
+        // A problem is logged only when it is new or has changed.
         for (name, problem) in problems
             .iter()
             .filter(|(name, problem)| logged.get(*name) != Some(*problem))
@@ -59,20 +64,28 @@ async fn apply(registry: &Arc<Registry>, folder: Folder) -> BTreeMap<String, Str
     let mut problems = BTreeMap::new();
 
     // Remove the instances that no file defines any more.
-    let is_defined = |id: &str| folder.values().flatten().flatten().any(|new| new.id == id);
+    let is_defined = |id: &str| {
+        let mut valid_files = folder.values().filter_map(|content| content.as_ref().ok());
+        valid_files.any(|registrations| registrations.iter().any(|new| new.id == id))
+    };
+    // Each instance that a file has defined yields the file's name and its id. Those of clients yield `None`.
     let of_files =
         registry.each(|entry| Some((entry.record.file.clone()?, entry.record.registration.id.clone())));
     for (name, id) in of_files.into_iter().flatten() {
         // A mistake in a file must not take a running service out.
-        if !matches!(folder.get(&name), Some(Err(_)))
-            && !is_defined(&id)
-            && let Err(status) = registry.remove(&id, |_| true).await
-        {
+        let file_has_mistake = matches!(folder.get(&name), Some(Err(_)));
+        if file_has_mistake || is_defined(&id) {
+            continue;
+        }
+
+        // `remove` asks a closure whether the instance should still go. Here it goes in any state.
+        let unconditionally = |_: &LocalInstance| true;
+        if let Err(status) = registry.remove(&id, unconditionally).await {
             problems.insert(name, status.message().to_owned());
         }
     }
 
-    // Register the others.
+    // Register the instances of all valid files. If an id is defined twice, the first definition counts.
     let mut ids = BTreeSet::new();
     for (name, content) in folder {
         let registrations = match content {
@@ -84,14 +97,15 @@ async fn apply(registry: &Arc<Registry>, folder: Folder) -> BTreeMap<String, Str
         };
         for registration in registrations {
             let id = registration.id.clone();
-            let key = registry.key_of(&id);
+            // A file may replace any instance with this id, so the key that `set` expects is simply the present one.
+            let present_key = registry.key_of(&id);
             if !ids.insert(id.clone()) {
                 problems.insert(
                     name.clone(),
                     format!("the id \"{id}\" is defined twice; give each instance its own"),
                 );
             } else if let Err(status) = registry
-                .set(registration, Some(name.clone()), key.as_deref())
+                .set(registration, Some(name.clone()), present_key.as_deref())
                 .await
             {
                 problems.insert(name.clone(), status.message().to_owned());
@@ -101,9 +115,10 @@ async fn apply(registry: &Arc<Registry>, folder: Folder) -> BTreeMap<String, Str
     problems
 }
 
+/// Reads all files of a known format. An HCL file counts as a mistake, and other files are ignored.
 fn read_folder(dir: &Path) -> io::Result<Folder> {
     let mut folder = Folder::new();
-    let is_open_to_all = fs::metadata(dir)?.mode() & 0o002 != 0;
+    let is_folder_world_writable = fs::metadata(dir)?.mode() & WORLD_WRITABLE != 0;
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         let name = path
@@ -125,7 +140,7 @@ fn read_folder(dir: &Path) -> io::Result<Folder> {
             && let Some(format) = Format::of_extension(&extension)
             && path.is_file()
         {
-            folder.insert(name, read_file(&path, format, is_open_to_all));
+            folder.insert(name, read_file(&path, format, is_folder_world_writable));
         } else if extension == "hcl" {
             folder.insert(
                 name,
@@ -142,13 +157,17 @@ fn read_folder(dir: &Path) -> io::Result<Folder> {
 }
 
 /// Returns the registrations in a file, which has one, a list of them, or none.
-fn read_file(path: &Path, format: Format, is_in_open_folder: bool) -> Result<Vec<Registration>, String> {
+fn read_file(
+    path: &Path,
+    format: Format,
+    is_folder_world_writable: bool,
+) -> Result<Vec<Registration>, String> {
     let mut bytes = Vec::new();
     let mode = File::open(path).and_then(|file| {
         (&file).take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
         Ok(file.metadata()?.mode())
     });
-    let is_open_to_all = mode.map_err(|error| error.to_string())? & 0o002 != 0 || is_in_open_folder;
+    let mode = mode.map_err(|error| error.to_string())?;
     if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(format!("it is larger than {MAX_FILE_BYTES} bytes"));
     }
@@ -167,12 +186,13 @@ fn read_file(path: &Path, format: Format, is_in_open_folder: bool) -> Result<Vec
         .collect::<Result<_, _>>()
         .map_err(|error| error.message)?;
 
-    // The server runs such a command as its own user.
+    // The server runs the command of a check as its own user, so a file that every user can edit must not have one.
     let has_command = registrations
         .iter()
         .flat_map(|registration| &registration.checks)
         .any(|check| check.command.is_some());
-    if has_command && is_open_to_all {
+    let anyone_may_edit = mode & WORLD_WRITABLE != 0 || is_folder_world_writable;
+    if has_command && anyone_may_edit {
         return Err(
             "it has a command, and every user may write it or its folder; run chmod o-w on both".to_owned(),
         );

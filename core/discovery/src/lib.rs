@@ -2,7 +2,9 @@
 //!
 //! An instance is a key below `/services/` that is attached to its host's lease. The *registry* holds the host's own
 //! instances and runs their checks, and the *publisher* writes those that differ from the store. A [`Catalogue`] holds
-//! the instances of all hosts of a data centre, for DNS and for Consul's API. Programs read them from the mirror.
+//! the instances of all hosts of a data centre, for DNS and for Consul's API. Programs read them from the *mirror*, the
+//! host's copy of the store in shared memory. A host runs either a *member* of the cluster, or an *agent*, which
+//! forwards to the members.
 //!
 //! In the key `/services/NAME/ID@HOST`, the name is in lower case, and unusual characters are percent-encoded. Other
 //! keys below `/services/` are ignored. Names and tags match without regard to ASCII case. A caller's permissions come
@@ -48,7 +50,7 @@ pub use settings::{IpNet, Links, Mirror, Settings, is_wildcard, parse_network};
 pub use table::{Listed, Service, Table};
 
 /// How long a change waits for the store before it is reported as pending.
-const PUBLICATION: Duration = Duration::from_secs(3);
+const PUBLICATION_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longer notes and reasons are cut. A heartbeat must not fail for the length of its note.
 const MAX_NOTE_CHARS: usize = 1_024;
 
@@ -57,9 +59,11 @@ pub struct Discovery {
     settings: Arc<Settings>,
     links: Links,
     registry: Arc<Registry>,
+    /// The publisher's report of how far the store has followed the registry.
     progress: watch::Sender<Progress>,
     bad_files: AtomicUsize,
     own: Catalogue,
+    /// The other data centres, each with a client for its members.
     others: Vec<(Catalogue, Client)>,
 }
 
@@ -139,7 +143,7 @@ impl Discovery {
         &self.links.client
     }
 
-    /// Returns the client that renews leases. On an agent, it leaves a member that does not respond.
+    /// Returns the client that renews leases. On an agent, it switches to another member if one does not respond.
     pub fn leases(&self) -> &Client {
         &self.links.leases
     }
@@ -169,7 +173,8 @@ impl Discovery {
             check_writable(caller, old_key).await?;
         }
 
-        // Whoever may write the key may also replace what a concurrent call has registered under it.
+        // A concurrent call may have registered the id during the permission check. If it has used the same key, the
+        // caller may replace that too. Otherwise `set` expects the key that was checked, and fails if it has changed.
         let old_key = self
             .registry
             .key_of(&id)
@@ -177,10 +182,12 @@ impl Discovery {
             .or(old_key);
         let registry = self.registry.clone();
         let expected = old_key.clone();
+        // `None` says that no file defines the instance.
         run_to_completion(async move { registry.set(registration, None, expected.as_deref()).await }).await?;
         let change = self.await_publication(&id, &key).await;
 
-        // A clash with another host and a full store end without the program's help, so the instance stays registered.
+        // The store may have refused the key. A clash with another host and a full store end without the program's
+        // help, so the instance then stays registered, and the change is reported as pending.
         let refusal = self.progress.borrow().refused.get(key.as_bytes()).cloned();
         let is_final = |error: &Error| !matches!(error.kind, ErrorKind::Conflict | ErrorKind::Exhausted);
         let Some(refusal) = refusal.filter(is_final) else {
@@ -210,6 +217,7 @@ impl Discovery {
         Ok(self.await_publication(id, &key).await)
     }
 
+    /// Removes an instance, but only if it still has `key`, for which the caller's permission was checked.
     async fn remove(&self, id: &str, key: String) -> Result<(), Status> {
         let registry = self.registry.clone();
         let settings = self.settings.clone();
@@ -256,12 +264,13 @@ impl Discovery {
         Ok(key)
     }
 
-    /// Waits until the store has every change so far. During an outage, it returns at once.
+    /// Waits until the store has every change so far. During an outage, it returns at once. The result's `pending` is
+    /// empty if the key is published, and otherwise says why it is not.
     async fn await_publication(&self, id: &str, key: &str) -> ServiceChange {
         let version = *self.registry.version.borrow();
         let mut progress = self.progress.subscribe();
         let settled = progress.wait_for(|latest| latest.version >= version || latest.failure.is_some());
-        let pending = match tokio::time::timeout(PUBLICATION, settled).await {
+        let pending = match tokio::time::timeout(PUBLICATION_TIMEOUT, settled).await {
             Ok(Ok(latest)) if latest.version >= version => {
                 let refusal = latest.refused.get(key.as_bytes());
                 refusal.map_or_else(String::new, |error| format!("the store refuses it: {error}"))
@@ -280,7 +289,7 @@ impl Discovery {
         self.registry.each(|entry| entry.present(&self.settings))
     }
 
-    /// Returns what an instance of this host was registered with.
+    /// Returns the registration of an instance of this host.
     pub fn registration(&self, id: &str) -> Option<Registration> {
         self.registry.read(id, |entry| entry.record.registration.clone())
     }
@@ -298,10 +307,10 @@ impl Discovery {
 
     /// Returns the catalogue of a data centre. An empty name stands for this one.
     pub fn catalogue(&self, datacenter: &str) -> Result<&Catalogue, Status> {
-        let is_meant = |catalogue: &&Catalogue| {
+        let is_wanted = |catalogue: &&Catalogue| {
             datacenter.is_empty() || catalogue.name().eq_ignore_ascii_case(datacenter)
         };
-        self.catalogues().find(is_meant).ok_or_else(|| {
+        self.catalogues().find(is_wanted).ok_or_else(|| {
             cause!(
                 "there is no data centre \"{}\"; the agent knows {}, and --other-datacenter adds one",
                 printable(&shortened(datacenter)),
@@ -311,7 +320,8 @@ impl Discovery {
         })
     }
 
-    /// Looks a service up. A fallback skips data centres that cannot be read, and fails only if no other has instances.
+    /// Returns the matching instances of a service. With `query.fallback`, the other data centres are tried in order
+    /// until one has some. One that cannot be read is skipped, and its error is returned only if none has any.
     pub async fn find(&self, caller: &dyn Caller, query: &Query) -> Result<Vec<Instance>, Status> {
         let first = self.catalogue(&query.datacenter)?;
         let readable = caller.readable().await?;
@@ -378,8 +388,8 @@ async fn check_writable(caller: &dyn Caller, key: &str) -> Result<(), Status> {
     }
 }
 
-/// Completes a change even if its client leaves and the call is dropped. The saved records would otherwise differ from the
-/// registry.
+/// Completes a change even if its client leaves and the call is dropped. The saved records would otherwise differ from
+/// the registry.
 async fn run_to_completion(
     change: impl Future<Output = Result<(), Status>> + Send + 'static,
 ) -> Result<(), Status> {

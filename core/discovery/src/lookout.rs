@@ -1,7 +1,7 @@
 //! Watches the host's mirror (its copy of the store) for the keys of instances that have this host's name.
 //!
-//! The publisher compares them with what it has written. It so learns of a restore, of another host with the same name
-//! and of a client's write, without a call to a member.
+//! The publisher, the task that writes these keys, compares them with its own writes. In this way it learns of a
+//! restore, of another host with the same name and of a client's write, without a call to the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,14 +17,15 @@ pub(crate) struct Lookout {
     mirror: Arc<dyn Mirror>,
     /// `@HOST`, as in a key.
     suffix: String,
-    /// The open mirror, and the generation that was last looked at.
+    /// The open mirror, and the generation (the number of a published state) that was last looked at. That number is
+    /// `u64::MAX` before the first look.
     reader: Option<(Reader, u64)>,
 }
 
-/// What one generation of the mirror shows.
+/// The host's keys in one generation of the mirror.
 pub(crate) struct MirroredKeys {
     pub cluster_id: u64,
-    /// The mirror tells nothing about other keys.
+    /// The ranges that the mirror covers. A key outside them may exist although the mirror lacks it.
     pub readable: KeyRanges,
     /// The revision of each key with the host's name.
     pub revisions: BTreeMap<Bytes, i64>,
@@ -32,6 +33,7 @@ pub(crate) struct MirroredKeys {
 
 impl Lookout {
     pub fn new(mirror: Arc<dyn Mirror>, host: &str) -> Lookout {
+        // With an empty service and id, the last part of the key is `@` and the encoded name of the host.
         let key = key_of("", "", host);
         Lookout {
             mirror,
@@ -46,8 +48,9 @@ impl Lookout {
         key.starts_with(PREFIX.as_bytes()) && end.eq_ignore_ascii_case(self.suffix.as_bytes())
     }
 
-    /// Returns `None` if the mirror has not changed, or cannot be read.
+    /// Returns the host's keys, or `None` if the mirror has not changed since the last call, or cannot be read.
     pub async fn look(&mut self) -> Option<MirroredKeys> {
+        // Open the mirror again if its files have been replaced.
         self.reader
             .take_if(|(reader, _)| !reader.is_current(reader.dir()));
         if self.reader.is_none() {
@@ -55,7 +58,8 @@ impl Lookout {
         }
         let (reader, seen) = self.reader.as_mut()?;
         let snapshot = reader.snapshot().ok()?;
-        if std::mem::replace(seen, snapshot.generation()) == snapshot.generation() {
+        let previously_seen = std::mem::replace(seen, snapshot.generation());
+        if previously_seen == snapshot.generation() {
             return None;
         }
         let entries = snapshot.iter_prefix(PREFIX.as_bytes()).map_while(Result::ok);

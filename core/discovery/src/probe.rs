@@ -27,14 +27,16 @@ use url::{Position, Url};
 
 use crate::settings::{IpNet, Settings, is_wildcard};
 
+/// The default interval of a check, and the longest default timeout.
 const DEFAULT_TIME: Duration = Duration::from_secs(10);
-/// Checks must leave descriptors for the clients.
+/// The limit on checks that run at the same time. They must leave file descriptors for the clients.
 const MAX_RUNNING: usize = 256;
 
 type RunCommand = fn(&[String]) -> BoxFuture<'static, io::Result<ExitStatus>>;
 
-/// What all checks of a host share.
+/// The settings and limits that all checks of a host share.
 pub(crate) struct Prober {
+    /// The networks to which checks may connect.
     networks: Vec<IpNet>,
     roots: SystemRoots,
     running: Semaphore,
@@ -55,6 +57,7 @@ enum Action {
     Command(Vec<String>),
 }
 
+/// Whether an HTTP check uses TLS, and whether it then verifies the server's certificate.
 enum Security {
     Plain,
     Verified,
@@ -116,6 +119,7 @@ impl Prober {
         };
 
         let action = if let Some(target) = &check.tcp {
+            // An empty target stands for the instance's own address and port.
             let target = if target.is_empty() { &own_target } else { target };
             let url = parse_url(&format!("tcp://{target}"))?;
             Action::Tcp(self.target(&url, address)?)
@@ -149,6 +153,7 @@ impl Prober {
     /// Returns the host and port of a URL, if a check of the instance at `address` may connect there.
     fn target(&self, url: &Url, address: &str) -> Result<Target, BadCheck> {
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        // A target of `0.0.0.0` or `::` means the instance itself.
         let host = if is_wildcard(host) { address } else { host };
         let port = url.port_or_known_default().filter(|port| *port != 0);
         let port = port.ok_or(BadCheck::NoPort)?;
@@ -162,8 +167,9 @@ impl Prober {
                 own_address: address.to_owned(),
             });
         }
+        // The addresses of a name are checked at each run, by `resolve`.
         if let Ok(ip) = host.parse() {
-            self.allow(ip)?;
+            self.check_network(ip)?;
         }
         Ok(Target {
             host: host.to_owned(),
@@ -171,7 +177,8 @@ impl Prober {
         })
     }
 
-    fn allow(&self, ip: IpAddr) -> Result<(), BadCheck> {
+    /// Fails unless the address is in one of the allowed networks.
+    fn check_network(&self, ip: IpAddr) -> Result<(), BadCheck> {
         if !self
             .networks
             .iter()
@@ -184,13 +191,15 @@ impl Prober {
 
     /// Returns the allowed addresses of a target. The check then connects to exactly these, so a name cannot lead
     /// elsewhere in between.
+    ///
+    /// It fails if the name has addresses, but none of them is allowed.
     async fn resolve(&self, Target { host, port }: &Target) -> Result<Vec<SocketAddr>, String> {
         let found = lookup_host((host.as_str(), *port)).await;
         let mut addresses = Vec::from_iter(found.map_err(|error| format!("{host} has no address: {error}"))?);
         let refusal = addresses
             .iter()
-            .find_map(|address| self.allow(address.ip()).err());
-        addresses.retain(|address| self.allow(address.ip()).is_ok());
+            .find_map(|address| self.check_network(address.ip()).err());
+        addresses.retain(|address| self.check_network(address.ip()).is_ok());
         match refusal {
             Some(refusal) if addresses.is_empty() => Err(refusal.to_string()),
             _ => Ok(addresses),
@@ -199,9 +208,9 @@ impl Prober {
 }
 
 impl Probe {
-    /// Runs the check once, and returns its state with a line for people.
+    /// Runs the check once, and returns its state with a line of human-readable output.
     pub async fn run(&self) -> (Health, String) {
-        let _running = self.prober.running.acquire().await;
+        let _permit = self.prober.running.acquire().await;
         match tokio::time::timeout(self.timeout, self.attempt()).await {
             Ok(Ok(result)) => result,
             Ok(Err(reason)) => (Health::Critical, reason),

@@ -1,11 +1,12 @@
 //! Publishes this host's instances of services: keeps their keys in the store equal to the host's [`Registry`].
 //!
 //! The keys are attached to a lease of the host, so they disappear if it dies. Each *pass* renews that lease if it is
-//! due, and writes the keys that differ.
+//! due, and writes the keys that differ. A key is *in doubt* if somebody else may have changed it, and is then read
+//! again first. The *mirror*, the host's copy of the store in shared memory, reveals most such changes.
 //!
 //! Two machines may have the same name by mistake, and then want the same keys. So a key belongs to the host on whose
-//! lease it is, and each write is conditional. The second host waits until the first leaves, and logs the clash. If both
-//! also have the same address, the second looks like the first after a reboot, and is listed for a moment.
+//! lease it is, and each write is conditional. The second host waits until the first leaves, and logs the clash. If
+//! both also have the same address, the second looks like the first after a reboot, and is listed for a moment.
 //!
 //! An election and the end of an outage give every lease its full TTL, and the host then writes only what has changed.
 //! So does a restart within the TTL, unless the machine has rebooted; TTL checks start their time again. After a
@@ -26,13 +27,13 @@ use crate::lookout::Lookout;
 use crate::registry::{Registry, WantedKeys};
 use crate::settings::{Links, Settings};
 
-/// After this time the keys are compared with the mirror, because somebody else may have changed them.
+/// The interval at which the keys are compared with the mirror, because somebody else may have changed them.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// After this time they are compared with the store, because the mirror may fail.
+/// The interval at which the keys are compared with the store itself, because the mirror may fail.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(60);
 /// A refused write is repeated after this time.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(5);
-/// Each host adds a random part, so that all do not return at the same moment.
+/// The pause after a failed pass. It is random, so that all hosts do not retry at the same moment.
 const RETRY_MS: std::ops::Range<u64> = 250..750;
 
 /// How far the store has followed the registry.
@@ -44,6 +45,7 @@ pub(crate) struct Progress {
     pub failure: Option<Error>,
     /// The keys that the store refuses, for example by a schema, or that another host holds.
     pub refused: BTreeMap<Bytes, Error>,
+    /// The number of keys that were written or deleted.
     pub writes: u64,
 }
 
@@ -51,7 +53,9 @@ pub(crate) struct Publisher {
     registry: Arc<Registry>,
     settings: Arc<Settings>,
     client: Client,
+    /// The client for the calls about the lease.
     leases: Client,
+    /// Reads the keys with this host's name from the mirror.
     lookout: Lookout,
     progress: watch::Sender<Progress>,
     /// The host's lease, or 0 while it has no instance.
@@ -61,13 +65,14 @@ pub(crate) struct Publisher {
     next_look: Instant,
     /// When the keys are next compared with the store.
     next_verification: Instant,
+    /// The store that the mirror last showed, or 0 before the first look.
     cluster_id: u64,
     keys: BTreeMap<Bytes, KnownKey>,
     /// The lease that another host with this name has had last, or 0.
     namesake: i64,
 }
 
-/// What this task knows of a key with the host's name.
+/// The last known state of a key with the host's name.
 #[derive(Default)]
 struct KnownKey {
     /// 0 if it does not exist.
@@ -78,7 +83,7 @@ struct KnownKey {
     is_in_doubt: bool,
     /// Whether this host has taken the key from another lease.
     was_taken: bool,
-    /// The value that the store has refused, and when to try it again.
+    /// The write that the store has refused, and when to try it again. The inner `None` is a deletion.
     refused: Option<(Option<Bytes>, Instant)>,
 }
 
@@ -91,8 +96,8 @@ impl Publisher {
     ) -> Publisher {
         let saved = &registry.saved;
         let now = Instant::now();
-        // After a long absence, the saved states of the checks are outdated. The lease does not show an absence, because
-        // a store that was down too gives it its full TTL again.
+        // After a long absence, the saved states of the checks are outdated. The lease does not show an absence,
+        // because a store that was down too gives it its full TTL again.
         if saved.absence().is_none_or(|absence| absence > settings.host_ttl) {
             registry.forget_inherited();
         }
@@ -113,6 +118,7 @@ impl Publisher {
         }
     }
 
+    /// Makes a pass whenever the registry changes or a timer is due. It never returns.
     pub async fn run(mut self) {
         let mut changes = self.registry.version.subscribe();
         loop {
@@ -166,6 +172,7 @@ impl Publisher {
             self.find_doubts().await?;
             for key in BTreeSet::from_iter(wanted.values.keys().chain(self.keys.keys()).cloned()) {
                 let value = wanted.values.get(&key);
+                // A conflict puts the key in doubt, so the second attempt reads it first.
                 match self.settle(&key, value).await {
                     Err(error) if error.kind == ErrorKind::Conflict => self.settle(&key, value).await?,
                     settled => settled?,
@@ -187,10 +194,11 @@ impl Publisher {
         Ok(wanted)
     }
 
-    /// Drops what is known about keys that are neither wanted nor stored, and the refusals that no longer matter.
+    /// Stops tracking the keys that are neither wanted nor stored, and drops the refusals that no longer matter.
     fn forget_unwanted(&mut self, wanted: &WantedKeys) {
         let is_wanted = |key: &Bytes| wanted.values.contains_key(key);
         self.keys.retain(|key, known| {
+            // A key that is registered again later may be taken over once more.
             known.was_taken &= is_wanted(key);
             known.revision != 0 || is_wanted(key)
         });
@@ -213,7 +221,8 @@ impl Publisher {
                 return Ok(());
             }
             Ok(None) => "it has ended".to_owned(),
-            // A renewal needs the permission for every key. The other keys move to a new lease before this one ends.
+            // A renewal needs the permission for every key on the lease, so losing one permission costs the lease. The
+            // other keys move to a new lease before this one ends.
             Err(error) if error.kind == ErrorKind::Denied => error.message,
             Err(error) => return Err(error),
         };
@@ -225,6 +234,7 @@ impl Publisher {
         Ok(())
     }
 
+    /// Switches to another lease, or with 0 to none, saves it, and forgets the state of all keys.
     async fn set_lease(&mut self, lease: i64) {
         let now = Instant::now();
         self.lease = lease;
@@ -251,7 +261,7 @@ impl Publisher {
         self.keys.entry(key.clone()).or_default()
     }
 
-    /// Marks the keys that may have changed without this task.
+    /// Puts in doubt the keys that somebody else may have changed, if a comparison is due.
     async fn find_doubts(&mut self) -> Result<()> {
         let now = Instant::now();
         if self.next_look <= now {
@@ -265,7 +275,7 @@ impl Publisher {
         Ok(())
     }
 
-    /// Marks the keys that have another revision in the mirror than this task knows.
+    /// Puts in doubt the keys whose revision in the mirror is not the known one.
     async fn compare_with_mirror(&mut self, now: Instant) {
         let Some(mirrored) = self.lookout.look().await else {
             return;
@@ -287,9 +297,11 @@ impl Publisher {
         }
     }
 
-    /// Marks all known keys, and those that the store has on the host's lease.
+    /// Puts in doubt all known keys, and those that the store has on the host's lease.
     async fn doubt_all_keys(&mut self) -> Result<()> {
-        let attached = match self.leases.lease_time(self.lease, true).await {
+        let with_keys = true;
+        let attached = match self.leases.lease_time(self.lease, with_keys).await {
+            // Without the permission to list the lease's keys, only the known ones are checked.
             Err(error) if error.kind == ErrorKind::Denied => None,
             found => found?,
         };
@@ -305,12 +317,13 @@ impl Publisher {
         Ok(())
     }
 
+    /// Refreshes the known state of a key from the store, which ends the doubt about it.
     async fn read(&mut self, key: &Bytes) -> Result<()> {
         self.keep_lease().await?;
         let found = self.client.get(key).await;
         let known = self.track(key);
         match found {
-            // A user that may only write must still publish failures.
+            // A user that may only write must still publish failures, so it goes on with the state that it knows.
             Err(error) if error.kind == ErrorKind::Denied => {}
             found => {
                 let found = found?.map(|found| (found.mod_revision, found.lease, found.value));
@@ -321,7 +334,8 @@ impl Publisher {
         Ok(())
     }
 
-    /// Gives a key the wanted value, or deletes it. Fails with `Conflict` if somebody has changed it meanwhile.
+    /// Gives a key the wanted value, or with `None` deletes it. Fails with `Conflict` if somebody has changed it
+    /// meanwhile. A refusal by the store is no error here, and is recorded in the progress.
     async fn settle(&mut self, key: &Bytes, wanted: Option<&Bytes>) -> Result<()> {
         if self.track(key).is_in_doubt {
             self.read(key).await?;
@@ -331,6 +345,7 @@ impl Publisher {
         let lease = self.lease;
         let known = self.track(key);
         let is_own = known.lease == lease;
+        // A key that is not on this host's lease counts as absent, so this host never deletes another one's key.
         let own_value = is_own.then_some(&known.value);
         if own_value == wanted {
             self.note_refusal(key, None);
@@ -349,8 +364,9 @@ impl Publisher {
         }
 
         let refusal = self.write(key, wanted).await?;
-        if refusal.is_some() && is_own && wanted.is_some_and(|new| !leads_to_the_same(key, &old, new)) {
-            // The old value would mislead clients, so it is deleted. If even that is refused, the next pass tries again.
+        let old_value_remains = refusal.is_some() && is_own;
+        if old_value_remains && wanted.is_some_and(|new| !leads_to_the_same(key, &old, new)) {
+            // The old value would mislead clients, so it is deleted. If that is refused, the next pass tries again.
             if let Some(error) = self.write(key, None).await? {
                 return Err(error);
             }
@@ -362,10 +378,11 @@ impl Publisher {
         Ok(())
     }
 
-    /// Returns the address of the other host that holds a key.
+    /// Returns the address of the other host that holds a key, or `None` if this host may write the key.
     ///
-    /// A key on another lease, but with this host's name and address, counts as this host's own from before a reboot or a
-    /// restore. That holds only once: if that lease has a living host after all, that host takes the key back and keeps it.
+    /// A key on another lease, but with this host's name and address, counts as this host's own from before a reboot or
+    /// a restore. That holds only once: if that lease has a living host after all, that host takes the key back and
+    /// keeps it.
     fn other_holder(&self, key: &Bytes) -> Option<String> {
         let known = self.keys.get(key)?;
         if known.lease == 0 || known.lease == self.lease {
@@ -395,6 +412,7 @@ impl Publisher {
         }
     }
 
+    /// Records the refusal of a key in the progress, and logs it if it is new. `None` clears it.
     fn note_refusal(&self, key: &Bytes, refusal: Option<Error>) {
         self.progress.send_if_modified(|progress| {
             let Some(error) = refusal else {
@@ -408,7 +426,10 @@ impl Publisher {
         });
     }
 
-    /// Writes or deletes a key unless it has changed, and returns the store's refusal.
+    /// Writes a key, or with `None` deletes it, on the condition that it still has the known revision.
+    ///
+    /// Returns `Ok(None)` on success, and `Ok(Some(error))` if the store refuses this one key. Any other failure,
+    /// including a conflict, is an `Err`.
     async fn write(&mut self, key: &Bytes, value: Option<&Bytes>) -> Result<Option<Error>> {
         self.keep_lease().await?;
         let lease = self.lease;
@@ -438,14 +459,15 @@ impl Publisher {
             }
             Err(error) if is_refusal_of_key(&error) => {
                 if error.kind == ErrorKind::Denied {
-                    // Another key of the lease may be the cause.
+                    // A missing permission for another key of the lease may be the cause. A renewal finds that out.
                     self.next_renewal = Instant::now();
                     self.keep_lease().await?;
                 }
                 Ok(Some(error))
             }
             Err(error) => {
-                // The write may have happened, and the lease may be the cause.
+                // The write may have happened, so the key counts as this host's, with an unknown value. The cause may
+                // be an ended lease, so a renewal is due.
                 known.lease = lease;
                 known.value = Bytes::new();
                 known.is_in_doubt = true;

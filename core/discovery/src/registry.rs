@@ -1,7 +1,7 @@
 //! The instances of services that are registered on this host, with the tasks that run their health checks.
 //!
-//! Each change is first saved on disk, so that it survives a restart. The publisher task asks [`Registry::advance`] which
-//! keys the store should have, and writes them.
+//! Each change is first saved on disk, so that it survives a restart. The publisher task asks [`Registry::advance`]
+//! which keys the store should have, and writes them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -29,7 +29,7 @@ pub(crate) struct Registry {
     pub saved: SavedRegistrations,
     /// The instances by their ids.
     slots: Mutex<BTreeMap<String, Slot>>,
-    /// Keeps the saved records in the order of the changes.
+    /// Held during each change that is saved, so that the records are written in the order of the changes.
     saving: tokio::sync::Mutex<()>,
     /// Counts the changes that may need a write.
     pub version: watch::Sender<u64>,
@@ -37,16 +37,18 @@ pub(crate) struct Registry {
 
 struct Slot {
     entry: LocalInstance,
-    /// The key and its value, unless the entry has changed since.
+    /// A cache of the instance's key and encoded value. It is set to `None` when they change.
     published: Option<(Bytes, Bytes)>,
+    /// The tasks that run the instance's checks. Dropping the slot ends them.
     checks: JoinSet<()>,
 }
 
-/// What the store should hold for this host.
+/// The keys and values that the store should hold for this host.
 pub(crate) struct WantedKeys {
+    /// The [`Registry::version`] that they reflect.
     pub version: u64,
     pub values: BTreeMap<Bytes, Bytes>,
-    /// The time at which that changes by itself, for example because a TTL check expires.
+    /// When they will next change by themselves, for example because a TTL check expires.
     pub until: Option<Instant>,
 }
 
@@ -92,10 +94,12 @@ impl Registry {
         self.version.send_modify(|version| *version += 1);
     }
 
+    /// Calls `read` on the instance with this id, under the registry's lock. Returns `None` if there is none.
     pub fn read<T>(&self, id: &str, read: impl FnOnce(&LocalInstance) -> T) -> Option<T> {
         self.slots().get(id).map(|slot| read(&slot.entry))
     }
 
+    /// Calls `read` on every instance, under the registry's lock, and returns the results.
     pub fn each<T>(&self, read: impl FnMut(&LocalInstance) -> T) -> Vec<T> {
         self.slots().values().map(|slot| &slot.entry).map(read).collect()
     }
@@ -114,7 +118,8 @@ impl Registry {
         }
     }
 
-    /// Adds or replaces an instance. Registering the same again only postpones its removal.
+    /// Adds or replaces an instance. `file` is the name of the file that defines it, or `None` for a client's call.
+    /// Registering the same again only postpones the removal of a critical instance.
     pub async fn set(
         self: &Arc<Self>,
         registration: Registration,
@@ -125,7 +130,8 @@ impl Registry {
         let probes = self.probes(&registration)?;
         let _saving = self.saving.lock().await;
 
-        // Workers that start together all register the same instance, and only the first finds the id free.
+        // An equal registration succeeds before `expected` is checked, because workers that start together all register
+        // the same instance, and only the first finds the id free.
         if let Some(Slot { entry, .. }) = self.slots().get_mut(&id)
             && entry.record.registration == registration
             && entry.record.file == file
@@ -154,7 +160,7 @@ impl Registry {
             .await
             .map_err(not_saved)?;
 
-        // A heartbeat may have arrived meanwhile.
+        // A heartbeat may have reached the old instance during the save, so its results are taken over again.
         self.read(&id, |old| entry.take_over_from(old));
         entry.postpone_removal(Instant::now());
         self.insert(entry, probes);
@@ -162,6 +168,7 @@ impl Registry {
         Ok(())
     }
 
+    /// Fails if a file defines the instance, because clients may not replace or remove such an instance.
     pub fn check_not_of_file(&self, id: &str) -> Result<(), Status> {
         match self.read(id, |entry| entry.record.file.clone()).flatten() {
             None => Ok(()),
@@ -196,6 +203,7 @@ impl Registry {
         }
     }
 
+    /// Prepares the checks of a registration, in order. A TTL check has nothing to run, and gives `None`.
     fn probes(&self, registration: &Registration) -> Result<Vec<Option<Probe>>, Status> {
         let address = address_of(registration, &self.settings);
         let prepare = |check: &Check| {
@@ -209,6 +217,7 @@ impl Registry {
         registration.checks.iter().map(prepare).collect()
     }
 
+    /// Starts the checks of an instance, and puts it in place of any with the same id.
     fn insert(self: &Arc<Self>, entry: LocalInstance, probes: Vec<Option<Probe>>) {
         let id = entry.record.registration.id.clone();
         let mut checks = JoinSet::new();
@@ -225,10 +234,15 @@ impl Registry {
         self.slots().insert(id, slot);
     }
 
-    /// Removes an instance if `is_due` agrees.
-    pub async fn remove(&self, id: &str, is_due: impl FnOnce(&LocalInstance) -> bool) -> Result<(), Status> {
+    /// Removes an instance if `should_remove` holds for it, and otherwise fails as for an unknown id. The condition is
+    /// tested under the `saving` lock, so the instance cannot be replaced between the test and the removal.
+    pub async fn remove(
+        &self,
+        id: &str,
+        should_remove: impl FnOnce(&LocalInstance) -> bool,
+    ) -> Result<(), Status> {
         let _saving = self.saving.lock().await;
-        if self.read(id, is_due) != Some(true) {
+        if self.read(id, should_remove) != Some(true) {
             return Err(unknown(id));
         }
         self.saved.set(id, None).await.map_err(not_saved)?;
@@ -237,6 +251,7 @@ impl Registry {
         Ok(())
     }
 
+    /// Takes an instance out of service for a reason, or with `None` puts it back.
     pub async fn maintain(
         &self,
         id: &str,
@@ -258,7 +273,7 @@ impl Registry {
         Ok(())
     }
 
-    /// Sets one TTL check of an instance, or all of them.
+    /// Sets the status of one TTL check of an instance, or of all of them if `check` is empty.
     pub fn heartbeat(
         &self,
         id: &str,
@@ -268,8 +283,8 @@ impl Registry {
         note: &str,
     ) -> Result<(), Status> {
         self.check_key(id, expected)?;
-        let is_meant = |own: &Check| own.ttl.is_some() && (check.is_empty() || own.id == check);
-        if self.report(id, is_meant, status, note) == 0 {
+        let is_selected = |own: &Check| own.ttl.is_some() && (check.is_empty() || own.id == check);
+        if self.report(id, is_selected, status, note) == 0 {
             return Err(cause!("instance \"{id}\" has no such TTL check")
                 .hint("register it with one")
                 .into_status(Code::FailedPrecondition));
@@ -277,22 +292,23 @@ impl Registry {
         Ok(())
     }
 
-    /// Records a result for the checks that are meant, and returns their number.
-    fn report(&self, id: &str, is_meant: impl Fn(&Check) -> bool, status: Health, output: &str) -> usize {
+    /// Records a result for the checks that `is_selected` accepts, and returns their number.
+    fn report(&self, id: &str, is_selected: impl Fn(&Check) -> bool, status: Health, output: &str) -> usize {
         let mut slots = self.slots();
         let Some(Slot { entry, .. }) = slots.get_mut(id) else {
             return 0;
         };
-        let meant =
-            Vec::from_iter((0..entry.checks().len()).filter(|index| is_meant(&entry.checks()[*index])));
-        for index in &meant {
+        let selected =
+            Vec::from_iter((0..entry.checks().len()).filter(|index| is_selected(&entry.checks()[*index])));
+        for index in &selected {
             if entry.report(*index, status, output.to_owned(), Instant::now()) {
                 self.note_change();
             }
         }
-        meant.len()
+        selected.len()
     }
 
+    /// Makes every check critical whose last result is from before a restart.
     pub fn forget_inherited(&self) {
         self.slots()
             .values_mut()
@@ -300,7 +316,8 @@ impl Registry {
         self.note_change();
     }
 
-    /// Applies the passing of time, and returns what the store should hold.
+    /// Removes the instances that have been critical for too long, expires TTL checks, saves the changed states, and
+    /// returns the keys that the store should hold.
     pub async fn advance(&self) -> WantedKeys {
         let now = Instant::now();
         let is_due = |entry: &LocalInstance| entry.removal().is_some_and(|removal| removal <= now);
@@ -311,7 +328,7 @@ impl Registry {
             }
         }
 
-        let (wanted, changed) = self.wanted(now);
+        let (wanted, changed) = self.advance_instances(now);
         for id in changed {
             let _saving = self.saving.lock().await;
             let record = self.read(&id, |entry| entry.record.clone());
@@ -322,8 +339,9 @@ impl Registry {
         wanted
     }
 
-    /// Returns what the store should hold, and the ids of the instances whose published states have changed.
-    fn wanted(&self, now: Instant) -> (WantedKeys, Vec<String>) {
+    /// Advances every instance to `now`. Returns the keys that the store should hold, and the ids of the instances
+    /// whose published states have changed.
+    fn advance_instances(&self, now: Instant) -> (WantedKeys, Vec<String>) {
         let mut slots = self.slots();
         let mut changed = Vec::new();
         let mut wanted = WantedKeys {

@@ -21,7 +21,9 @@ pub(crate) struct SavedRegistrations {
     /// Identifies this directory during this boot, so that a copy of it does not use the original's lease. It includes
     /// the boot, because an image of a machine keeps its inodes.
     owner: String,
+    /// The TTL that the settings want for the host's lease.
     ttl: Duration,
+    /// Whether the data directory also holds the store, as that of a cluster's member does.
     is_member: bool,
 }
 
@@ -37,13 +39,14 @@ impl SavedRegistrations {
         }
     }
 
-    /// Reads all records. A damaged file is only logged, because it must not keep the host from serving its configuration.
+    /// Reads all records. A damaged file is only logged, because it must not keep the host from serving its
+    /// configuration.
     pub fn records(&self) -> Vec<InstanceRecord> {
-        let paths = fs::read_dir(&self.folder)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|entry| entry.path());
+        // The folder does not exist before the first registration.
+        let Ok(entries) = fs::read_dir(&self.folder) else {
+            return Vec::new();
+        };
+        let paths = entries.filter_map(Result::ok).map(|entry| entry.path());
         let read = |path: PathBuf| {
             let record = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
             let file = path.display();
@@ -57,8 +60,8 @@ impl SavedRegistrations {
             .collect()
     }
 
-    /// Returns the lines of the lease's file: its id, its TTL in milliseconds, and its owner. Earlier releases wrote only
-    /// the id, and take a new lease if they find more.
+    /// Returns the lines of the lease's file: its id, its TTL in milliseconds, and its owner. Earlier releases wrote
+    /// only the id, and take a new lease if they find more.
     fn lease_lines(&self) -> [String; 3] {
         let text = fs::read_to_string(self.folder.join(LEASE)).unwrap_or_default();
         let mut lines = text.lines();
@@ -77,7 +80,8 @@ impl SavedRegistrations {
         id.parse().unwrap_or(0)
     }
 
-    /// Returns how long ago this host was last known to run with its lease.
+    /// Returns how long ago this host was last known to run with its lease, from the modification time of the lease's
+    /// file. Returns `None` if that is unknown, or if the file has another owner.
     pub fn absence(&self) -> Option<Duration> {
         let [_, _, owner] = self.lease_lines();
         let modified = fs::metadata(self.folder.join(LEASE)).ok()?.modified().ok()?;
@@ -87,7 +91,8 @@ impl SavedRegistrations {
         modified.elapsed().ok()
     }
 
-    /// Records that the host runs. If that fails, the next start only distrusts the saved states.
+    /// Records that the host runs, by touching the lease's file in the background. If that fails, the next start only
+    /// distrusts the saved states.
     pub fn note_presence(&self) {
         let path = self.folder.join(LEASE);
         tokio::task::spawn_blocking(|| {
@@ -105,7 +110,7 @@ impl SavedRegistrations {
         self.replace(LEASE.to_owned(), content).await
     }
 
-    /// Saves the record of an instance, or removes it.
+    /// Saves the record of an instance, or with `None` removes it. The file is named after a hash of the id.
     pub async fn set(&self, id: &str, record: Option<&InstanceRecord>) -> io::Result<()> {
         let hash = digest(&SHA256, id.as_bytes());
         let name = String::from_iter(hash.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")));

@@ -1,5 +1,5 @@
-//! The inputs of service discovery on one host: the [`Settings`] that an operator chooses, and the [`Links`] to the server
-//! in which it runs.
+//! The inputs of service discovery on one host: the [`Settings`] that an operator chooses, and the [`Links`] to the
+//! server in which it runs.
 
 use std::io;
 use std::net::IpAddr;
@@ -25,11 +25,12 @@ pub struct Settings {
     pub host_ttl: Duration,
     /// The server's data directory, which keeps the registrations.
     pub data_dir: PathBuf,
-    /// The data directory also holds the store, so the host is no agent.
+    /// Whether the host is a member of the cluster, whose data directory also holds the store. Otherwise it is an
+    /// agent, which forwards to the members.
     pub is_member: bool,
     /// A folder of files with registrations.
     pub services_dir: Option<PathBuf>,
-    /// Runs the command of a check, which only these files can have. Dropping the future kills it.
+    /// Runs the command of a check, which only the files in `services_dir` can define. Dropping the future kills it.
     pub run_command: fn(&[String]) -> BoxFuture<'static, io::Result<ExitStatus>>,
     /// The networks to which checks may connect, or `None` for loopback and the host's address.
     pub check_networks: Option<Vec<IpNet>>,
@@ -79,17 +80,18 @@ pub fn is_wildcard(address: &str) -> bool {
 pub struct Links {
     /// Calls the host's own socket, so a write returns once the mirror shows it.
     pub client: Client,
-    /// Renews the lease. On an agent it calls the members itself, and so leaves one that does not respond.
+    /// Renews the lease. On an agent it calls the members directly, and so can switch away from one that does not
+    /// respond.
     pub leases: Client,
     /// The host's main mirror.
     pub mirror: Arc<dyn Mirror>,
 }
 
-/// The host's main mirror.
+/// The host's main mirror, which is its copy of the store in shared memory.
 pub trait Mirror: Send + Sync {
     /// Opens a reader.
     fn open(&self) -> BoxFuture<'_, Result<Reader, Status>>;
 
-    /// Returns a future that completes at the first publication after this call.
+    /// Returns a future that completes when the mirror next publishes a new state after this call.
     fn published(&self) -> BoxFuture<'static, ()>;
 }

@@ -17,13 +17,13 @@ pub struct Table {
     pub cluster_id: u64,
     /// Moves with every change of any instance. It is never 0.
     pub index: i64,
-    /// By their names in lower case.
+    /// The services, by their names in lower case.
     services: BTreeMap<String, Service>,
     /// The index of every service without instances.
     absent_index: i64,
     /// The address of each host, by its name in lower case.
     hosts: BTreeMap<String, String>,
-    /// The revision of each key below the prefix, with its instance if it is one.
+    /// The revision of each key below `/services/`, and its parsed value, or `None` if that is no instance.
     keys: BTreeMap<Bytes, (i64, Option<Arc<Instance>>)>,
 }
 
@@ -73,7 +73,7 @@ impl Table {
         self.hosts.get(&host.to_ascii_lowercase()).map(String::as_str)
     }
 
-    /// Builds the table for the sorted keys below the prefix, or returns `None` if they equal those of `old`.
+    /// Builds the table for the sorted keys below `/services/`, or returns `None` if they equal those of `old`.
     ///
     /// No key tells when another was removed. So a service that differs from `old`, and each one of a first table, gets
     /// the present revision: an index may be too high, which only wakes a client in vain.
@@ -111,7 +111,7 @@ impl Table {
             table.keys.insert(key, (entry.mod_revision, instance));
         }
 
-        // What has not changed keeps its index.
+        // A service that has not changed keeps its index.
         for (name, service) in &mut table.services {
             if let Some(before) = old
                 .and_then(|old| old.services.get(name))
@@ -120,6 +120,7 @@ impl Table {
                 service.index = before.index;
             }
         }
+        // The index of absent services moves only when a service loses its last instance.
         let keeps_all = |old: &&Table| old.services.keys().all(|name| table.services.contains_key(name));
         table.absent_index = old.filter(keeps_all).map_or(revision, |old| old.absent_index);
         Some(table)
@@ -154,6 +155,8 @@ impl Table {
 }
 
 impl Service {
+    /// Returns whether no instance has changed. Comparing pointers is enough, because an unchanged instance is shared
+    /// with the previous table.
     fn equals(&self, other: &Service) -> bool {
         let mut pairs = self.instances.iter().zip(&other.instances);
         self.instances.len() == other.instances.len()
