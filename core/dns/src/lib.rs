@@ -1,7 +1,7 @@
 //! A DNS server that answers questions about the instances of services, with the same names as Consul's.
 //!
-//! The server is authoritative for its domains, and forwards nothing. It answers from the catalogue's table, which the
-//! host keeps while no member responds.
+//! The server is authoritative for its domains, and forwards nothing. It answers from the host's table of all instances
+//! (the *catalogue*), which the host keeps even while no server of the cluster responds. A *node* is a host.
 //!
 //! # Names
 //!
@@ -75,12 +75,15 @@ pub struct Settings {
 pub struct Dns {
     domains: Vec<String>,
     discovery: Arc<Discovery>,
+    /// Supplies the rights of an anonymous client.
     visitors: Arc<dyn Visitors>,
+    /// When a failure was last logged.
     warned: Mutex<Option<Instant>>,
 }
 
 impl Dns {
-    /// Creates a server. DNS has no credentials, so its clients see what `visitors` lets a caller without a token read.
+    /// Creates a server. DNS has no credentials, so its clients have the rights that the authenticator `visitors` gives
+    /// to a caller without a token.
     pub fn new(settings: Settings, discovery: Arc<Discovery>, visitors: Arc<dyn Visitors>) -> Arc<Dns> {
         Arc::new(Dns {
             domains: settings.domains,
@@ -102,7 +105,8 @@ impl Dns {
         reply.finish(code)
     }
 
-    /// Follows aliases within the domains (RFC 1034, 4.3.2), because a forwarder such as dnsmasq follows none.
+    /// Adds the answer to a question to the reply. It follows aliases (CNAMEs) within the domains (RFC 1034, 4.3.2),
+    /// because a forwarder such as dnsmasq follows none.
     async fn resolve(&self, query: &Query, reply: &mut Reply) -> Result<ResponseCode, Status> {
         let mut name = query.name.to_lowercase();
         let asked = query.query_type;
@@ -140,7 +144,8 @@ impl Dns {
             return Ok(ResponseCode::ServFail);
         };
 
-        let readable = self.visitors.admit(None).await?.readable().await?;
+        let no_token = None;
+        let readable = self.visitors.admit(no_token).await?.readable().await?;
         let table = catalogue.table().await?;
         let settings = self.discovery.settings();
         let zone = Zone {

@@ -1,4 +1,5 @@
-//! Parses the DNS names that clients ask for, such as `primary.db.service.dc1.DOMAIN`, and encodes the names in answers.
+//! Parses the DNS names that clients ask for, such as `primary.db.service.dc1.DOMAIN`, and encodes the names in
+//! answers.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -9,21 +10,23 @@ const MAX_NAME_BYTES: usize = 255;
 /// Leaves room for the longest name that the server makes up: an IPv6 address in a data centre with a long name.
 const MAX_DOMAIN_BYTES: usize = 128;
 
-/// What the labels below a domain ask for.
+/// The thing that a name refers to, judged by its labels below the domain.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Subject<'a> {
     /// The domain itself.
     Domain,
-    /// This server, as the records of the domain name it.
+    /// This server, whose name is `ns.DOMAIN`.
     Server,
     Service {
         name: &'a str,
         tag: Option<String>,
     },
+    /// A host.
     Node(String),
     Address(IpAddr),
     /// A name that exists only because there are names below it.
     Branch,
+    /// A name that does not exist.
     Nothing,
 }
 
@@ -87,7 +90,7 @@ pub(crate) fn subject<'a>(
     is_datacenter: impl Fn(&str) -> bool,
 ) -> (Subject<'a>, &'a str) {
     let is_kind = |label: &str| matches!(label, "service" | "node" | "addr");
-    let is_protocol = |label: &str| label.starts_with('_');
+    let has_underscore = |label: &str| label.starts_with('_');
 
     // A name is `PARTS.KIND[.DATACENTER]`.
     let (parts, kind, datacenter) = match *labels {
@@ -97,14 +100,17 @@ pub(crate) fn subject<'a>(
         [ref parts @ .., kind, datacenter] if is_kind(kind) => (parts, kind, datacenter),
         [datacenter] if is_datacenter(datacenter) => return (Subject::Branch, datacenter),
         // The form of RFC 2782 needs no label "service".
-        [.., last] if is_protocol(last) => (labels, "service", ""),
-        [.., last, datacenter] if is_protocol(last) => (&labels[..labels.len() - 1], "service", datacenter),
+        [.., last] if has_underscore(last) => (labels, "service", ""),
+        [.., last, datacenter] if has_underscore(last) => {
+            (&labels[..labels.len() - 1], "service", datacenter)
+        }
         _ => return (Subject::Nothing, ""),
     };
 
     let subject = match (kind, parts) {
         (_, []) => Subject::Branch,
-        ("service", [name, tag]) if is_protocol(name) && is_protocol(tag) => Subject::Service {
+        // In `_NAME._TAG`, the usual `_tcp` stands for no tag.
+        ("service", [name, tag]) if has_underscore(name) && has_underscore(tag) => Subject::Service {
             name: &name[1..],
             tag: (*tag != "_tcp").then(|| tag[1..].to_owned()),
         },
@@ -139,7 +145,7 @@ fn from_hex(digits: &str) -> Option<IpAddr> {
     }
 }
 
-/// Returns the address that a reverse look-up asks about.
+/// Returns the address that a reverse look-up asks about, or `None` if the question is no such look-up.
 pub(crate) fn reversed(labels: &[&str], asked: RecordType) -> Option<IpAddr> {
     if asked != RecordType::PTR {
         return None;

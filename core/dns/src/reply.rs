@@ -1,7 +1,8 @@
 //! Writes the packet of a DNS reply, within the size that the client accepts.
 //!
-//! The records are written directly. Every owner is a name that the packet already holds, so there is nothing to search
-//! for compression, and a record that does not fit is known before it is written.
+//! The records are written directly. The *owner* of a record is the name that it belongs to. It is usually one that the
+//! packet already holds at a known offset, so there is nothing to search for compression, and a record that does not
+//! fit is known before it is written.
 
 use std::net::IpAddr;
 
@@ -11,7 +12,7 @@ use hickory_proto::serialize::binary::{BinDecodable, BinEncodable, BinEncoder};
 
 use crate::request::Request;
 
-/// Every client accepts this much.
+/// The size of a reply over UDP that every client accepts.
 const PLAIN_UDP_BYTES: u16 = 512;
 /// The size of a question that the server announces with EDNS.
 const ANNOUNCED_BYTES: u16 = 1_232;
@@ -27,10 +28,10 @@ const POINTER: u16 = 0xC000;
 /// As the owner of a record, this stands for the name of the question, or for the last alias that was followed.
 pub(crate) const ASKED: &[u8] = &[];
 
-/// The way that a reply takes.
+/// The protocol over which a reply is sent.
 #[derive(Clone, Copy)]
 pub(crate) enum Transport {
-    /// The client's size for EDNS counts up to `max_bytes`.
+    /// `max_bytes` caps the size that the client announces with EDNS.
     Udp {
         max_bytes: u16,
     },
@@ -51,9 +52,9 @@ pub(crate) struct Reply {
     has_edns: bool,
     edns_options: Vec<u8>,
     packet: Vec<u8>,
-    /// Without the record of EDNS.
+    /// The size to which the packet may grow. The room for the final record of EDNS is already subtracted.
     limit_bytes: usize,
-    /// The name for which [`ASKED`] stands.
+    /// The encoded name for which [`ASKED`] stands. At first it is a pointer to the question's name.
     asked_name: Vec<u8>,
     /// The number of answers, all aliases, that lead to that name.
     aliases_followed: u16,
@@ -155,7 +156,8 @@ impl Reply {
         Some(name)
     }
 
-    /// Returns a short form of the name with which the last record ends, unless it is too far into the packet.
+    /// Returns a compression pointer to `name`, with which the last record must end. If the offset is too large for a
+    /// pointer, it returns `name` itself.
     pub fn shortened(&self, name: Vec<u8>) -> Vec<u8> {
         match u16::try_from(self.packet.len() - name.len()) {
             Ok(offset) if offset & POINTER == 0 => (POINTER | offset).to_be_bytes().to_vec(),

@@ -16,7 +16,8 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// Returns `None` for a packet without a header, and for a response: two servers must not answer each other.
+    /// Parses a packet. Returns `None` if it gets no reply: if it has no header, or is a response, because two servers
+    /// must not answer each other.
     pub fn read(packet: &[u8]) -> Option<Request> {
         let mut decoder = BinDecoder::new(packet);
         let Header { metadata, counts } = Header::read(&mut decoder).ok()?;
@@ -41,6 +42,7 @@ impl Request {
             };
             Some((Some(query), edns))
         };
+        // A malformed body leaves both empty, and still gets a reply with an error code.
         let (query, edns) = read_body().unwrap_or_default();
         Some(Request {
             metadata,

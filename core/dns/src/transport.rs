@@ -14,12 +14,13 @@ use crate::Dns;
 use crate::reply::{Reply, Transport};
 use crate::request::Request;
 
-/// A question has one name of 255 bytes, and a few options.
+/// The limit on a received packet. A question has one name of 255 bytes, and a few options.
 const MAX_QUESTION_BYTES: usize = 4_096;
-/// A small question with a forged sender must not cause a huge packet.
+/// The limit on a reply over UDP. A small question with a forged sender must not cause a huge packet.
 const MAX_UDP_BYTES: u16 = 8_192;
 const MAX_LOOPBACK_UDP_BYTES: u16 = 65_000;
-/// So many questions over UDP may wait for a table or for the rights. Further ones that would wait get SERVFAIL.
+/// The limit on questions over UDP that wait for the table of instances or for the client's rights. Further ones that
+/// would wait get SERVFAIL.
 const MAX_WAITING: usize = 256;
 /// The longest wait for an answer. It is shorter than the 5 s after which resolvers give up.
 const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(3);

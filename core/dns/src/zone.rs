@@ -1,7 +1,7 @@
 //! Writes the DNS records for a name in one domain, from the table of one data centre's service instances.
 //!
-//! A service's name has the addresses (A, AAAA) or targets (SRV) of its healthy instances, in random order. A *node* is a
-//! host that has instances. A client sees only the instances whose keys it may read.
+//! A service's name has the addresses (A, AAAA) or targets (SRV) of its healthy instances, in random order. A *node* is
+//! a host that has instances. A client sees only the instances whose keys it may read.
 
 use std::collections::HashSet;
 use std::net::IpAddr;
@@ -69,13 +69,15 @@ impl<'a> Zone<'a> {
     /// Answers a reverse look-up with the name of the node, or else of the service, that has the address. An unknown
     /// address fails, because another server may know it.
     pub fn answer_reverse(&self, address: IpAddr, reply: &mut Reply) -> ResponseCode {
-        let is_meant = |text: &str| text.parse() == Ok(address);
+        let is_asked_address = |text: &str| text.parse() == Ok(address);
         let node = || {
-            let mut hosts = self.hosts().filter(|(_, address)| is_meant(address));
+            let mut hosts = self.hosts().filter(|(_, address)| is_asked_address(address));
             hosts.find_map(|(host, _)| encode(&[host, "node", self.datacenter, self.domain]))
         };
         let service = || {
-            let mut matching = self.instances().filter(|instance| is_meant(&instance.address));
+            let mut matching = self
+                .instances()
+                .filter(|instance| is_asked_address(&instance.address));
             matching.find_map(|instance| encode(&[&instance.service, "service", self.domain]))
         };
         let Some(name) = node().or_else(service) else {
@@ -144,6 +146,7 @@ impl<'a> Zone<'a> {
 
     /// Writes the address of a host. Returns whether the name exists, which it also does if there are names below it.
     fn write_node(&self, host: &str, asked: RecordType, reply: &mut Reply) -> bool {
+        // A restricted client sees only this host, and those on which it may read an instance.
         let is_visible =
             || self.readable.is_none() || self.hosts().any(|(name, _)| name.eq_ignore_ascii_case(host));
         if let Some(address) = self.host_address(host)
@@ -165,7 +168,8 @@ impl<'a> Zone<'a> {
         let mut found = Vec::with_capacity(listed.len());
         found.extend(healthy().filter(|instance| tag.is_none_or(|tag| instance.has_tag(tag))));
         if found.is_empty() {
-            // Names may exist below `_tcp.service`, and below the last label of a tag with dots.
+            // The name has no records, but it exists if there may be names below it. That is so for `_tcp.service`, and
+            // for the last label of a tag with dots.
             return match tag {
                 None => name.starts_with('_'),
                 Some(tag) => healthy()
@@ -206,10 +210,12 @@ impl<'a> Zone<'a> {
                 return;
             }
             if let Some(address) = address {
+                // The additional record needs the address, the target's name, and a pointer to that name as its owner.
                 addresses.push((address, target.clone(), reply.shortened(target)));
             }
         }
 
+        // Instances on one host share a target, whose address is written only once.
         addresses.sort_unstable();
         addresses.dedup_by(|(_, target, _), (_, previous_target, _)| target == previous_target);
         for (address, _, owner) in addresses {
@@ -222,7 +228,8 @@ impl<'a> Zone<'a> {
         let Some(address) = address else {
             return encode_host(&instance.address);
         };
-        // An instance of another service may claim another address for the host, and must not divert this one's clients.
+        // The target is the host's name only if that resolves to this instance's address. An instance of another
+        // service may claim another address for the host, and must not divert this one's clients.
         let is_node =
             !instance.has_own_address && self.host_address(&instance.host) == Some(&instance.address);
         if is_node && let Some(node) = encode(&[&instance.host, "node", self.datacenter, self.domain]) {
@@ -232,8 +239,8 @@ impl<'a> Zone<'a> {
     }
 }
 
-/// Writes each IP address once. An address may also be a host name, which becomes a CNAME. A name can have one CNAME and
-/// nothing beside it, so that happens only if there is no IP address at all.
+/// Writes each IP address once. An address may also be a host name, which becomes a CNAME. A name can have one CNAME
+/// and nothing beside it, so that happens only if there is no IP address at all.
 fn write_addresses(addresses: Vec<&str>, asked: RecordType, reply: &mut Reply) {
     if !matches!(
         asked,
@@ -249,11 +256,12 @@ fn write_addresses(addresses: Vec<&str>, asked: RecordType, reply: &mut Reply) {
             alias = Some(text);
             continue;
         };
-        if seen.insert(address)
-            && is_wanted(address, asked)
-            && !reply.add_address(Section::Answer, ASKED, address)
-        {
-            return;
+        let is_new = seen.insert(address);
+        if is_new && is_wanted(address, asked) {
+            let fits = reply.add_address(Section::Answer, ASKED, address);
+            if !fits {
+                return;
+            }
         }
     }
     if seen.is_empty()
