@@ -132,7 +132,8 @@ impl Gateway {
         response.unwrap_or_else(|status| refusal(&status))
     }
 
-    /// Makes a call with an encoded message, as the sender of a request.
+    /// Makes a unary gRPC call with an encoded message, with the credentials and other metadata of the HTTP request
+    /// `head`.
     pub async fn call(
         &self,
         head: &request::Parts,
@@ -148,6 +149,7 @@ impl Gateway {
         Ok(response.await?.into_inner())
     }
 
+    /// Returns a ready gRPC client, and an empty request with the metadata and extensions of `head`.
     async fn prepare(&self, head: &request::Parts) -> Result<(Grpc<Channel>, Request<()>), Status> {
         let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(usize::MAX);
         grpc.ready().await?;
@@ -205,7 +207,7 @@ fn conversion_failure(rpc: &Rpc, status: Status) -> Status {
     ))
 }
 
-/// Returns `None` if the body is larger than `limit`.
+/// Reads a whole body, and grows the reservation with it. Returns `None` if the body is larger than `limit`.
 async fn read_all(body: &mut Body, reservation: &Reservation, limit: usize) -> Result<Option<Bytes>, Status> {
     let mut json = Vec::new();
     while let Some(frame) = body.frame().await {

@@ -1,5 +1,5 @@
-//! A minimal HTTP client, for health checks, webhooks and the like. It sends one request on a connection of its own, and
-//! follows no redirect.
+//! A minimal HTTP client, for health checks, webhooks and the like. It sends one request on a connection of its own,
+//! and follows no redirect.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -40,9 +40,10 @@ pub enum Error {
 /// How a server is verified.
 #[derive(Clone, Copy)]
 pub enum Tls<'a> {
-    /// As a public web server. This offers no protocol in the handshake, so it suits only HTTP/1.
+    /// With the host's root certificates, as for a public web server. This offers no protocol in the handshake (ALPN),
+    /// so it suits only HTTP/1.
     System(&'a SystemRoots),
-    /// By an operator's settings.
+    /// With the TLS settings that an operator has given.
     Settings(&'a Connector),
 }
 
