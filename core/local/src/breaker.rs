@@ -39,13 +39,15 @@ pub fn share_outages() {
 /// One slot of the shared table. All times are milliseconds of one monotonic clock, and 0 means "not set".
 pub(crate) struct Breaker {
     timeout_ms: u64,
-    /// The deadline of the first call that waited in vain.
+    /// The time from which the breaker is open. It is the deadline of the first call that waited in vain.
     open_since: &'static AtomicU64,
+    /// The time until which all callers are refused.
     refuses_until: &'static AtomicU64,
     /// The [`ErrorKind`] of the last trial.
     kind: &'static AtomicU64,
     /// The limit of the next long trial. It is set once a trial has failed.
     long_ms: &'static AtomicU64,
+    /// The earliest time for the next long trial.
     long_due: &'static AtomicU64,
     /// How long the last trial took, if it passed. With a stale mirror, every call needs a trial.
     passed_ms: &'static AtomicU64,
@@ -74,7 +76,8 @@ impl Breaker {
             passed_ms,
         };
         // If the slot belonged to another key, its state must not carry over.
-        if owner.swap(key, Relaxed) != key {
+        let previous_owner = owner.swap(key, Relaxed);
+        if previous_owner != key {
             breaker.trial_passed(0);
         }
         Some(breaker)
@@ -98,6 +101,7 @@ impl Breaker {
         let long_ms = self.long_ms.load(Relaxed);
         let long_due = self.long_due.load(Relaxed);
         let is_long = long_ms != 0 && now >= long_due;
+        // A short trial gets twice the time of the last successful one, so that a slow store keeps passing.
         let wanted_ms = if is_long {
             long_ms
         } else {
@@ -105,7 +109,8 @@ impl Breaker {
         };
         let limit = wanted_ms.max(TRIAL_MS).min(self.timeout_ms);
 
-        // Only a recent failure is a reason to refuse others during the trial.
+        // After a recent failure, only the caller that wins this exchange makes a trial, and the others are refused
+        // until it is over. Without a recent failure, nobody is refused.
         if now < until + PAUSE_MS {
             self.refuses_until
                 .compare_exchange(until, now + limit.max(PAUSE_MS), Relaxed, Relaxed)
@@ -118,7 +123,8 @@ impl Breaker {
         Some(limit)
     }
 
-    /// Records that an ordinary call has failed after `waited_ms`. A long wait opens the breaker at the call's deadline.
+    /// Records that an ordinary call has failed after `waited_ms`. A long wait opens the breaker at the call's
+    /// deadline.
     pub fn call_failed(&self, now: u64, waited_ms: u64) {
         // A quick failure keeps no worker busy. Retries end a little before the deadline.
         if waited_ms >= self.timeout_ms / 2 {
@@ -134,6 +140,7 @@ impl Breaker {
         found.copied().unwrap_or(ErrorKind::Unavailable)
     }
 
+    /// Starts a pause in which callers are refused, and makes sure that the next long trial gets more time.
     pub fn trial_failed(&self, now: u64, kind: ErrorKind) {
         let failed_ms = TRIAL_MS.max(2 * self.passed_ms.swap(0, Relaxed));
         self.long_ms.fetch_max(GROWTH * failed_ms, Relaxed);
@@ -141,6 +148,7 @@ impl Breaker {
         self.refuses_until.store(now + PAUSE_MS, Relaxed);
     }
 
+    /// Closes the breaker, and remembers how long the trial took.
     pub fn trial_passed(&self, took_ms: u64) {
         self.passed_ms.store(took_ms, Relaxed);
         self.close();
@@ -179,7 +187,8 @@ mod tests {
         assert!(!breaker.is_open(12_000));
     }
 
-    /// Calls a store with a stale mirror for 100 s. Returns the time of the last failure, and the time spent in failed trials.
+    /// Calls a store with a stale mirror for 100 s. Returns the time of the last failure, and the time spent in failed
+    /// trials.
     fn simulate(latency_ms: u64) -> (u64, u64) {
         let breaker = Breaker::of(latency_ms, 5_000).unwrap();
         let mut now = 1_000;

@@ -1,8 +1,11 @@
 //! Reads the variables of an environment, such as `shop/prod`, for an application on this host.
 //!
-//! The variables come from the mirror in shared memory or, during an outage, from the saved copy on disk. [`Basis`] is
-//! the copy that was chosen. [`Variables`] are its stored values with the host's overrides, and [`Resolved`] is the
-//! result of decrypting them and resolving their references to each other.
+//! The variables come from the *mirror*, the host's copy of the store in shared memory, or, during an outage, from the
+//! saved copy on disk. [`Basis`] is the copy that was chosen. [`Variables`] are its stored values with the host's
+//! overrides, and [`Resolved`] is the result of decrypting them and resolving their references to each other.
+//!
+//! In the store, an environment is a *folder* (a key prefix). The folder's own key holds its *declaration*, and each
+//! key below it is a variable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,9 +29,10 @@ pub struct Resolved {
     pub values: BTreeMap<String, String>,
     /// The names of the variables that are stored encrypted.
     pub secrets: BTreeSet<String>,
-    /// The names that `values` lacks, because they are reserved and no longer allowed.
+    /// The names that were removed from `values`, because such a variable can control a program, and the declaration
+    /// has no exception for it.
     pub left_out: Vec<String>,
-    /// Identifies these values in the record that a process keeps of what it has.
+    /// The fingerprint by which a process reports which version of the environment it uses.
     pub fingerprint: Fingerprint,
 }
 
@@ -100,7 +104,8 @@ impl Source {
         if let Some(saved) = self.saved_in_place_of(&snapshot, name) {
             return Ok(Basis::Saved(saved));
         }
-        // The saved copy may just have stopped standing in, and then only a newer snapshot has the environment.
+        // The saved copy is not needed. But it may have been needed a moment ago, when `snapshot` was taken, and then
+        // only a newer snapshot has the environment. So look again.
         self.expect_successor();
         self.newest().map(Basis::Mirror)
     }
@@ -220,7 +225,8 @@ impl Variables {
         Ok(self)
     }
 
-    /// Returns what identifies these variables in the record that a process keeps of what it has.
+    /// Returns the fingerprint of these variables, including the overrides. A process reports it as the version that it
+    /// uses.
     pub fn fingerprint(&self) -> Fingerprint {
         self.store_fingerprint.overridden(self.overrides_digest)
     }
@@ -237,9 +243,9 @@ impl Variables {
     /// Decrypts the variables and resolves their references. It returns all variables or none, because an application's
     /// default for a missing one could select another database.
     ///
-    /// A process may have its own value for a variable. `own` gets each name and whether it is a secret. A value that it
-    /// returns replaces the stored one, also in references.
-    pub fn resolve(mut self, own: impl Fn(&str, bool) -> Option<String>) -> Result<Resolved> {
+    /// A process may have its own value for a variable. `own_value_of` gets each name and whether it is a secret. A
+    /// value that it returns replaces the stored one, also in references.
+    pub fn resolve(mut self, own_value_of: impl Fn(&str, bool) -> Option<String>) -> Result<Resolved> {
         let mut texts = BTreeMap::new();
         let mut secrets = BTreeSet::new();
         let mut own_values = BTreeMap::new();
@@ -249,12 +255,13 @@ impl Variables {
                 secrets.insert(variable.clone());
             }
             let text = self.open(&variable, stored)?;
-            if let Some(own_value) = own(&variable, is_secret) {
+            if let Some(own_value) = own_value_of(&variable, is_secret) {
                 own_values.insert(variable.clone(), own_value);
             }
             texts.insert(variable, text);
         }
 
+        // A process that replaces a secret does not use the stored version, so it reports a special fingerprint.
         let fingerprint = if has_own_secret(&self.name, &texts, &secrets, &own_values) {
             Fingerprint::OWN_SECRET
         } else {
@@ -290,6 +297,7 @@ pub fn has_own_secret(
         return false;
     }
 
+    // If the stored values cannot be resolved, every own value counts as different.
     let stored = resolve(name, texts).unwrap_or_default();
     let mut waiting: Vec<&str> = own
         .iter()

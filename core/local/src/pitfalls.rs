@@ -1,7 +1,8 @@
 //! Warnings about calls that work as documented, but hardly ever as their caller expects.
 //!
 //! This file lists the mistakes and words them. `journal.rs` and `keys.rs` have the evidence with which they are found.
-//! PHP and Python log each kind once in a process.
+//! PHP and Python log each kind once in a process. A *field* is a dotted name such as `app.port` that is no key, but a
+//! part of the JSON document in the key `app`.
 
 mod journal;
 mod keys;
@@ -123,6 +124,7 @@ pub fn is_like_address(prefix: &[u8]) -> bool {
         let address = host.trim_start_matches('[').trim_end_matches(']');
         host == "localhost" || address.parse::<std::net::IpAddr>().is_ok()
     };
+    // `HOST:PORT` counts only if the host looks like a machine or a domain, or the port like etcd's 2379.
     match endpoint.rsplit_once(':') {
         Some((host, port)) if port.parse::<u16>().is_ok() && !host.contains('/') => {
             is_machine(host) || host.contains('.') || port.starts_with("2379")

@@ -57,7 +57,7 @@ pub fn check_query(query: &Query) -> Result<()> {
     check_name("the name of a service", &query.name)
 }
 
-/// Returns the bytes that a cache needs for a query.
+/// Returns the memory that a query takes in a cache, in bytes.
 pub fn query_bytes(query: &Query) -> usize {
     let texts = query.tags.iter().chain([&query.name]);
     texts.map(|text| size_of::<String>() + text.len()).sum()

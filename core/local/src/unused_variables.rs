@@ -16,9 +16,11 @@ const ENDPOINTS: &str = "cfgstore: warning: CFGSTORE_ENDPOINTS applies to cfgctl
     of this host or container; start the container with `cfgctl entrypoint`, or set the endpoints in \
     /etc/cfgstore/client.conf or the program's own settings. If that store is intended, set CFGSTORE_REQUIRE_ENDPOINTS=0\n";
 
-/// Warns once for each process. It is no error, because a job may test on a private store before it deploys with `cfgctl`.
+/// Prints the warning once for each process, unless `may_print` objects. It is no error, because a job may test on a
+/// private store before it deploys with `cfgctl`.
 pub fn warn_of_unused_variables(selected: &Selection, may_print: impl FnOnce() -> bool) {
     static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+    // With a join token, the program uses the cluster, and no private store.
     if join_token::is_set() {
         return;
     }
@@ -47,5 +49,6 @@ fn uses_private_store_instead(selected: &Selection, endpoints: &str) -> bool {
     };
     let is_intended =
         RequireEndpoints::of_environment().max(selected.require_endpoints) == RequireEndpoints::Off;
-    selected.endpoints.trim().is_empty() && !names_private_store && !is_intended && !paths.is_networked()
+    let has_no_own_endpoints = selected.endpoints.trim().is_empty();
+    has_no_own_endpoints && !names_private_store && !is_intended && !paths.is_networked()
 }

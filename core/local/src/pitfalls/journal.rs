@@ -11,19 +11,22 @@ use cfgstore_client::paths::path;
 
 use super::keys::LayeredKeys;
 
-/// Further names and prefixes are not recorded, and so give no hint.
+/// The limits of the journal. Further names and prefixes are not recorded, and so give no hint.
 const MAX_NAMES: usize = 1_024;
 const MAX_PREFIXES: usize = 64;
 const MAX_NAME_BYTES: usize = 1_024;
 const MAX_OWN_WRITES: usize = 64;
 
-/// The last revision at which a program read each name, or followed each prefix. A name is a key, or a path into a key's
-/// document. All names include the client's own prefix, which is its first layer.
+/// The last revision at which a program read each name, or followed each prefix. A name is a key, or a path into a
+/// key's document. All names include the client's own prefix. If the client searches several prefixes (*layers*), that
+/// is the first of them.
 #[derive(Clone, Default)]
 pub struct Journal {
+    /// The store that the revisions belong to, or 0 before the first record.
     cluster_id: u64,
     names: BTreeMap<Vec<u8>, LastRead>,
-    /// The reads that `names` lacks, each with the length of its name. Most programs never watch, so a read only appends.
+    /// The reads that `names` lacks, each with the length of its name. Most programs never watch, so a read only
+    /// appends.
     new_reads: Vec<(usize, LastRead)>,
     /// The names of those reads, one after the other.
     new_names: Vec<u8>,
@@ -38,7 +41,7 @@ pub struct Journal {
 #[derive(Clone, Copy)]
 struct LastRead {
     revision: i64,
-    /// The length of the key that had the value, if there was one.
+    /// How much of the name is the key that had the value. The rest is a path. `None` if there was no such key.
     key_length: Option<usize>,
 }
 
@@ -97,7 +100,7 @@ impl Journal {
         raise_revision(&mut self.ended_watches, prefix, at.revision);
     }
 
-    /// Records a write. The program knows what it has written.
+    /// Records the revision of the program's own write, which must not count as an unread change.
     pub fn note_write(&mut self, revision: i64) {
         if self.is_empty() {
             return;
@@ -134,9 +137,9 @@ impl Journal {
         after.cluster_id == self.cluster_id && (has_name || has_prefix)
     }
 
-    /// Returns a key that has changed since the program last read it, and before a watch that starts `after` a revision.
-    /// Neither `prefix` nor the result includes the first layer. Call [`Journal::has_older_reads`] first, which sorts in
-    /// the newest reads.
+    /// Returns a key that has changed since the program last read it, and before a watch that starts `after` a
+    /// revision. Neither `prefix` nor the result includes the first layer. Call [`Journal::has_older_reads`] first,
+    /// which sorts in the newest reads.
     pub fn unread_change(&self, keys: &LayeredKeys, prefix: &[u8], after: i64) -> Option<Vec<u8>> {
         let layer = &keys.layers[0][..];
         let listing = keys.list(prefix)?;
@@ -163,6 +166,7 @@ impl Journal {
             };
             let is_gone = key.starts_with(&full_prefix)
                 && listing.keys.iter().all(|(other, _)| *other != key[layer.len()..]);
+            // The program may have deleted the key itself, or have seen in a later read that it is gone.
             let may_know = last_write > read.revision || self.last_whole_read_of(key) > Some(read.revision);
             if is_gone && !may_know {
                 return Some(key[layer.len()..].to_vec());
@@ -171,7 +175,8 @@ impl Journal {
         None
     }
 
-    /// Returns the revision of the oldest thing that the program believes about a key, if it has read any of it.
+    /// Returns the revision up to which the program's knowledge of a key is current, or `None` if it has read none of
+    /// it. That is the oldest read of one of its fields, unless the whole value was read later.
     fn last_read_of(&self, key: &[u8]) -> Option<i64> {
         let start = [key, b"."].concat();
         let is_field = |name: &[u8], read: &LastRead| match read.key_length {
@@ -192,6 +197,7 @@ impl Journal {
         listed.max(self.names.get(key).map(|read| read.revision))
     }
 
+    /// Returns whether a revision is the program's own write, or is too old for the journal to tell.
     fn may_have_written(&self, revision: i64) -> bool {
         let is_forgotten = self.own_writes.len() == MAX_OWN_WRITES && revision < self.own_writes[0];
         is_forgotten || self.own_writes.contains(&revision)
@@ -202,7 +208,7 @@ impl Journal {
         later.take_while(move |(name, _)| name.starts_with(prefix))
     }
 
-    /// Forgets what the program has learned from another store, whose revisions mean nothing here.
+    /// Empties the journal if `at` belongs to another store, because the recorded revisions mean nothing there.
     fn switch_to_store(&mut self, at: StoreRevision) {
         if self.cluster_id != at.cluster_id {
             *self = Journal {

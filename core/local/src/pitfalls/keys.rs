@@ -16,14 +16,14 @@ use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
 
 use crate::is_outage;
 
-/// A hint is not worth a longer listing.
+/// The limit on a listing. A prefix with more keys gives no hint.
 const MAX_LISTED_KEYS: usize = 10_000;
 /// A process without a mirror sends at most this many requests for hints, so that correct calls do not stay slower.
 const MAX_REQUESTS: usize = 64;
 
-/// Where the stored keys can be looked up. What cannot be read there gives no hint.
+/// The source in which stored keys are looked up. A key that cannot be read there gives no hint.
 pub enum Keys {
-    /// A snapshot of the mirror.
+    /// A snapshot of the mirror, the host's copy of the store in shared memory.
     Mirror(Arc<Snapshot>),
     /// The server's newest revision.
     Server(Client),
@@ -37,8 +37,8 @@ pub(super) struct KeyListing {
     pub revision: i64,
 }
 
-/// Sends a request for a hint, unless the process has sent enough of them. A failure ends all further ones, because each
-/// may take a whole timeout.
+/// Sends a request for a hint, unless the process has sent enough of them. An outage ends all further ones, because
+/// each may take a whole timeout.
 fn ask(client: &Client, request: RangeRequest) -> Option<RangeResponse> {
     static SENT: AtomicUsize = AtomicUsize::new(0);
     if SENT.fetch_add(1, Relaxed) >= MAX_REQUESTS {
@@ -65,6 +65,7 @@ impl Keys {
         }
     }
 
+    /// Lists the keys with a prefix. Returns `None` if they cannot be read, or are too many.
     fn list(&self, prefix: &[u8]) -> Option<KeyListing> {
         let listing = match self {
             Keys::Mirror(snapshot) if !snapshot.covers_prefix(prefix) => return None,
@@ -117,6 +118,7 @@ impl LayeredKeys {
 
     /// Returns whether a name is no key, but a field of a document.
     pub fn is_field(&self, name: &[u8]) -> bool {
+        // An encrypted document cannot be examined, so it is assumed to have the field.
         let has_field = |(document, path): (Bytes, &[u8])| {
             is_envelope(&document) || json::find(&document, path).is_some()
         };

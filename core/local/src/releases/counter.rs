@@ -1,7 +1,8 @@
 //! Counts the requests that take part in a gradual release, so that the release can be judged by their failures.
 //!
-//! The counts go into a slot of shared memory (a [`Tally`]) beside the mirror that the request has read. The host's
-//! agent collects them from there.
+//! The counts go into a slot of shared memory (a [`Tally`]) beside the *mirror*, the host's copy of the store that the
+//! request has read. The host's agent collects them from there. A request takes part once it has *drawn a lot*, that
+//! is, once it has been assigned to the group with the new values or to the one with the old.
 
 use std::path::Path;
 
@@ -55,6 +56,7 @@ impl Counter {
             };
             self.mirrors.insert(0, claim);
         }
+        // A new claim has just been inserted at index 0.
         self.mirrors[known.unwrap_or(0)].tally.as_mut().ok()
     }
 
@@ -74,7 +76,7 @@ impl Counter {
         self.mirrors.truncate(MAX_MIRRORS);
     }
 
-    /// Drops the slots of a parent process, and the failures whose pause is over.
+    /// Drops the slots that were inherited from a parent process, and the failed claims that are due for a retry.
     fn forget_unusable(&mut self) {
         self.mirrors.retain(|claim| match &claim.tally {
             Ok(tally) => tally.is_own(),

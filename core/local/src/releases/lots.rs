@@ -1,8 +1,11 @@
 //! Decides whether a request gets the new values of a gradual release.
 //!
-//! The canary group reads a release's new values (its candidates), and the stable group reads the stored ones. A request
-//! draws its group, its *lot*, once for each release, and keeps it to its end. A *sticky* step of a release derives the
-//! lot from the request's *subject*, usually a user's id, so that each user stays in one group.
+//! The canary group reads a release's new values (its candidates), and the stable group reads the stored ones. A
+//! request draws its group, its *lot*, once for each release, and keeps it to its end. A *sticky* step of a release
+//! derives the lot from the request's *subject*, usually a user's id, so that each user stays in one group.
+//!
+//! A release proceeds in *steps*, each with a larger canary group. Its *judge* compares the failures of both groups,
+//! which the [`Counter`] reports.
 
 use std::fmt::Write;
 use std::path::PathBuf;
@@ -62,11 +65,11 @@ impl ReleaseMode {
 /// The lots of one request. The default belongs to no request, so it draws and counts nothing.
 #[derive(Default)]
 pub struct Lots {
-    /// The start of the running request, on the coarse monotonic clock.
+    /// The start of the running request, on the coarse monotonic clock. `None` outside of a request.
     began_ms: Option<u64>,
     /// The request's group in each release, which is identified by its cluster's id and its own.
     drawn: Vec<((u64, i64), Group)>,
-    /// Who has made the request. It decides the group in a step that follows users, unless it is empty.
+    /// The id of the user who has made the request, or empty. It decides the group in a sticky step.
     pub subject: Vec<u8>,
     /// The steps that the request has missed for lack of a subject, each with the id and directory of its mirror.
     missed: Vec<(OnHost, u64, PathBuf)>,
@@ -122,6 +125,7 @@ impl Lots {
         if steps.is_confirmed { group } else { Group::Stable }
     }
 
+    /// Chooses the request's group in a release for which it has none yet, and counts the request where that applies.
     fn draw(&mut self, steps: &Steps, step: &OnHost, mode: ReleaseMode, counter: &mut Counter) -> Group {
         // Outside of a request, there is no age.
         let age_ms = self
@@ -134,6 +138,8 @@ impl Lots {
         match (mode, age_ms) {
             (ReleaseMode::Off, _) | (ReleaseMode::Request, None) => Group::Stable,
             (ReleaseMode::Canary, _) => Group::Canary,
+            // A sticky step needs a subject. The step is remembered, so that a subject which comes later can be
+            // reported.
             (ReleaseMode::Request, _) if step.is_sticky && self.subject.is_empty() => {
                 self.missed.truncate(MAX_LOTS - 1);
                 self.missed
@@ -158,8 +164,8 @@ impl Lots {
                 } else {
                     (Group::Stable, Share::NONE)
                 };
-                // In a step with lots, the judge relies on chance alone having chosen the group. So the request counts
-                // only if the step gives all of this host's requests the same group anyway.
+                // The judge relies on chance alone having chosen a request's group, but here the host has chosen it. So
+                // the request counts only if the step gives all of this host's requests that group anyway.
                 if let Some(age_ms) = age_ms
                     && step.share == share
                     && !step.is_sticky
@@ -171,7 +177,8 @@ impl Lots {
         }
     }
 
-    /// Returns a text that identifies the values at `revision` for a request whose groups are these.
+    /// Returns a cache key for the values that a request sees: the revision, followed by the id of each release in
+    /// which the request is in the canary group, as in `17_3`.
     pub fn cache_key(revision: i64, groups: impl IntoIterator<Item = (i64, Group)>) -> String {
         let mut key = revision.to_string();
         for (release, _) in groups.into_iter().filter(|(_, group)| *group == Group::Canary) {

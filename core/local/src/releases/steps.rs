@@ -1,4 +1,5 @@
-//! Finds the gradual releases that run in one snapshot of the mirror, and their candidates.
+//! Finds the gradual releases that run in one snapshot of the mirror (the host's copy of the store), and their
+//! candidates.
 //!
 //! A *candidate* is the value that a release proposes for a key. The mirror has it under that key with
 //! [`CANARY_PREFIX`] in front, and has each release's current step below [`RELEASE_PREFIX`]. A request that moves to a
@@ -19,7 +20,7 @@ pub struct Steps {
     pub(super) cluster_id: u64,
     pub(super) mirror_id: u64,
     pub(super) mirror_dir: PathBuf,
-    /// See [`View::is_confirmed`].
+    /// Whether the snapshot is recent enough for its candidates to be used. See [`View::is_confirmed`].
     pub(super) is_confirmed: bool,
 }
 
@@ -64,13 +65,15 @@ pub struct Proposed<'a> {
     pub step: &'a OnHost,
     /// The real key.
     pub key: &'a [u8],
+    /// The proposed value, or `None` if the release deletes the key.
     value: Option<&'a [u8]>,
     revision: i64,
 }
 
 impl<'a> Proposed<'a> {
-    /// Returns what the canary group reads in place of the `stored` entry. It has the revision of the candidate,
-    /// which the stored key never has, so a write that is based on it fails.
+    /// Returns the entry that requests with the new values (the canary group) read in place of `stored`, or `None` for
+    /// a deletion. It has the revision of the candidate, which the stored key never has, so a write that is based on it
+    /// fails.
     pub fn replace(&self, stored: Option<Entry<'_>>) -> Option<Entry<'a>> {
         Some(Entry {
             key: self.key,
@@ -109,8 +112,8 @@ impl Steps {
 
     /// Returns the steps for a request that has read with `before`, and moves to `snapshot`, whose own steps are `now`.
     ///
-    /// The request must not see a part of a release. So it joins none that has begun meanwhile. Unless it `wants_newest`,
-    /// it also keeps the candidates of one that has ended, until one of its keys is written.
+    /// The request must not see a part of a release. So it joins none that has begun meanwhile. Unless it
+    /// `wants_newest`, it also keeps the candidates of one that has ended, until one of its keys is written.
     pub fn after_move(
         before: Option<&Steps>,
         now: Option<&Steps>,
@@ -125,6 +128,7 @@ impl Steps {
         };
 
         let mut releases = Vec::new();
+        // Keep the ended releases whose candidates the request may already have read.
         for release in known {
             let has_ended = now.and_then(|now| now.stage(release.step.id)).is_none();
             if has_ended
@@ -135,6 +139,7 @@ impl Steps {
                 releases.push(with_stage(release, Stage::Ended));
             }
         }
+        // A running release is late for this request unless the request has known it from its first read on.
         for release in running {
             let stage = match before.and_then(|before| before.stage(release.step.id)) {
                 Some(Stage::Running | Stage::Ended) => Stage::Running,
@@ -154,7 +159,8 @@ impl Steps {
         })
     }
 
-    /// Returns whether there are candidates that the snapshot lacks. Results must then not be shared with other requests.
+    /// Returns whether the request keeps the candidates of an ended release, which the snapshot lacks. Results must
+    /// then not be shared with other requests.
     pub fn has_ended(&self) -> bool {
         self.ended().next().is_some()
     }
@@ -168,7 +174,7 @@ impl Steps {
             .any(|release| !matches!(release.snapshot.get(&record_key), Ok(None)))
     }
 
-    /// Returns whether a request that has no lot for a release may still get its candidates.
+    /// Returns whether a request that has not been assigned a group in a release may still get its candidates.
     pub(super) fn may_join(&self, step: &OnHost) -> bool {
         self.is_confirmed && self.stage(step.id) == Some(Stage::Running)
     }
@@ -180,7 +186,8 @@ impl Steps {
         key: &[u8],
     ) -> Result<Option<Proposed<'a>>, ReadError> {
         let record_key = canary_key(key);
-        let find = |holder: &'a Snapshot| Ok(holder.get(&record_key)?.and_then(|record| self.decode(record)));
+        let find =
+            |searched: &'a Snapshot| Ok(searched.get(&record_key)?.and_then(|record| self.decode(record)));
         for release in self.ended() {
             if let Some(kept) = find(&release.snapshot)?
                 && kept.step.id == release.step.id
@@ -199,8 +206,8 @@ impl Steps {
     ) -> Result<Vec<Proposed<'a>>, ReadError> {
         let prefix = canary_key(start);
         let mut found = Vec::new();
-        for holder in self.ended().map(|release| &*release.snapshot).chain([snapshot]) {
-            for record in holder.iter_prefix(&prefix) {
+        for searched in self.ended().map(|release| &*release.snapshot).chain([snapshot]) {
+            for record in searched.iter_prefix(&prefix) {
                 found.extend(self.candidate(snapshot, &record?.key[CANARY_PREFIX.len()..])?);
             }
         }

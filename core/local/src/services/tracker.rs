@@ -29,7 +29,7 @@ impl Tracker {
     /// Returns the options for a watch of the changes after the revision of the look-up.
     pub fn watch_options(&self, cluster_id: u64, revision: i64) -> WatchOptions {
         WatchOptions::prefix(prefix_of(&self.query.name))
-            // An empty layer takes the place of the client's prefix.
+            // The client's key prefix does not apply to services, so an empty prefix takes its place.
             .in_layers(&Layers::single(Vec::new()))
             .from_revision(revision + 1)
             .of_cluster(cluster_id)

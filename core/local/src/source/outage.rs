@@ -1,9 +1,9 @@
 //! Keeps web requests from waiting through an outage, where they would occupy all workers of their pool.
 //!
 //! An outage is suspected if the mirror (the host's copy of the keys) has not been confirmed for a whole timeout, or if
-//! a call has waited that long. Neither proves it: writes also work while shared memory is full. So a caller first makes
-//! a *trial*, a harmless call with a short time limit, and only a failed trial makes the [`Breaker`] refuse callers.
-//! The trial is never the caller's write, whose outcome would then be unknown.
+//! a call has waited that long. Neither proves it: writes also work while shared memory is full. So a caller first
+//! makes a *trial*, a harmless call with a short time limit, and only a failed trial makes the [`Breaker`] refuse
+//! callers. The trial is never the caller's write, whose outcome would then be unknown.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use super::{SILENT_MS, Source, millis, open};
 use crate::breaker::{Breaker, TRIAL_MS};
 use crate::sys::is_bound;
 
-/// What a call waits for. Each can fail while the others work.
+/// The dependency that a call waits for. Each can fail while the others work.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Need {
     /// A response from the host's own server.
@@ -29,9 +29,10 @@ pub enum Need {
     Copy,
 }
 
-/// What one [`Source`] knows about outages.
+/// The state that one [`Source`] keeps about outages.
 #[derive(Clone, Default)]
 pub(super) struct Outage {
+    /// See [`Source::set_fail_fast`].
     fails_fast: bool,
     /// The newest heartbeat seen, so that a process which only writes need not open the mirror each time.
     confirmed_boot_ms: u64,
@@ -45,7 +46,7 @@ impl Source {
         self.outage.fails_fast = fails_fast;
     }
 
-    /// Fails if a call with this timeout should not be sent.
+    /// Fails if a call should not be sent, because an outage is suspected and a trial fails or is refused.
     pub fn check_outage(&mut self, need: Need, timeout: Duration) -> Result<(), Error> {
         let Some(breaker) = self.breaker(need, timeout) else {
             return Ok(());
@@ -91,7 +92,8 @@ impl Source {
         }
     }
 
-    /// Runs a wait that has no effect. During an outage, it gets less than `timeout`, or does not run at all.
+    /// Runs `wait` under the breaker, and records its outcome there. `wait` gets its time limit, and must be free of
+    /// side effects. During an outage, it serves as the trial and may get less than `timeout`, or does not run at all.
     pub(super) fn guarded<T>(
         &mut self,
         need: Need,
@@ -138,7 +140,7 @@ impl Source {
         if !self.outage.fails_fast || timeout_ms <= TRIAL_MS {
             return None;
         }
-        // The pools of one php-fpm may differ in what they can reach.
+        // The pools of one php-fpm may differ in what they can reach, so each kind of caller has its own breaker.
         let login = self.options.credentials.as_ref().map(|login| &login.user);
         let caller = (cfgstore_os::effective_user_id(), login, self.options.autostart);
         Breaker::of((need, &self.socket, caller), timeout_ms)
@@ -159,6 +161,9 @@ impl Source {
     }
 
     /// Returns whether the mirror's heartbeat has been missing for at least `timeout`.
+    ///
+    /// The mirror has two times. The *heartbeat* says when its content was last known to be current. The *silence* is
+    /// the time since its server last showed that it runs, which it does even while it cannot reach the members.
     fn mirror_shows_outage(&mut self, need: Need, timeout: Duration) -> bool {
         let limit = timeout.max(Duration::from_millis(SILENT_MS));
         if Duration::from_millis(boot_ms().saturating_sub(self.outage.confirmed_boot_ms)) < limit {
@@ -179,9 +184,10 @@ impl Source {
             self.outage.confirmed_boot_ms = reader.heartbeat_boot_ms();
             return false;
         }
-        // A server that has only lost the members still responds, which suffices for `Need::Agent`.
 
-        (need != Need::Agent || silence >= limit) && !self.may_be_starting(limit)
+        // A server that has only lost the members still responds, which suffices for `Need::Agent`.
+        let is_needed_part_down = need != Need::Agent || silence >= limit;
+        is_needed_part_down && !self.may_be_starting(limit)
     }
 
     /// Returns whether a server started less than `limit` ago, or would be started by a call. The age of its mirror
@@ -191,6 +197,7 @@ impl Source {
             if !is_bound(socket) {
                 return is_startable && self.options.autostart;
             }
+            // The modification time of a socket is when its server bound it.
             let bound_at = socket.metadata().and_then(|file| file.modified());
             bound_at.is_ok_and(|time| time.elapsed().is_ok_and(|age| age < limit))
         };
@@ -201,7 +208,8 @@ impl Source {
             .map(|agent| agent.host_paths().socket());
         let is_startable = !matches!(self.options.address, Address::Unix(_))
             && !HostPaths::new(&self.data_dir).belongs_to_service();
-        private_socket.is_some_and(|socket| is_starting(&socket, true))
+        let is_private_agent_startable = true;
+        private_socket.is_some_and(|socket| is_starting(&socket, is_private_agent_startable))
             || is_starting(&self.socket, is_startable)
     }
 }

@@ -1,4 +1,5 @@
-//! Decides when a program takes its variables from the host's [saved copy](cfgstore_link_fallback) instead of the mirror.
+//! Decides when a program takes its variables from the host's [saved copy](cfgstore_link_fallback) instead of the
+//! mirror.
 //!
 //! The mirror is in shared memory, so it is gone after a reboot until the host's server has started. The server
 //! therefore also saves each environment on disk. That copy is used if there is no mirror that can be trusted, if it is
@@ -18,11 +19,12 @@ use super::{SILENT_MS, Source, millis, open};
 use crate::MinRevision;
 use crate::sys::{coarse_now_ms, is_bound};
 
-/// A server that is starting may have newer values, so a process waits for it once.
+/// The time limit of the first attempt to reach the server. One that is starting may have newer values, so a process
+/// waits for it once.
 const FIRST_WAIT: Duration = Duration::from_secs(1);
 /// Later attempts wait only long enough to start a server.
 const LATER_WAIT: Duration = Duration::from_millis(100);
-/// A running server sends a heartbeat every second.
+/// The silence after which a server counts as late. A running one sends a heartbeat every second.
 const LATE_MS: u64 = 1_500;
 /// The pause between two attempts to reach the server.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(10);
@@ -51,7 +53,7 @@ impl Source {
         SealedOverrides::read(&self.host_paths(), environment)
     }
 
-    /// Returns this process's copy, whether or not it is needed.
+    /// Returns the saved copy of this process's unix user, whether or not it is needed.
     pub fn saved_copy(&self, environment: &Name) -> Result<Option<SavedEnvironment>> {
         // A copy belongs to a unix user, so a process that logs in has none. It also belongs to the store that the host
         // has had so far, so a host that is about to join a cluster has none either.
@@ -61,32 +63,37 @@ impl Source {
         SavedFolder::own(&self.host_paths()).read(environment)
     }
 
-    /// Returns the copy if this source has never had a mirror, and a short attempt to start or reach the server brings
-    /// none. It comes before [`Source::advance`], which would wait for the whole timeout.
+    /// Returns the saved copy if this source has never had a mirror, and a short attempt to start or reach the server
+    /// brings none. `None` means that the caller should use the mirror. Call this before [`Source::advance`], which
+    /// would wait for the whole timeout.
     pub fn saved_without_mirror(&mut self, environment: &Name) -> Result<Option<SavedEnvironment>> {
-        if self.view != 0 || self.options.credentials.is_some() || self.awaits_join() {
+        let has_had_mirror = self.view != 0;
+        if has_had_mirror || self.options.credentials.is_some() || self.awaits_join() {
             return Ok(None);
         }
 
         self.locate();
         match open(&self.mirror_path) {
+            // A mirror with content exists, so no copy is needed.
             Ok(reader) if reader.generation() > 0 => {
                 self.reader = Some(reader);
                 return Ok(None);
             }
+            // A trusted mirror refuses this process, and the copy must not get around that refusal.
             Err(error) if error.kind == ErrorKind::Denied && self.distrust().is_none() => return Ok(None),
             _ => {}
         }
 
         let copy = self.saved_copy(environment);
-        if matches!(copy, Ok(None)) || self.gets_answer() {
+        if matches!(copy, Ok(None)) || self.try_server() {
             return Ok(None);
         }
         copy
     }
 
-    /// Makes a short attempt to reach the server. Returns whether it gives this process a mirror, or refuses it one.
-    fn gets_answer(&mut self) -> bool {
+    /// Makes a short attempt to reach the server, at most once in [`ATTEMPT_INTERVAL`]. Returns true if the server
+    /// gives a definite answer: a mirror for this process, or a refusal.
+    fn try_server(&mut self) -> bool {
         let may_start = self.starts_the_store() && !HostPaths::new(&self.data_dir).belongs_to_service();
         if !may_start && !is_bound(&self.socket) {
             return false;
@@ -152,12 +159,13 @@ impl Source {
     /// Returns the copy if it is newer than the mirror, or stands in for it.
     ///
     /// The server lets a copy stand in until its mirror has the environment. So if this returns `None` for a snapshot
-    /// that lacks the environment, the caller must not fail at once. It calls [`Source::expect_successor`], and looks at
-    /// the newest snapshot.
+    /// that lacks the environment, the caller must not fail at once. It calls [`Source::expect_successor`], and looks
+    /// at the newest snapshot.
     pub fn saved_in_place_of(&self, snapshot: &Snapshot, environment: &Name) -> Option<SavedEnvironment> {
         let copy = self.saved_copy(environment).ok()??;
         let lacks_keyring = || !matches!(self.environment_keyring(environment), Ok(Some(_)));
 
+        // The staleness is the age of the mirror's last heartbeat.
         let is_better = match self.staleness() {
             // The mirror has never been confirmed. After a power cut, a server may begin with older values, or without
             // the keys that decrypt them.

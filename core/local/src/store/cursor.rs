@@ -1,7 +1,7 @@
 //! A cheap way to find out whether a [`Store`] has changed, for callers that cache what they have read.
 //!
 //! Each state of the store has a serial number. A [`Cursor`] returns the number of the state that a read would see now:
-//! the pinned state while the store is pinned, and otherwise the newest one.
+//! the pinned state while the store is *pinned* (held at one revision), and otherwise the newest one.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use super::{Pin, Store};
 /// Follows a [`Store`] for one thread at a time. Unlike [`Store::try_read`], it writes to no shared memory.
 pub struct Cursor {
     store: Store,
-    /// At most one of the two is set, so that the other keeps no old snapshot mapped.
+    /// The caches of the newest and of the pinned state. At most one is set, so that the other keeps no old snapshot
+    /// mapped.
     newest: Option<Cache<StateOf<Shared>, Arc<State>>>,
     pinned: Option<Cache<StateOf<Pin>, Arc<State>>>,
 }
@@ -51,6 +52,8 @@ impl Cursor {
     }
 
     /// Returns the [serial](super::ReadGuard::serial) of the guard that [`Store::try_read`] would return.
+    ///
+    /// `None` means that there is no such guard, or that its results must not be cached.
     #[inline(always)]
     pub fn serial(&mut self) -> Option<u64> {
         match (self.store.is_pinned(), &mut self.pinned, &mut self.newest) {

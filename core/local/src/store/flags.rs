@@ -53,6 +53,7 @@ impl Flags {
             // The bytes may be parts of a server's response, and would keep its whole buffer alive.
             let [key, definition] = [key, definition].map(|bytes| Bytes::copy_from_slice(&bytes));
             let known = cache.by_key.entry(key).or_default();
+            // Keep the previous definition beside the new one, for the other group of a gradual release.
             known.truncate(1);
             known.insert(0, (definition, compiled.clone()));
         }
@@ -61,12 +62,14 @@ impl Flags {
 }
 
 impl Store {
-    /// Returns the flag from the first layer that has it. A merge would combine two rules into one that is invalid.
+    /// Returns the flag from the first of the client's layers (key prefixes) that has it. Layers are never merged here,
+    /// because that would combine two rules into one that is invalid.
     pub fn flag(&self, guard: &ReadGuard, name: &[u8]) -> Compiled {
         if name.is_empty() {
             return Err(Fault::new(FaultCode::General, "the name of the flag is empty"));
         }
         match self.get_unmerged(guard, &[FOLDER.as_bytes(), name].concat()) {
+            // The definition is still encrypted.
             Ok(Some(kv)) if is_envelope(&kv.value) => Err(Fault::new(
                 FaultCode::General,
                 Error::needs_keyring(&kv.key).message,

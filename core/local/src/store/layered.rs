@@ -28,8 +28,8 @@ pub(super) struct Layered {
 
 #[derive(Default)]
 struct MergedDocuments {
-    /// For each key, the values of its layers and their merged result. Revisions would not identify them, because a store whose
-    /// data directory was replaced by an older copy uses them again.
+    /// For each key, the values of its layers and their merged result. Revisions would not identify them, because a
+    /// store whose data directory was replaced by an older copy uses them again.
     by_key: HashMap<Bytes, (Vec<Bytes>, Bytes)>,
     /// The bytes added since the map was last emptied.
     added_bytes: usize,
@@ -52,7 +52,8 @@ impl Layered {
         })
     }
 
-    /// Returns whether a key of the first layer needs no look at the others: they neither add to it nor refuse it.
+    /// Returns whether a key that the first layer has can be returned without a look at the others. That is so if
+    /// layers are not merged and all later ones are readable, because an unreadable layer would make the read fail.
     #[inline(never)]
     pub fn first_decides(&self, snapshot: &Snapshot) -> bool {
         !self.layers.merges()
@@ -62,17 +63,20 @@ impl Layered {
                 .all(|layer| snapshot.covers_prefix(layer.bytes()))
     }
 
-    /// Combines what the layers have for one key, the first layer first. `may_keep` is false for secrets.
+    /// Combines the entries that the layers have for one key, in the order of the layers. The merged document is cached
+    /// only with `may_keep`, which must be false for secrets.
     pub fn combine(&self, mut found: Vec<KeyValue>, may_keep: bool) -> Option<KeyValue> {
         if found.len() < 2 || !self.layers.merges() {
             return found.into_iter().next();
         }
+        // A value that could not be decrypted cannot be merged, so it is returned with its error.
         if let Some(unopened) = found.iter().position(|kv| kv.unopened.is_some()) {
             return Some(found.swap_remove(unopened));
         }
         let values: Vec<Bytes> = found.iter().map(|kv| kv.value.clone()).collect();
         let first = found.swap_remove(0);
 
+        // `None` means that the cache is not used, because it is busy or the value must not be kept.
         let mut merged = self.merged.try_lock().ok();
         if !may_keep {
             merged = None;

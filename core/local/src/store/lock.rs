@@ -46,19 +46,21 @@ pub struct HeldLock {
     store: Store,
 }
 
-/// What the clones of a [`HeldLock`] have in common.
+/// The state that the clones of a [`HeldLock`] share.
 struct SharedLock {
     /// The process that acquired the lock.
     process: u32,
     slot: Mutex<Slot>,
 }
 
-/// A call that waits takes the lock out, so that no thread or signal handler has to wait for the mutex.
+/// The place of the client's [`Lock`]. A call that waits takes the lock out, so that no thread or signal handler has to
+/// wait for the mutex.
 enum Slot {
     Held(Box<Lock>),
     /// This thread has taken the lock out to upgrade or downgrade it.
     Changing(ThreadId),
-    /// The lock is released. If a call was changing it, that call sends it here, to the thread that waits to release it.
+    /// The lock is released. If a call was changing it, that call sends it here, to the thread that waits to release
+    /// it.
     Released(Option<mpsc::Sender<Box<Lock>>>),
 }
 
@@ -67,7 +69,8 @@ enum Slot {
 pub(super) struct Unit(Mutex<Option<Vec<Weak<SharedLock>>>>);
 
 impl Store {
-    /// Like [`Store::synced`], for a call that takes a lock. It saves a request if the lock knows its revision.
+    /// Makes a call that takes a lock. As with [`Store::synced`], later reads include everything that was written
+    /// before. If the lock knows the revision at which it was granted, that needs no further request.
     pub fn acquire(&self, call: impl FnOnce(&blocking::Client) -> Result<Lock>) -> Result<Lock> {
         let lock = call(self.client())?;
         match lock.granted_at() {
@@ -81,6 +84,7 @@ impl Store {
         Ok(lock)
     }
 
+    /// Wraps a lock without adding it to the unit of work.
     pub(super) fn wrap(&self, lock: Lock) -> HeldLock {
         HeldLock {
             token: lock.token(),
@@ -97,6 +101,7 @@ impl Store {
     pub fn hold(&self, lock: Lock) -> HeldLock {
         let held = self.wrap(lock);
         if let Some(locks) = &mut *self.pin.unit.0.lock().ignore_poison() {
+            // Dropped locks are removed whenever the list would have to grow.
             if locks.len() == locks.capacity() {
                 locks.retain(|lock| lock.strong_count() > 0);
             }
@@ -107,7 +112,8 @@ impl Store {
 
     /// Begins a unit of work, and ends the previous one. Reads are pinned at the revision of the first of them.
     pub fn begin_request(&self) {
-        self.end_request(false);
+        let has_failed = false;
+        self.end_request(has_failed);
         *self.pin.unit.0.lock().ignore_poison() = Some(Vec::new());
         self.begin_lots();
         self.pin_at_next_read();
@@ -234,7 +240,8 @@ fn is_change_wanted() -> bool {
 }
 
 impl SharedLock {
-    /// Fails in a forked child if a thread of the parent was using the lock. Otherwise [`Lock`] notices the fork.
+    /// Locks the slot. In a forked child it never waits, and fails if a thread of the parent was using the lock. In all
+    /// other cases, [`Lock`] itself notices the fork.
     fn slot(&self) -> Result<MutexGuard<'_, Slot>> {
         if self.process == std::process::id() {
             return Ok(self.slot.lock().ignore_poison());
@@ -262,7 +269,8 @@ impl SharedLock {
                 drop(slot);
                 await_hand_over(&receiver)?
             }
-            // A signal handler cannot wait for the call that it has interrupted.
+            // This thread is changing the lock itself, so this is a signal handler. It cannot wait for the call that it
+            // has interrupted, and that call will drop the lock.
             _ => return Ok(()),
         };
         lock.release()

@@ -1,7 +1,8 @@
 //! The general reads of a [`Store`], which return copies.
 //!
-//! Unlike the reads that borrow from the mirror in shared memory, these may ask the server, decrypt values with the
-//! keyring, take part in a gradual release, and combine the keys of several layers (prefixes that are tried in order).
+//! Unlike the reads that borrow from the *mirror*, the host's copy of the store in shared memory, these may ask the
+//! server, decrypt (*open*) sealed values with the keyring, take part in a gradual release, and combine the keys of
+//! several *layers* (prefixes that are tried in order).
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ use super::{ReadGuard, Store};
 pub struct FoundValue {
     /// The key and revisions of the document, with the value at the path.
     pub kv: KeyValue,
-    /// Whether the value came from the mirror, without decryption or a release's lot, so that it may be cached.
+    /// Whether the value may be cached: it came from the mirror, was not decrypted, and is in no gradual release.
     pub is_plain: bool,
 }
 
@@ -130,7 +131,10 @@ impl Store {
 
         let mut keys = by_key.into_values();
         let wanted = keys.by_ref().take(at_most(limit));
-        all.kvs = wanted.filter_map(|found| layered.combine(found, false)).collect();
+        let may_keep = false;
+        all.kvs = wanted
+            .filter_map(|found| layered.combine(found, may_keep))
+            .collect();
         all.more |= keys.next().is_some();
         all.count = all.kvs.len() as i64;
         Ok(all)
@@ -155,6 +159,7 @@ pub(super) fn replaced_pin() -> Error {
     Error::new(ErrorKind::Compacted, message)
 }
 
+/// Converts a limit, in which 0 stands for none, into a number of keys.
 fn at_most(limit: u32) -> usize {
     if limit == 0 { usize::MAX } else { limit as usize }
 }
@@ -172,7 +177,9 @@ fn settings_from_server(
             .kvs
             .extract_if(.., |kv| !is_setting(&kv.key, &kv.value))
             .count();
-        if skipped == 0 || !found.more || found.kvs.len() > at_most(limit) || asked == 0 {
+        let has_everything = !found.more || asked == 0;
+        let has_enough = skipped == 0 || found.kvs.len() > at_most(limit);
+        if has_everything || has_enough {
             found.count -= skipped as i64;
             found.more |= found.kvs.len() > at_most(limit);
             found.kvs.truncate(at_most(limit));
@@ -188,7 +195,7 @@ fn settings_from_server(
 struct Lookup<'a> {
     store: &'a Store,
     guard: &'a ReadGuard,
-    /// The revision that all steps read. Without a pin, the first step sets it.
+    /// The revision that all steps read. Unless the store is pinned to one, the first step sets it.
     at: Option<Position>,
     merges: bool,
     /// See [`FoundValue::is_plain`].
@@ -218,6 +225,7 @@ impl<'a> Lookup<'a> {
             } else {
                 self.check_readable(layer, key).map(|()| None)
             };
+            // A missing permission is an inner result, which `search` weighs. Any other error ends the search.
             match read {
                 Err(error) if error.kind != ErrorKind::Denied => Err(error),
                 read => Ok(read),
@@ -231,11 +239,11 @@ impl<'a> Lookup<'a> {
         }
     }
 
-    /// Checks only the permission for a key that an earlier layer hides. Its value does not matter, even if it cannot be
-    /// decrypted.
+    /// Checks only the permission for a key that an earlier layer hides. Its value does not matter, even if it cannot
+    /// be decrypted.
     fn check_readable(&mut self, layer: &KeyPrefix, key: &[u8]) -> Result<()> {
         match self.guard.stored(layer, key) {
-            Mapped::Found(_) | Mapped::Missing if self.uses_mirror() => Ok(()),
+            Mapped::Found(_) | Mapped::Missing if self.try_use_mirror() => Ok(()),
             _ => self.ask_server(layer, key, |key| Range::key(key)).map(drop),
         }
     }
@@ -244,7 +252,7 @@ impl<'a> Lookup<'a> {
     /// only the server can answer.
     fn mirrored(&mut self, layer: &KeyPrefix, key: &[u8]) -> Option<Option<Entry<'a>>> {
         let stored = self.guard.stored(layer, key).answer()?;
-        if !self.uses_mirror() {
+        if !self.try_use_mirror() {
             return None;
         }
         let Some(candidate) = self.guard.candidate(layer, key).ok()? else {
@@ -254,6 +262,7 @@ impl<'a> Lookup<'a> {
         Some(self.store.choose(self.guard, &candidate, stored))
     }
 
+    /// Reads a key of one layer, from the mirror if possible. A value that cannot be decrypted is an error.
     fn key_in(&mut self, layer: &KeyPrefix, key: &[u8]) -> Result<Option<KeyValue>> {
         let found = match self.mirrored(layer, key) {
             Some(Some(entry)) => Some(self.copy(layer, &entry)?),
@@ -269,6 +278,8 @@ impl<'a> Lookup<'a> {
         }
     }
 
+    /// Reads the keys with a prefix in one layer. It asks the server whenever the mirror cannot answer: if that lacks
+    /// the range or the revision, or is damaged.
     fn range_in(&mut self, layer: &KeyPrefix, prefix: &[u8], limit: u32) -> Result<RangeResult> {
         let ask_server = |lookup: &mut Self| {
             settings_from_server(limit, |limit| {
@@ -279,7 +290,7 @@ impl<'a> Lookup<'a> {
         let Some(snapshot) = self.guard.covering(&start) else {
             return ask_server(self);
         };
-        if !self.uses_mirror() {
+        if !self.try_use_mirror() {
             return ask_server(self);
         }
         let Ok(released) = self.store.released_range(self.guard, &start) else {
@@ -288,10 +299,9 @@ impl<'a> Lookup<'a> {
 
         // The entries come from a release if it has keys in this range, and otherwise straight from the snapshot.
         let stored = released.is_none().then(|| snapshot.iter_prefix(&start));
-        let all_entries = stored
-            .into_iter()
-            .flatten()
-            .chain(released.into_iter().flatten().map(Ok));
+        let stored_entries = stored.into_iter().flatten();
+        let released_entries = released.into_iter().flatten().map(Ok);
+        let all_entries = stored_entries.chain(released_entries);
         let mut is_setting = without_variables();
         let mut entries = all_entries.filter(|entry| match entry {
             Ok(entry) => is_setting(entry.key, entry.value),
@@ -315,7 +325,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// Returns whether the mirror has the revision of this read. If the read has none yet, it takes the mirror's.
-    fn uses_mirror(&mut self) -> bool {
+    fn try_use_mirror(&mut self) -> bool {
         let Some(mirrored) = self.guard.0.snapshot_position() else {
             return false;
         };
@@ -347,6 +357,7 @@ impl<'a> Lookup<'a> {
         })
     }
 
+    /// Reads a range from the server at the revision of this read. If the read has none yet, it takes the response's.
     fn ask_server(
         &mut self,
         layer: &KeyPrefix,

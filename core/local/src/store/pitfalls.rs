@@ -8,14 +8,15 @@ use super::{ReadGuard, Store};
 use crate::pitfalls::{Journal, Keys, LayeredKeys, Pitfall};
 
 impl Store {
-    /// Runs `step` on the journal, unless that is in use. Nobody waits for the mutex, so a forked child that inherits it
-    /// locked merely gets no hint.
+    /// Runs `step` on the journal, unless that is in use. Nobody waits for the mutex, so a forked child that inherits
+    /// it locked merely gets no hint.
     pub(super) fn with_journal<T>(&self, step: impl FnOnce(&mut Journal) -> T) -> Option<T> {
         let mut journal = self.shared.journal.try_lock().ok()?;
         Some(step(&mut journal))
     }
 
-    /// Notes a read that has just ended. `key_length` is that of the key that had the value.
+    /// Notes a read that has just ended. `name` may be a key followed by a path into its value. `key_length` is the
+    /// length of that key, or `None` if there was none.
     pub fn note_read(&self, guard: &ReadGuard, name: &[u8], key_length: Option<usize>) {
         let layer = self.shared.first_layer.bytes();
         self.with_journal(|journal| journal.note_read(layer, name, key_length, self.read_at(guard)));
@@ -60,7 +61,8 @@ impl Store {
         {
             return None;
         }
-        // The keys may come from the server, and reads must go on being noted meanwhile.
+        // Work on a copy of the journal, because the keys may come from the server, and reads must go on being noted
+        // meanwhile.
         let journal = self.with_journal(|journal| journal.clone())?;
         let key = journal.unread_change(&self.layered_keys(), prefix, after.revision)?;
         Some((Pitfall::UnreadChange, key))

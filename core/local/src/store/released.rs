@@ -1,7 +1,8 @@
 //! Lets the reads of a [`Store`] take part in [gradual releases](crate::releases).
 //!
 //! A key that a release changes has two values: the stored one, and the release's *candidate*. Each unit of work (a
-//! request or a job) draws a lot that decides which it reads.
+//! request or a job) draws a *lot*, a random choice that decides which of them it reads. A unit's reads see one
+//! revision, its *pin*, which may move to a newer one, for example after it takes a lock.
 //!
 //! The fast reads, which borrow from the mirror, decline such a key, and its results are not cached. So only a
 //! [`Lookup`](super::lookup) chooses between its two values, and other keys are read as usual.
@@ -19,14 +20,14 @@ use crate::environment::is_variable;
 use crate::releases::{Counter, Group, Lots, Proposed, ReleaseMode, Steps, check_subject};
 use crate::sys::coarse_now_ms;
 
-/// The units of work of one pin.
+/// The running unit of work of one pin, and the counter that its units use one after the other.
 #[derive(Default)]
 pub(super) struct Requests {
     running: ArcSwapOption<Request>,
     counter: OnceLock<Arc<Mutex<Counter>>>,
 }
 
-/// What one unit of work knows about releases. The default stands for the time between units.
+/// The state of one unit of work in releases. The default stands for the time between units.
 #[derive(Default)]
 pub(super) struct Request {
     lots: Mutex<Lots>,
@@ -35,9 +36,10 @@ pub(super) struct Request {
     last_view: Mutex<Option<LastView>>,
 }
 
-/// What [`Steps::after_move`] needs to know of a unit's reads so far.
+/// The releases that a unit has seen so far, as input for [`Steps::after_move`].
 struct LastView {
     steps: Option<Arc<Steps>>,
+    /// Whether the next move drops the candidates of ended releases.
     wants_newest: bool,
 }
 
@@ -74,7 +76,8 @@ impl Store {
         }
     }
 
-    /// Names the user of the running unit of work, for the releases that follow users. Without a unit, this does nothing.
+    /// Names the user of the running unit of work, for the releases that follow users. Without a unit, this does
+    /// nothing.
     pub fn set_subject(&self, subject: &[u8]) -> cfgstore_client::Result<()> {
         check_subject(subject)?;
         let request = self.running_request();
@@ -94,7 +97,8 @@ impl Store {
         }
     }
 
-    /// Adapts the state to which a pin moves to the releases that the running unit has seen.
+    /// Adjusts the releases in `pinned`, the state to which the pin is moving, so that the running unit never sees half
+    /// of one. See [`Steps::after_move`].
     pub(super) fn carry_releases(&self, pinned: &mut State) {
         if self.shared.release != ReleaseMode::Off
             && let (Some(request), Some(snapshot)) = (&*self.pin.requests.running.load(), &pinned.snapshot)
@@ -103,7 +107,8 @@ impl Store {
             if let Some(LastView { steps, wants_newest }) = last_view.take() {
                 let steps =
                     Steps::after_move(steps.as_deref(), pinned.steps.as_deref(), snapshot, wants_newest);
-                // Other units do not see the candidates of an ended release, so caches must not identify this state.
+                // Other units do not see the candidates of an ended release, so this state's results must not be
+                // cached. Clearing its serial number says so.
                 if steps.as_ref().is_some_and(Steps::has_ended) {
                     pinned.serial = None;
                 }
@@ -121,12 +126,13 @@ impl Store {
         self.with_last_view(|view| view.wants_newest |= view.steps.is_some());
     }
 
-    /// See [`Steps::has_key`].
+    /// Returns whether a release that the running unit has seen proposes a value for a key. See [`Steps::has_key`].
     pub(super) fn has_candidate(&self, key: &[u8]) -> bool {
         let has_key = |steps: &Steps| steps.has_key(&[self.shared.first_layer.bytes(), key].concat());
         self.with_last_view(|view| view.steps.as_deref().is_some_and(has_key)) == Some(true)
     }
 
+    /// Calls `apply`, unless releases are off, no unit runs, or the unit has not read yet.
     fn with_last_view<T>(&self, apply: impl FnOnce(&mut LastView) -> T) -> Option<T> {
         if self.shared.release == ReleaseMode::Off {
             return None;

@@ -1,7 +1,7 @@
 //! Service discovery through a [`Store`]: look-ups, watches and changes of instances.
 //!
-//! Each instance is a key, so a look-up usually reads the mirror in shared memory. Its decoded result is cached until
-//! the service's keys change.
+//! Each instance is a key, so a look-up usually reads the *mirror*, the host's copy of the store in shared memory. Its
+//! decoded result is cached until the service's keys change.
 
 use std::collections::VecDeque;
 use std::os::fd::BorrowedFd;
@@ -50,7 +50,7 @@ impl Lookups {
             return Ok(listing);
         }
 
-        // Otherwise only other keys may have changed.
+        // The store has changed, but perhaps not this service's keys.
         let prefix = prefix_of(&query.name);
         let entries = entries(snapshot, &prefix)?;
         let pairs = || entries.iter().map(|entry| (entry.key, entry.value));
@@ -104,7 +104,7 @@ impl Lookups {
 
 impl Store {
     /// Makes a call that changes an instance of this host. The agent answers once its mirror shows the change, or
-    /// reports it as pending, so later reads only have to leave their pin.
+    /// reports it as pending. So later reads need not wait, and only a pinned store has to move to the newest revision.
     pub fn change_service(
         &self,
         call: impl AsyncFnOnce(Client) -> Result<ServiceChange>,

@@ -1,8 +1,9 @@
 //! Follows the value of one name, as a read would return it.
 //!
-//! The watch compares states: it reads the name again, and reports the result if that differs from the last report.
-//! So it has no position to lose. A server's watch only [wakes](trigger) it, and so does a timer, once a second. The timer
-//! covers what no change of a key announces, such as the step of a release, a new keyring or an outage.
+//! The watch compares states: it reads the name again, and reports the result (a *reading*) if that differs from the
+//! last report. So it has no position to lose. A server's watch, the [trigger], only wakes it, and so does a timer, the
+//! *tick*, once a second. The tick covers the changes that no write of a key announces, such as the step of a release,
+//! a new keyring or an outage.
 
 mod reading;
 mod trigger;
@@ -30,7 +31,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// Reports the present value of a name, and then each new one. It may skip values in between.
 ///
-/// Threads may share it, and a forked child may continue to use it. It ignores the pin of its [`Store`], and never moves it.
+/// Threads may share it, and a forked child may continue to use it. It ignores the pin of its [`Store`], and never
+/// moves it.
 pub struct ValueWatch {
     name: WatchedName,
     /// The JSON of the value that stands in for a missing one.
@@ -59,7 +61,7 @@ struct State {
     latest: Option<Arc<ValueReading>>,
     /// Whether `latest` differs from the reported reading.
     has_news: bool,
-    /// What [`ValueWatch::poll`] has found, until the caller fetches it.
+    /// The reading that [`ValueWatch::poll`] has found, until [`ValueWatch::value`] fetches it.
     polled: Option<Arc<ValueReading>>,
 }
 
@@ -86,19 +88,22 @@ impl ValueWatch {
     }
 
     /// Waits for a new value, and returns whether [`ValueWatch::take`] has one. It sleeps for at most `limit`, and may
-    /// return earlier: after a signal, after a second, or once the watch is stopped. A read may take longer, as any can.
+    /// return earlier: after a signal, after a second, or once the watch is stopped. A read may take longer, as any
+    /// can.
     ///
     /// # Errors
     /// Fails if the call is canceled, or if the store is out of reach and nothing has been read yet.
     pub fn wait(&self, limit: Duration) -> Result<bool> {
         let follower = self.follower()?;
-        let has_news = self.has_news_after_update(follower, false)?;
+        let was_woken = false;
+        let has_news = self.has_news_after_update(follower, was_woken)?;
         if has_news || limit.is_zero() {
             return Ok(has_news);
         }
 
         follower.wakeups.sleep(limit);
-        self.has_news_after_update(follower, true)
+        let was_woken = true;
+        self.has_news_after_update(follower, was_woken)
     }
 
     /// Returns the new value that [`ValueWatch::wait`] has found, unless another thread has taken it.
@@ -126,11 +131,13 @@ impl ValueWatch {
         if let Some(polled) = polled {
             return Ok(polled);
         }
-        self.update(follower, false)?;
+        let was_woken = false;
+        self.update(follower, was_woken)?;
 
         let mut state = follower.lock();
         if state.has_news {
-            // The caller now has this value, and must also hear of a return to the reported one.
+            // The caller now has this value, and must also hear of a return to the reported one. So forget the last
+            // report, which makes any reading count as new, and let an immediate tick wake the event loop.
             self.reported.store(None);
             follower.schedule_tick(&mut state, Duration::ZERO);
         }
@@ -144,7 +151,8 @@ impl ValueWatch {
         Ok(self.follower()?.wakeups.fd())
     }
 
-    /// Returns whether a look at the value is free of requests, unless something is wrong with the mirror.
+    /// Returns whether the next read needs only the mirror in shared memory and no request, unless something is wrong
+    /// with the mirror.
     pub fn reads_mirror(&self) -> bool {
         let is_settled = self.follower.get().is_some_and(|follower| {
             let state = follower.lock();
@@ -172,6 +180,7 @@ impl ValueWatch {
         self.store.store(None);
     }
 
+    /// Returns this process's part of the watch, and creates it at the first use, also after a fork.
     fn follower(&self) -> Result<&Follower> {
         if let Some(follower) = self.follower.get() {
             return Ok(follower);
@@ -183,8 +192,8 @@ impl ValueWatch {
         Ok(follower)
     }
 
-    /// Brings the latest reading up to date, and returns whether it is worth a report. Once there is a reading, an outage
-    /// is no error.
+    /// Brings the latest reading up to date, and returns whether it is worth a report. Once there is a reading, an
+    /// outage is no error.
     fn has_news_after_update(&self, follower: &Follower, was_woken: bool) -> Result<bool> {
         let updated = self.update(follower, was_woken);
 
@@ -196,7 +205,7 @@ impl ValueWatch {
         }
     }
 
-    /// Brings the latest reading up to date.
+    /// Brings the latest reading up to date. `was_woken` says that the caller has just slept.
     fn update(&self, follower: &Follower, was_woken: bool) -> Result<()> {
         let store = match self.store.load_full() {
             Some(store) if !self.is_stopped() => store,
@@ -260,7 +269,8 @@ impl ValueWatch {
         let reading = read?;
 
         if state.latest.as_ref().map(Arc::as_ptr) != previous.map(Arc::as_ptr) {
-            // Another thread has read meanwhile, and either reading may be the older one.
+            // Another thread has read meanwhile, and either reading may be the older one. So drop this one, and let an
+            // immediate tick read again.
             follower.schedule_tick(&mut state, Duration::ZERO);
             return Ok(());
         }

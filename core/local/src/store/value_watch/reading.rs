@@ -46,7 +46,7 @@ impl WatchedName {
     }
 }
 
-/// What the watch knows before a read, which decides how much the read has to find out.
+/// The reason for a read, which decides whether the previous reading may be reused.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Demand {
     /// The server's watch has announced no change.
@@ -66,15 +66,16 @@ pub struct ValueReading {
     /// For a tree, its keys without the prefix, with their values. Unlike JSON, they can be any bytes.
     pub entries: Option<Vec<(Bytes, Bytes)>>,
     pub(super) position: Position,
-    /// The key that has the value, if a new value of that key is all that [`ValueReading::after`] needs.
+    /// The key that has the value. It is `None` if [`ValueReading::after`] must not derive the next reading from a
+    /// change of that key.
     key: Option<Bytes>,
     origin: Origin,
 }
 
-/// What a reading was made from, to recognise that another one would be the same.
+/// The source of a reading, by which a repeated read can be recognised as giving the same result.
 enum Origin {
     Mirror {
-        /// The id of the mirror, and the generation.
+        /// The id of the mirror (the host's copy of the store), and the number of its published state.
         snapshot: (u64, u64),
         keyring: Option<Arc<Keyring>>,
     },
@@ -132,7 +133,8 @@ impl ValueReading {
 
     /// Returns whether a read of `state` would give this reading again.
     fn still_holds(&self, store: &Store, state: &State, demand: Demand) -> bool {
-        // Only an attempt to open a secret looks for its key in a newer keyring.
+        // A secret that could not be decrypted is read again at each tick, because only such an attempt looks for its
+        // key in a newer keyring.
         let is_sealed = self
             .value
             .as_ref()
@@ -170,10 +172,11 @@ impl ValueReading {
             },
         };
 
-        // The watch outlives requests and jobs, so it takes no part in the lots that they draw for gradual releases.
-        let own = Arc::make_mut(&mut state);
-        own.pinned_at = Some(position);
-        own.request = has_releases.then(Arc::default);
+        // Read at one fixed revision, and outside of any request: the watch outlives requests and jobs, so it must not
+        // share the groups that they get in gradual releases.
+        let private_state = Arc::make_mut(&mut state);
+        private_state.pinned_at = Some(position);
+        private_state.request = has_releases.then(Arc::default);
         let guard = ReadGuard(Guard::from_inner(state));
 
         let mut reading = ValueReading {
@@ -193,7 +196,8 @@ impl ValueReading {
             read => read?,
         }
 
-        // A later read must be able to confirm the result of `after` without a request.
+        // Turn off the shortcut of `after`, unless the value is one layer's and came from the mirror. A later read must
+        // be able to confirm the shortcut's result without a request.
         if !matches!(reading.origin, Origin::Mirror { .. }) || store.shared.layered.is_some() {
             reading.key = None;
         }
@@ -235,7 +239,8 @@ impl ValueReading {
         Ok(())
     }
 
-    /// Returns the reading after the next change, if that has only given the same key another readable value.
+    /// Derives the next reading from a change, without a read. Returns `None` unless the change only gives the same key
+    /// another readable value.
     pub(super) fn after(&self, name: &WatchedName, change: Change) -> Option<ValueReading> {
         let is_readable = change.unopened.is_none() && !is_envelope(&change.value);
         if self.key.as_ref() != Some(&change.key) || change.kind != ChangeKind::Put || !is_readable {
@@ -285,7 +290,8 @@ impl ValueReading {
     }
 }
 
-/// Returns whether a failure is what a read of the name gives for now, as with a secret that cannot be opened.
+/// Returns whether a failure is the name's present state, which is reported like a value. An example is a secret that
+/// cannot be decrypted.
 fn is_part_of_value(error: &Error) -> bool {
     !is_transient(error) && error.kind != ErrorKind::Canceled
 }

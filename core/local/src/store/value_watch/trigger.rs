@@ -12,13 +12,13 @@ use super::reading::{Demand, ValueReading, WatchedName, is_transient};
 use super::wakeups::Wakeups;
 use crate::{Store, Watch};
 
-/// The pause after the server has refused the watch. That happens if a process may read a document, but not the key that
-/// is named like its field, and it seldom changes.
+/// The pause after the server has refused the watch. That happens if a process may read a document, but not the key
+/// that is named like its field, and it seldom changes.
 const RETRY_AFTER_REFUSAL: Duration = Duration::from_secs(60);
 /// With more revisions waiting, a new watch is cheaper than the rest of them.
 const MAX_BACKLOG: usize = 1_024;
 
-/// What the watch has delivered.
+/// The changes that the watch has delivered.
 pub(super) enum Arrived {
     Nothing,
     /// The only change since the latest reading.
@@ -29,13 +29,15 @@ pub(super) enum Arrived {
 
 #[derive(Default)]
 pub(super) struct Trigger {
+    /// `None` while the watch is not open.
     watch: Option<Watch>,
     open_not_before: Option<Instant>,
     /// The revision of the last change that may have affected the value.
     changed_at: i64,
     /// Whether the watch has lost its position: to a compaction, a restore or a reconnect.
     is_lost: bool,
-    /// A watch connects in the background. Until a later read, an older copy may have replaced the store unnoticed.
+    /// Whether no full read has happened since the watch was opened. A watch connects in the background, so until such
+    /// a read, an older copy may have replaced the store unnoticed.
     is_new: bool,
 }
 
@@ -78,7 +80,7 @@ impl Trigger {
         Arrived::More
     }
 
-    /// Returns what the next read has to find out.
+    /// Returns the reason for the next read, which decides whether it may reuse the `latest` reading.
     pub fn demand(&self, latest: Option<&ValueReading>, is_tick: bool) -> Demand {
         let is_behind = latest.is_some_and(|latest| latest.position.revision < self.changed_at);
         if self.is_lost {
@@ -92,7 +94,7 @@ impl Trigger {
         }
     }
 
-    /// Records that a read has met a demand.
+    /// Clears the flags that a successful read for this demand has dealt with.
     pub fn fulfil(&mut self, demand: Demand) {
         if demand == Demand::ServerPosition {
             self.is_lost = false;
@@ -124,6 +126,7 @@ impl Trigger {
         if let Some(layered) = &store.shared.layered {
             options = options.in_layers(&layered.layers);
         }
+        // After a failure, a later call tries again.
         if let Ok(mut watch) = store.watch_as_is(options)
             && watch.fd().is_ok_and(|fd| wakeups.add(fd).is_ok())
         {
@@ -133,7 +136,8 @@ impl Trigger {
     }
 
     pub fn close(&mut self, wakeups: &Wakeups) {
-        // A copy of the descriptor in a forked child would keep it in the set.
+        // The descriptor is removed from the epoll set explicitly. Closing it would not suffice while a forked child
+        // has a copy.
         if let Some(mut watch) = self.watch.take()
             && let Ok(fd) = watch.fd()
         {

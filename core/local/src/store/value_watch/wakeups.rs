@@ -1,4 +1,5 @@
-//! What wakes a sleeping [value watch](super::ValueWatch): its timer, the server's watch, or a request to stop.
+//! The events that wake a sleeping [value watch](super::ValueWatch): its timer, the server's watch, and a request to
+//! stop.
 //!
 //! All three are in one epoll set, so that an event loop needs only one descriptor.
 
@@ -16,8 +17,9 @@ use crate::sys::set_event;
 #[derive(Default)]
 pub(super) struct Stop {
     is_set: AtomicBool,
-    /// The event of the connected [`Wakeups`], and the process that it belongs to.
+    /// The descriptor of the event in the connected [`Wakeups`].
     event: AtomicI32,
+    /// The id of the process that owns that event, or 0 before [`Stop::connect`].
     process: AtomicU32,
 }
 
