@@ -1,4 +1,5 @@
-//! Lists the keys that have changed between two generations (published versions) of a mirror.
+//! Lists the keys that have changed between two generations (published versions) of a mirror, the host's copy of the
+//! store in shared memory.
 //!
 //! A reader that caches decoded values uses this to drop only those that are outdated. Each record in a generation's
 //! file says in which generation its key last changed.
@@ -12,7 +13,7 @@ pub struct Mark {
     generation: u64,
 }
 
-/// A generation's own file, which need not be part of a snapshot yet.
+/// The file that one generation has added, as a source of its changed keys. It need not be part of a snapshot yet.
 #[derive(Clone, Copy, Debug)]
 pub struct Changed<'a> {
     pub(crate) header: Header,
@@ -20,7 +21,7 @@ pub struct Changed<'a> {
 }
 
 impl<'a> Changed<'a> {
-    /// Returns the name of the generation.
+    /// Returns a mark of this generation, for a later call of [`Changed::keys_since`].
     #[inline]
     pub fn mark(&self) -> Mark {
         Mark {
@@ -50,6 +51,8 @@ impl<'a> Changed<'a> {
     pub fn keys_since(&self, mark: Mark) -> Option<impl Iterator<Item = &'a [u8]> + use<'a>> {
         let header = &self.header;
         let generation = self.generation();
+        // `distance` is the number of generations since the mark. A key has changed since then if its record is
+        // younger.
         let distance = u32::try_from(generation.checked_sub(mark.generation)?).ok()?;
         if mark.mirror_id != header.mirror_id || distance > header.tracked_generations {
             return None;

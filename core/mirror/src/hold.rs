@@ -1,5 +1,6 @@
-//! How a reader tells the publisher that it uses a mapped file, so that the [publisher](crate::reclaim) can free
-//! the others. `core/mirror/formats/mirror.md` specifies the protocol.
+//! The locks with which a reader of a mirror (the host's copy of the store in shared memory) shows that it uses a
+//! mapped file, so that the [publisher](crate::reclaim) can free the others. `core/mirror/formats/mirror.md` specifies
+//! the protocol.
 //!
 //! A *hold* is a read lock of an open file description. Usually that is the description of the mapping, so the hold
 //! lasts exactly as long as the mapping, also in forked children. A reader that *parks* keeps its mappings while it is
@@ -33,8 +34,8 @@ pub(crate) fn second_number(number: u64) -> u64 {
 pub(crate) struct Opened {
     pub file: File,
     pub metadata: Metadata,
-    /// For a reader that parks, the counter of holds, which starts at one. Without it, the file stays usable for as long
-    /// as it is mapped.
+    /// For a reader that parks, the counter of holds, which starts at one. Without it, the file stays usable for as
+    /// long as it is mapped.
     pub holds: Option<Holds>,
 }
 
@@ -52,6 +53,7 @@ pub(crate) fn open(first: &Path, second: &Path, owner: u32, parks: bool) -> Resu
     })
 }
 
+/// Opens a file under its second name, and takes a hold. Returns `None` if either fails, or the file has been removed.
 fn open_held(path: &Path, owner: u32, parks: bool) -> Option<Opened> {
     let (file, metadata) = trust::open_file(path, Some(owner)).ok()?;
     let holds = if parks {
@@ -59,6 +61,7 @@ fn open_held(path: &Path, owner: u32, parks: bool) -> Option<Opened> {
     } else {
         None
     };
+    // Without a separate description for holds, the one that will be mapped takes the lock, and keeps it.
     if holds.is_none() {
         sys::lock_file(&file, Lock::Shared).ok()?;
     }
@@ -86,12 +89,14 @@ struct State {
     forks: u64,
     /// The present number of holds.
     count: usize,
+    /// How often the count has risen from zero, each time at the cost of a lock.
     locks_taken: u64,
 }
 
 impl State {
-    /// Returns whether no other process has the description. After a fork, an unlock would take the hold from both
-    /// processes, so each one opens a description of its own. A lock on the shared one ends when the last closes it.
+    /// Opens the file again if the process has forked, and returns whether the description is now this process's alone.
+    /// Parent and child share a description, so an unlock would take the hold from both. A lock on the shared one ends
+    /// when the last of them closes it.
     fn make_private(&mut self) -> bool {
         let forks = sys::forks();
         if forks != self.forks
@@ -136,7 +141,8 @@ impl Holds {
         (FileId::of(&metadata) == FileId::of(mapped)).then(|| Holds(Mutex::new(state)))
     }
 
-    /// Adds a hold, unless the publisher has freed the file. `is_marked` reads the mark in the file's mapping.
+    /// Adds a hold, and returns false if the publisher has freed the file or the lock fails. `is_marked` reads the
+    /// mapping's first byte, in which the publisher marks a freed file.
     pub fn add(&self, is_marked: impl FnOnce() -> bool) -> bool {
         let mut state = self.0.lock().ignore_poison();
         if state.count == 0 {
@@ -144,7 +150,7 @@ impl Holds {
             state.make_private();
             if !shared::may_use(|| state.set_lock(Lock::Shared), is_marked) {
                 state.unlock();
-                // A process without free descriptors needs this one to open the successor.
+                // Close the file, because a process without free descriptors needs this one to open the successor.
                 state.file = None;
                 return false;
             }

@@ -1,7 +1,8 @@
-//! The file beside a mirror with the encryption keys that the mirror's readers may use.
+//! The file with the encryption keys that the readers of a mirror (the host's copy of the store in shared memory) may
+//! use. It lies beside the mirror.
 //!
-//! Each line has an environment's name, a space and its keys. The file is no part of the mirror's generations, so a copy
-//! of the mirror on disk never includes it.
+//! Each line has an environment's name, a space and its keys. The file is no part of the mirror's generations, so a
+//! copy of the mirror on disk never includes it.
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};

@@ -1,5 +1,6 @@
-//! The notes page: a file beside a mirror, in which its readers leave short notes that outlast them, such as why a
-//! worker has exited. `formats/workers.md` specifies it.
+//! The notes page: a file beside a mirror (the host's copy of the store in shared memory). The mirror's readers leave
+//! *notes* in it, short messages that outlast them, such as why a worker has exited. The file is an array of slots with
+//! one note each. `formats/workers.md` specifies it.
 //!
 //! Any reader can write anything into it, so a note is only as trustworthy as the readers of its mirror.
 
@@ -33,7 +34,15 @@ pub fn create(mirror_dir: &Path, options: &PublisherOptions) -> Result<(), Publi
 
 /// Creates a page that every user may write, in a directory without a mirror.
 pub fn create_for_all(dir: &Path) -> Result<(), PublishError> {
-    open_page(&dir.join(PAGE_NAME), SLOTS * SLOT_BYTES, None, (0o666, None)).map(drop)
+    let no_single_writer = None;
+    let mode_and_group = (0o666, None);
+    open_page(
+        &dir.join(PAGE_NAME),
+        SLOTS * SLOT_BYTES,
+        no_single_writer,
+        mode_and_group,
+    )
+    .map(drop)
 }
 
 /// The open page.
@@ -62,7 +71,8 @@ impl Page {
         }
     }
 
-    /// Returns the content of each note. It needs no lock, because it looks again at one that is being written.
+    /// Returns the content of each note. It needs no lock: if a checksum is wrong, a writer may be at work, so the page
+    /// is read again a few times. A note that stays damaged is left out.
     pub fn notes(&self) -> io::Result<Vec<Vec<u8>>> {
         let mut slots = self.used_slots()?;
         for _ in 0..MAX_REREADS {
@@ -105,6 +115,7 @@ impl Page {
 
     fn write(&self, position: usize, key: u64, content: &[u8]) -> io::Result<()> {
         let length = (content.len() as u32).to_le_bytes();
+        // The time 0 is reserved for a slot that has never been used.
         let written_ms = boot_ms().max(1).to_le_bytes();
         let checked = [&length[..], &key.to_le_bytes(), &written_ms, content].concat();
 
@@ -112,7 +123,8 @@ impl Page {
         self.0.write_all_at(&slot, (position * SLOT_BYTES) as u64)
     }
 
-    /// Reads the slots that have been used. They are used from the start, so the first one without a time ends the page.
+    /// Reads the slots that have been used. They are used from the start, so the first one without a time ends the
+    /// page.
     fn used_slots(&self) -> io::Result<Vec<Slot>> {
         let mut slots = Vec::new();
         while slots.len() < SLOTS {
@@ -144,11 +156,12 @@ impl Slot {
         u64::from_le_bytes(self.field(16))
     }
 
-    /// Returns `None` if the note was removed, is damaged, or is being written.
+    /// Returns the note, or `None` if it was removed, is damaged, or is being written.
     fn content(&self) -> Option<&[u8]> {
         self.checked_content().filter(|content| !content.is_empty())
     }
 
+    /// Returns the content if its checksum is right. That of a removed note is empty.
     fn checked_content(&self) -> Option<&[u8]> {
         let length = u32::from_le_bytes(self.field(4)) as usize;
         let content = self.0[HEADER_BYTES..].get(..length)?;

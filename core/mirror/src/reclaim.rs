@@ -1,5 +1,6 @@
-//! Frees the memory of outdated files that idle readers still have mapped. `core/mirror/formats/mirror.md` specifies
-//! the protocol, and [`crate::hold`] is the readers' side.
+//! Frees the memory of a mirror's outdated files that idle readers still have mapped. A mirror is the host's copy of
+//! the store in shared memory. `core/mirror/formats/mirror.md` specifies the protocol, and [`crate::hold`] is the
+//! readers' side.
 //!
 //! A file has two names. A reader that opens the second one takes a *hold* (a read lock) while it reads. A reader that
 //! opens the first one may not, so inotify reports such opens, and that file is never freed. Once a file has lost both
@@ -26,8 +27,8 @@ use crate::{PublishError, shared, trust};
 const MAX_WAITING: usize = 64;
 /// Freeing takes about 0.2 ms for each MiB, so larger files get a thread.
 const MAX_INLINE_BYTES: u64 = 512 << 10;
-/// tmpfs, ext4, XFS and Btrfs. On overlayfs a mapping does not keep the lock of its description, and on a network
-/// inotify misses the opens of other machines.
+/// The file systems on which files can be freed: tmpfs, ext4, XFS and Btrfs. On overlayfs a mapping does not keep the
+/// lock of its description, and on a network inotify misses the opens of other machines.
 const LOCAL_FILE_SYSTEMS: [u32; 4] = [TMPFS, 0xef53, 0x5846_5342, 0x9123_683e];
 
 #[derive(Debug, Default)]
@@ -36,6 +37,7 @@ pub(crate) struct Reclaimer {
     opens: Option<OwnedFd>,
     /// The files with two names, and those that wait for their last hold to end. The oldest comes first.
     files: Vec<Offered>,
+    /// The threads that are freeing large files.
     freeing: Vec<JoinHandle<()>>,
 }
 
@@ -46,7 +48,7 @@ struct Offered {
     second: PathBuf,
     /// Whether a process may have opened the first name, and so may read without a hold.
     is_unguarded: bool,
-    /// Open for writing, once both names are gone.
+    /// The file, opened for writing, once both names are gone. `None` while it has them.
     removed: Option<File>,
 }
 
@@ -76,7 +78,8 @@ impl Reclaimer {
         let opened = trust::open_file_writable(&self.files[index].second, cfgstore_os::effective_user_id());
         remove_if_exists(&self.files[index].second)?;
         match opened {
-            // A further link is somebody's copy.
+            // The file was opened while it had only its second name. A further link is somebody's copy, which must not
+            // be truncated, so such a file is forgotten.
             Ok((file, metadata)) if metadata.nlink() == 1 => self.files[index].removed = Some(file),
             _ => drop(self.files.remove(index)),
         }
@@ -123,7 +126,9 @@ impl Reclaimer {
                 },
                 || file.write_all_at(&[0], 0).is_ok(),
             );
-            if is_unused || self.files[index].is_unguarded || self.files.len() - index > MAX_WAITING {
+            // Stop waiting for a file that can never be freed, or that has too many newer ones behind it.
+            let gives_up = self.files[index].is_unguarded || self.files.len() - index > MAX_WAITING;
+            if is_unused || gives_up {
                 self.files.remove(index);
                 self.close(file, is_unused);
             } else {
@@ -132,7 +137,7 @@ impl Reclaimer {
         }
     }
 
-    /// Closes a file, which frees it too if nobody has it mapped.
+    /// Closes a file, and truncates it first if it `is_unused`. Otherwise its memory is freed with its last mapping.
     fn close(&mut self, file: File, is_unused: bool) {
         let is_small = file
             .metadata()

@@ -1,7 +1,9 @@
-//! A copy of a mirror on disk, which is kept current without being rewritten for each change.
+//! A copy on disk of a mirror (the host's keys in shared memory). It is kept current without being rewritten for each
+//! change.
 //!
-//! The file begins with a *base*, which has all keys. Each later save appends a *delta*, which has only the changed ones.
-//! It is one file, because people copy it to other hosts as a *seed*, from which a host can start without the cluster.
+//! The file begins with a *base*, which has all keys. Each later save appends a *delta*, which has only the changed
+//! ones. It is one file, because people copy it to other hosts as a *seed*, from which a host can start without the
+//! cluster.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -36,7 +38,8 @@ impl AppendableCopy {
     }
 
     /// Durably extends the copy to `snapshot`, which must differ from it only in `keys`. Returns `None` if the caller
-    /// must create a new copy: the changes would outgrow the base, another program has touched the file, or a write failed.
+    /// must create a new copy: the changes would outgrow the base, another program has touched the file, or a write
+    /// failed.
     pub fn append<'a>(
         mut self,
         snapshot: &'a Snapshot,
@@ -49,6 +52,7 @@ impl AppendableCopy {
                 Some(entry) => Change::Put(entry),
                 None => Change::Delete { key, mod_revision },
             };
+            // A saved copy does not track in which generation a key has changed.
             items.push(Item::change(change, 0));
         }
 
@@ -56,6 +60,7 @@ impl AppendableCopy {
             live_count: u32::try_from(snapshot.len()).ok()? + snapshot.base().hidden_entries(),
             ..*snapshot.newest().header()
         };
+        // All deltas together may be at most as large as the base.
         let delta = encode_delta(
             &self.base,
             &newest,
@@ -99,7 +104,7 @@ impl Snapshot {
     pub fn open_file(path: &Path) -> Result<Snapshot, ReadError> {
         let (file, metadata) = trust::open_file(path, None)?;
         let size = trust::mappable_size(path, &metadata)?;
-        // `map` validates the header from which this size comes.
+        // Only the base is mapped. Its size comes from a header that is still unchecked, and that `map` validates.
         let stated = read_header(&file).map_or(size, |header| header.file_size as usize);
         let base = SnapshotFile::map(&file, stated.max(HEADER_BYTES).min(size), path)?;
         if base.header().is_delta() {
@@ -132,7 +137,7 @@ fn encode_delta(base: &Header, newest: &Header, items: Vec<Item<'_>>, max_bytes:
     Some(Image::new(identity, &sort(items), max_bytes).ok()?.to_bytes())
 }
 
-/// Merges the usable deltas into one.
+/// Reads the usable deltas behind the base, and merges them into one. Returns `None` if there is none.
 fn read_changes(mut file: File, path: &Path, base: &Header) -> Option<SnapshotFile> {
     let mut bytes = Vec::new();
     file.seek(SeekFrom::Start(base.file_size)).ok()?;
@@ -144,12 +149,14 @@ fn read_changes(mut file: File, path: &Path, base: &Header) -> Option<SnapshotFi
         deltas.push(delta);
     }
 
-    let items = deltas.iter().flat_map(items_of).flatten().collect();
+    // `take_delta` has checked every item, so none is an error.
+    let items = deltas.iter().flat_map(items_of).filter_map(Result::ok).collect();
     let merged = encode_delta(base, deltas.last()?.header(), items, u64::MAX)?;
     SnapshotFile::validate(Content::owned(merged.into()), path).ok()
 }
 
-/// Takes the next delta from the start of `rest`. Returns `None` if it is incomplete, damaged, or made for another base.
+/// Takes the next delta from the start of `rest`. Returns `None` if it is incomplete, damaged, or made for another
+/// base.
 fn take_delta(rest: &mut &[u8], path: &Path, base: &Header) -> Option<SnapshotFile> {
     let header = Header::unchecked(rest.first_chunk()?);
     let bytes = rest.split_off(..usize::try_from(header.file_size).ok()?)?;

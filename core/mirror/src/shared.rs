@@ -1,7 +1,9 @@
-//! The atomic accesses, with their memory orderings, to the words that a mirror's publisher and readers share.
+//! The atomic accesses, with their memory orderings, to the words that the publisher and the readers of a mirror (the
+//! host's copy of the store in shared memory) share.
 //!
 //! The publisher writes each version of the keys, a *generation*, into files, and announces it in a control page.
-//! Readers in other processes take no lock, so only the order of these accesses keeps them from seeing half of a change.
+//! Readers in other processes take no lock, so only the order of these accesses keeps them from seeing half of a
+//! change.
 //!
 //! x86 hides most mistakes in that order, and so does an emulator on x86. `core/mirror/model` therefore compiles this
 //! file with loom's atomics and tries every order that ARM may produce. The file must import nothing else.
@@ -21,11 +23,14 @@ const FLAG_CLOSED: u32 = 1;
 #[repr(C)]
 pub(crate) struct ControlWords {
     _fixed: [u64; 8],
+    /// The current generation shifted left by one, and [`RETIRED_BIT`].
     pub generation: AtomicU64,
     _pad: [u64; 7],
+    /// When the current generation was last known to be up to date.
     pub heartbeat_boot_ms: AtomicU64,
     pub publisher_pid: AtomicU32,
     pub flags: AtomicU32,
+    /// When the publisher last showed that it runs, which it does even while its data may be stale.
     pub alive_boot_ms: AtomicU64,
     _pad_heartbeat: [u64; 5],
     pub withdrawn_before: AtomicU64,
@@ -48,7 +53,7 @@ impl ControlWords {
         self.generation.fetch_or(RETIRED_BIT, Release);
     }
 
-    /// Marks all generations before `generation` as withdrawn.
+    /// Marks all generations before `generation` as withdrawn, so that readers stop using them.
     pub fn withdraw_before(&self, generation: u64) {
         self.withdrawn_before.store(generation, Release);
     }
@@ -63,7 +68,8 @@ impl ControlWords {
         self.heartbeat_boot_ms.store(boot_ms, Release);
     }
 
-    /// A generation that the caller loads afterwards is at least the one that was confirmed at this time.
+    /// Returns the time of the last [`ControlWords::confirm`]. A generation that the caller loads afterwards is at
+    /// least the one that was confirmed then.
     pub fn heartbeat_boot_ms(&self) -> u64 {
         self.heartbeat_boot_ms.load(Acquire)
     }
@@ -81,8 +87,8 @@ impl ControlWords {
     }
 }
 
-/// A small generation's file also has a *copy* in shared memory, which a reader gets without a system call. Three words
-/// precede its content: the generation, the size and a checksum.
+/// The number of words before the content of a *copy*: the generation, the size and a checksum. A small generation's
+/// file has such a copy in shared memory, which a reader gets without a system call.
 pub(crate) const COPY_HEAD_WORDS: usize = 3;
 
 /// Adds a word to a copy's checksum. A CRC would cost a reader more than the copying.
@@ -91,7 +97,8 @@ fn add_to_sum(sum: u64, word: u64) -> u64 {
     sum.rotate_left(7).wrapping_add(word)
 }
 
-/// Overwrites the copy of a generation's file. The first word works as a seqlock, because no generation is published twice.
+/// Overwrites the copy of a generation's file. The first word works as a seqlock, because no generation is published
+/// twice.
 pub(crate) fn write_copy(words: &[AtomicU64], generation: u64, file: &[u8]) {
     words[0].store(0, Relaxed);
     fence(Release);
@@ -104,7 +111,7 @@ pub(crate) fn write_copy(words: &[AtomicU64], generation: u64, file: &[u8]) {
         sum = add_to_sum(sum, value);
     }
 
-    // The end of a longer copy may hold a password that was just removed.
+    // Clear the rest of a longer previous copy, which may hold a password that was just removed.
     let stale = file.len().div_ceil(8)..words[1].load(Relaxed).div_ceil(8) as usize;
     for word in words[COPY_HEAD_WORDS..].get(stale).unwrap_or_default() {
         word.store(0, Relaxed);
@@ -115,7 +122,7 @@ pub(crate) fn write_copy(words: &[AtomicU64], generation: u64, file: &[u8]) {
     words[0].store(generation, Release);
 }
 
-/// Returns whether `file` now has exactly what [`write_copy`] was given for this generation.
+/// Reads the copy into `file`. Returns false if it is not that of this generation, or was overwritten meanwhile.
 #[inline]
 pub(crate) fn read_copy(words: &[AtomicU64], generation: u64, file: &mut Vec<u8>) -> bool {
     if words[0].load(Acquire) != generation {
@@ -141,8 +148,8 @@ pub(crate) fn read_copy(words: &[AtomicU64], generation: u64, file: &mut Vec<u8>
     words[0].load(Relaxed) == generation && sum == expected_sum
 }
 
-/// Takes a hold (a read lock) on a mapped file, and returns whether the file may be read. It may not if the publisher has
-/// marked it as freed. The caller must unlock it in any case.
+/// Takes a hold (a read lock) on a mapped file, and returns whether the file may be read. It may not if the publisher
+/// has marked it as freed. The caller must unlock it in any case.
 pub(crate) fn may_use(lock_shared: impl FnOnce() -> bool, is_marked: impl FnOnce() -> bool) -> bool {
     lock_shared() && !is_marked()
 }

@@ -1,4 +1,5 @@
-//! Tells whether the next publish is so short that a thread with other duties can make it.
+//! Estimates whether the next publish of a mirror (the host's copy of the store in shared memory) is so short that a
+//! thread with other duties can make it.
 //!
 //! Handing a small change to the publisher's own thread would cost more than publishing it. A generation of the mirror
 //! is a *base* file with all keys, and perhaps a *delta* file with the changes since. A publish is quick if it writes
@@ -12,7 +13,8 @@ use crate::sys::COPY_MAX_BYTES;
 const MAX_WRITTEN_BYTES: u64 = COPY_MAX_BYTES as u64;
 /// The most memory that a quick publish frees. Freeing this much takes about as long as writing the largest file.
 const MAX_FREED_BYTES: u64 = 512 << 10;
-/// An upper bound of what a change adds to a file beside its key and value: a record, its place in the order, and padding.
+/// An upper bound of what a change adds to a file beside its key and value: a record, its place in the order, and
+/// padding.
 const BYTES_PER_CHANGE: u64 = 128;
 
 impl Publisher {
@@ -22,6 +24,7 @@ impl Publisher {
         let Some(current) = &self.current else {
             return false;
         };
+        // A disk, a thread that is writing a new base, and much memory to free can each make a publish slow.
         if !self.is_in_memory || self.rebase.is_some() || self.outdated_bytes > MAX_FREED_BYTES {
             return false;
         }
@@ -33,7 +36,8 @@ impl Publisher {
             return true;
         }
 
-        // A quarter more allows for the index, which doubles at certain sizes.
+        // Estimate the new delta: the present one plus the changes. A quarter more allows for the index, which doubles
+        // at certain sizes.
         let delta_bytes =
             (current.size_bytes() - base.file_size) * 5 / 4 + added_bytes + 2 * BYTES_PER_CHANGE;
         delta_bytes <= MAX_WRITTEN_BYTES && !self.must_rewrite(base, delta_bytes, self.delta_bytes_written)

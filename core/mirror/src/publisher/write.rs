@@ -1,7 +1,8 @@
-//! Writes the file of a mirror's next generation under a temporary name, so that readers never see a part of it.
+//! Writes the file of a mirror's next generation (published version) under a temporary name, so that readers never see
+//! a part of it.
 //!
-//! [`Written`] does that at once. [`Rebase`] does it on a thread, for a new *base*: a file with all keys, which replaces
-//! the old base and the changes that have accumulated since.
+//! [`Written`] does that at once. [`Rebase`] does it on a thread, for a new *base*: a file with all keys, which
+//! replaces the old base and the changes that have accumulated since.
 
 use std::fs::{File, OpenOptions};
 use std::io::ErrorKind;
@@ -23,11 +24,12 @@ use crate::{PublishError, PublisherOptions, Snapshot, directory};
 pub(super) struct Written {
     pub file: Held,
     temporary: Temporary,
-    /// Whether readers map it, and the publisher's own mapping has a hold.
+    /// Whether the [`Reclaimer`] may free the file once it is outdated. The file must be so large that readers map it
+    /// instead of copying it, and the publisher's own mapping must have a hold (a read lock).
     may_be_freed: bool,
 }
 
-/// Removes the file at this path when it is dropped.
+/// Removes the file at this path when it is dropped. `None` means that the file has got its final name.
 #[derive(Debug)]
 struct Temporary(Option<PathBuf>);
 
@@ -90,7 +92,8 @@ impl Written {
         })
     }
 
-    /// Gives the file its final names in `dir`.
+    /// Renames the file to its final name in `dir`. One that may be freed also gets a second name, for the readers that
+    /// take holds.
     pub fn install(mut self, dir: &Path, reclaimer: &mut Reclaimer) -> Result<Held, PublishError> {
         let path = self.file.path();
         let generation = self.file.header().generation;
@@ -102,6 +105,7 @@ impl Written {
                 _ => PublishError::io(path, "rename to", error),
             })?;
         }
+        // The temporary name is gone, so the drop must not remove it.
         self.temporary.0 = None;
         if self.may_be_freed {
             reclaimer.offer(
@@ -147,8 +151,8 @@ impl Rebase {
         self.0.as_ref().is_none_or(JoinHandle::is_finished)
     }
 
-    /// Waits for the base. A failure is ignored here. If its cause lasts, it is reported by the first publish that cannot
-    /// do without a new base.
+    /// Waits for the base. A failure is ignored here. If its cause lasts, it is reported by the first publish that
+    /// cannot do without a new base.
     pub fn finish(&mut self) -> Option<Written> {
         self.0.take()?.join().ok()?.ok()
     }

@@ -8,25 +8,26 @@ use cfgstore_releases::judge::Counts;
 use cfgstore_releases::subjects::{Mark, Subject, Trouble};
 use cfgstore_releases::{Group, MAX_RELEASES, OnHost};
 
-/// The name includes the version of the format, because any worker could overwrite a header.
+/// The name of the file. It includes the version of the format, because any worker could overwrite a header.
 pub(crate) const PAGE_NAME: &str = "releases.1";
 
 pub(super) const SLOTS: usize = 1024;
 /// A slot lies within one page of memory, so a worker that is killed writes all of it or nothing.
 pub(super) const SLOT_BYTES: usize = 2048;
 pub(super) const PAGE_BYTES: usize = SLOTS * SLOT_BYTES;
-/// A worker does not learn that a step has ended. The spare rows let such steps go before a running one does.
+/// The most rows in a slot. A worker does not learn that a step has ended, so there are spare rows, which let ended
+/// steps be evicted before a running one.
 pub(super) const ROWS: usize = 2 * MAX_RELEASES;
 const ROW_WORDS: usize = 11;
 const ROW_BYTES: usize = ROW_WORDS * 8;
 const HEAD_BYTES: usize = 8;
 const MARK_BYTES: usize = 16;
-/// The latest marks follow the rows, with a head of their own. Older programs ignore them.
+/// The most marks in a slot. They follow the rows, with a head of their own. Older programs ignore them.
 pub(super) const MARKS: usize = (SLOT_BYTES - 2 * HEAD_BYTES - ROWS * ROW_BYTES) / MARK_BYTES;
-/// Added to the state of a row whose high half is a subject.
+/// A flag in a row's state word. It says that the high 32 bits of that word are a subject.
 const HAS_SUBJECT: u64 = 4;
 
-/// A mark, and the series of its row.
+/// The [series](Row::series) of a row, and a mark that belongs to it.
 pub(super) type RowMark = (u64, Mark);
 /// The content of one worker's slot.
 pub(super) type Slot = (Vec<Row>, Vec<RowMark>);
@@ -52,16 +53,16 @@ impl From<&OnHost> for StepId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     Idle,
-    /// A request has drawn this group, and has not ended.
+    /// A request has been assigned to this group, and has not ended.
     Open(Group),
     /// The row counts no further request.
     Retired,
 }
 
-/// What the workers of one slot have counted for one step. They may have written any numbers.
+/// The counters of one slot for one step. The workers are not trusted, and may have written any numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Row {
-    /// A random number that identifies the row, which changes its position.
+    /// A random number that identifies the row, because its position in the slot changes.
     pub series: u64,
     pub id: StepId,
     pub state: State,
@@ -177,6 +178,7 @@ fn section<const BYTES: usize>(bytes: &[u8], most: usize) -> Option<&[[u8; BYTES
     Some(checked[4..].as_chunks().0)
 }
 
+/// Parses a slot. Returns `None` if its rows are unusable. Unusable marks count as none.
 pub(super) fn decode(slot: &[u8]) -> Option<Slot> {
     let rows = section(slot, ROWS)?;
     let marks =

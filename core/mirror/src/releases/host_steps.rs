@@ -1,4 +1,4 @@
-//! Translates the running steps of gradual releases for one host's mirror.
+//! Translates the running steps of gradual releases for one host's mirror, its copy of the store in shared memory.
 //!
 //! The store has one record of each step for the whole cluster. A mirror instead has what the step means on its host,
 //! such as the share of the host's requests that get the new values. All other keys pass unchanged.
@@ -24,7 +24,7 @@ impl<'a> HostSteps<'a> {
         HostSteps(steps.filter_map(convert).collect())
     }
 
-    /// Returns what a mirror holds for a stored entry.
+    /// Returns the entry that a mirror holds for a stored one, or `None` for a step that does not apply.
     pub fn entry<'b>(&'b self, stored: Entry<'b>) -> Option<Entry<'b>> {
         let value = if stored.key.starts_with(RELEASE_PREFIX) {
             self.0.get(stored.value)?
@@ -34,7 +34,7 @@ impl<'a> HostSteps<'a> {
         Some(Entry { value, ..stored })
     }
 
-    /// Returns what a change of the store changes in a mirror.
+    /// Translates a change of the store for a mirror. The put of a step that does not apply becomes a deletion.
     pub fn change<'b>(&'b self, stored: Change<'b>) -> Change<'b> {
         let Change::Put(entry) = stored else {
             return stored;

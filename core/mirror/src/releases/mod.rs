@@ -1,4 +1,5 @@
-//! Gradual releases in a mirror: their records, and the page in which readers count their requests.
+//! Gradual releases in a mirror (the host's copy of the store in shared memory): their records, and the *page*, a
+//! shared file in which the mirror's readers, the *workers*, count their requests.
 //!
 //! Each worker locks one slot of the page with a [`Tally`], and is its only writer. The publisher reads the whole
 //! [`Page`]. Counters outlive their worker, and the next one continues them, so the publisher never frees a slot.

@@ -1,8 +1,11 @@
-//! Collects what a host's workers have counted during gradual releases. This is the publisher's side of the releases page.
+//! Collects the counts of a host's workers during gradual releases. This is the publisher's side of the releases page.
 //!
-//! Each worker owns a slot of that shared file, with a row of running totals for each step of a release. A scan compares
-//! the rows with those of the last scan, and returns the difference. It also notices a request that is still open
-//! although it is overdue, or although its worker has died and so lost the lock on its slot.
+//! Each worker owns a slot of that shared file, with a row of running totals for each step of a release. A scan
+//! compares the rows with those of the last scan, and returns the difference. It also notices a request that is still
+//! open although it is overdue, or although its worker has died and so lost the lock on its slot.
+//!
+//! A row is *open* while a request runs, and is identified by a random number, its *series*. A *mark* says how the
+//! request of one user (a *subject*) has ended.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -35,6 +38,7 @@ pub struct Page {
     /// The marks of each slot that have been accounted for.
     marks: BTreeMap<usize, Vec<RowMark>>,
     new_marks: Vec<(StepId, Mark)>,
+    /// The second shared file, with each worker's latest HTTP responses.
     rings: Rings,
     new_responses: Vec<(StepId, Response)>,
 }
@@ -54,7 +58,7 @@ impl SeenRow {
         matches!(self.row.state, State::Open(_)) && !self.is_dead
     }
 
-    /// Returns the counts of the row, with what is already known about its open request.
+    /// Returns the counts of the row, including its open request if that is already known to be slow or dead.
     fn tally(&self) -> Tally {
         let [stable, canary] = self.row.ended;
         let of_open = |group| {
@@ -74,7 +78,7 @@ impl SeenRow {
             }
     }
 
-    /// Returns what is already known about an open request that has a subject.
+    /// Returns the marks that an open request with a subject has already earned, by being slow or dead.
     fn marks(self) -> impl Iterator<Item = RowMark> {
         let troubles = [(Trouble::Failed, self.is_dead), (Trouble::Slow, self.is_slow)].into_iter();
         troubles.filter_map(move |(trouble, applies)| {
@@ -85,17 +89,18 @@ impl SeenRow {
         })
     }
 
-    /// Returns what is known about a `row` that the last scan saw as `before`.
+    /// Returns the new state of a `row` that the last scan saw as `before`.
     ///
     /// `was_unlocked` must have been determined before `row` was read. Otherwise a worker that ended its request and
     /// then exited would look like one that died in it.
     fn after(before: Option<&SeenRow>, row: Row, was_unlocked: bool, now_boot_ms: u64) -> SeenRow {
+        // If nothing in the row has changed, any open request is still the same one.
         let same_request = before.filter(|before| before.row == row);
         let is_dead = same_request.is_some_and(|before| before.is_dead || was_unlocked);
         let was_slow = same_request.is_some_and(|before| before.is_slow);
         SeenRow {
             row,
-            is_slow: was_slow || !is_dead && now_boot_ms > row.slow_after_boot_ms,
+            is_slow: was_slow || (!is_dead && now_boot_ms > row.slow_after_boot_ms),
             is_dead,
         }
     }
@@ -124,7 +129,7 @@ impl Page {
         }
     }
 
-    /// Returns what the wanted steps have gained since they were last wanted.
+    /// Returns the counts that each wanted step has gained since the last scan that wanted it.
     ///
     /// A request that has not ended counts as slow as soon as it is. If its worker has died, it counts as failed at
     /// the second scan that finds it, or once another worker takes the slot. Neither is counted again later.
@@ -144,6 +149,7 @@ impl Page {
 
         for (slot, (rows, marks)) in self.read() {
             let was_unlocked = unlocked.contains(&slot);
+            // Both lists of the slot are rebuilt from the rows that it has now.
             let seen = self.slots.entry(slot).or_default();
             let previous = std::mem::take(seen);
             let accounted = self.marks.entry(slot).or_default();

@@ -1,4 +1,5 @@
-//! The entries of a mirror that describe gradual releases. They are not keys of the configuration.
+//! The entries of a mirror (the host's copy of the store) that describe gradual releases. They are not keys of the
+//! configuration.
 //!
 //! There are two kinds: the running *step* of each release, and its *candidates*, the new values that it proposes. A
 //! candidate's key is the real key with [`CANARY_PREFIX`] in front.
@@ -33,6 +34,7 @@ impl Snapshot {
         let steps = values(RELEASE_PREFIX).filter_map(OnHost::decode);
         let mut steps = Vec::from_iter(steps.take(MAX_RELEASES).map(|step| (step, false)));
 
+        // There may be many candidates, so the scan stops as soon as each step has one.
         let mut candidates = values(CANARY_PREFIX).filter_map(Candidate::decode);
         while steps.iter().any(|(_, has_candidate)| !has_candidate)
             && let Some(candidate) = candidates.next()

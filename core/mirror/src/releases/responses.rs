@@ -1,7 +1,11 @@
 //! The responses page: a shared file in which workers record the HTTP responses of requests in a gradual release.
 //!
 //! Each worker has a ring of its latest responses there, at the same offset as its slot in the releases page. A worker
-//! that outruns the publisher overwrites records of the canary and the stable group alike, so the rest is a fair sample.
+//! that outruns the publisher overwrites records of the canary and the stable group alike, so the rest is a fair
+//! sample.
+//!
+//! A [`Row`] has a worker's counters for one step of a release. It is *open* while a request runs, and its *series* is
+//! the number that identifies it. A *subject* stands for the request's user.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -25,7 +29,8 @@ type Record = [u8; RECORD_BYTES];
 
 /// Records a response for each open row of the slot at `offset`.
 pub(super) fn write(file: &File, offset: u64, rows: &[Row], class: Class) -> io::Result<()> {
-    // The counters outlive a worker, so the next one continues the ring.
+    // The serial number continues from the count of ended requests. The counters outlive a worker, so the next one
+    // continues the ring.
     let ended = rows.iter().flat_map(|row| row.ended);
     let mut serial = ended.fold(0_u32, |sum, counts| sum.wrapping_add(counts.requests as u32));
 
@@ -36,6 +41,7 @@ pub(super) fn write(file: &File, offset: u64, rows: &[Row], class: Class) -> io:
         let (subject, flag) = row
             .subject
             .map_or((group as u32, 0), |subject| (subject.0, HAS_SUBJECT));
+        // The last word is for the checksum.
         let words = [
             row.series as u32,
             subject,
@@ -83,7 +89,7 @@ impl Rings {
     pub fn read(&mut self, slot: usize, rows: &[Row], found: &mut Vec<(StepId, Response)>) {
         const EMPTY: [Record; RECORDS] = [[0; RECORD_BYTES]; RECORDS];
         let mut ring = EMPTY;
-        // What cannot be read stays empty, and the judge waits for the missing responses.
+        // Errors are ignored: unread records stay empty, and the release's judge waits for the missing responses.
         let _ = restore_size(&self.file, PAGE_BYTES);
         let _ = self.file.read_at(ring.as_flattened_mut(), offset_of(slot));
         let seen = self.seen.entry(slot).or_insert_with(|| Box::new(EMPTY));

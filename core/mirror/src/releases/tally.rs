@@ -1,8 +1,11 @@
 //! Counts a worker's requests during gradual releases. This is a worker's side of the releases page.
 //!
 //! The worker locks one slot of that shared file, with a row of totals for each step of a release. When a request
-//! *draws* its group (canary or stable), the row is *open*. The request's end closes the row and adds to its totals. The
-//! slot is written both times, so the publisher also sees a request whose worker dies.
+//! *draws* its group (canary or stable), the row is *open*. The request's end closes the row and adds to its totals.
+//! The slot is written both times, so the publisher also sees a request whose worker dies.
+//!
+//! Some steps assign groups by user, the request's *subject*. The slot then also has *marks*, which say how each such
+//! user's request has ended.
 //!
 //! Other users may be able to truncate the page, so a worker never maps it.
 
@@ -26,8 +29,9 @@ use crate::sys;
 /// A draw that is still open when the tally is dropped, or when the process dies, counts as a failed request.
 #[derive(Debug)]
 pub struct Tally {
-    /// It keeps the slot's lock.
+    /// The releases page. The open file keeps the slot's lock.
     file: File,
+    /// The position of the slot in the page.
     offset: u64,
     mirror_dir: PathBuf,
     /// Opened at the first response. An older publisher has no such page until it is upgraded.
@@ -36,6 +40,7 @@ pub struct Tally {
     rows: Vec<Row>,
     /// How the requests of single users have ended. The latest mark comes first.
     marks: Vec<RowMark>,
+    /// The id (*series*) of the newest row. It starts at a random number.
     last_series: u64,
     /// The process's count of forks at the claim, by which a child recognises its parent's tally.
     forks: u32,
@@ -73,13 +78,16 @@ impl Tally {
         Ok(tally)
     }
 
-    /// Counts the draws that the last owner of the slot left open.
+    /// Counts as failed the requests that the last owner of the slot left open.
     fn close_inherited(&mut self, now_boot_ms: u64) {
         for row in &mut self.rows {
             // The publisher may have counted the open request as slow, and would mistake a later slow one for it. So
             // such a row counts no further request.
             let is_overdue = now_boot_ms > row.slow_after_boot_ms;
-            if close(row, &mut self.marks, true, false) && is_overdue {
+            let has_failed = true;
+            let is_slow = false;
+            let was_open = close(row, &mut self.marks, has_failed, is_slow);
+            if was_open && is_overdue {
                 row.state = State::Retired;
             }
         }
@@ -105,6 +113,7 @@ impl Tally {
 
     /// Records that the running request has set its subject too late for a step. The request is not counted.
     pub fn note_late_subject(&mut self, step: &OnHost) {
+        // No request is opened, so there is neither a subject nor a time of its start.
         self.open(step, State::Idle, None, 0);
     }
 
@@ -140,6 +149,7 @@ impl Tally {
             slow_after_boot_ms: began_boot_ms.saturating_add(step.slow_ms),
             ended,
         };
+        // An idle row goes behind the open ones.
         if state == State::Idle {
             self.rows.insert(self.rows.partition_point(is_open), row);
             add_mark(&mut self.marks, (series, (Subject(0), Trouble::Late)));
@@ -159,7 +169,7 @@ impl Tally {
             self.responses = open(&self.mirror_dir, RESPONSES_NAME).ok();
         }
         if let Some(file) = &self.responses {
-            // The judge waits if too few responses arrive.
+            // An error is ignored, because the release's judge waits if too few responses arrive.
             let _ = responses::write(file, self.offset, &self.rows, class);
         }
     }
@@ -221,6 +231,7 @@ fn close(row: &mut Row, marks: &mut Vec<RowMark>, has_failed: bool, is_slow: boo
     true
 }
 
+/// Puts a mark first, unless it is there already. A full list drops its oldest success, or else its oldest mark.
 fn add_mark(marks: &mut Vec<RowMark>, mark: RowMark) {
     if marks.contains(&mark) {
         return;
