@@ -1,12 +1,12 @@
-//! The events that a team can be notified of besides the changes of keys: the steps of a *change set* (a proposal that is
-//! reviewed, and then published or released gradually), and changes of the rules that protect a prefix.
+//! The events that a team can be notified of besides the changes of keys: the steps of a *change set* (a proposal that
+//! is reviewed, and then published or released gradually), and changes of the rules that protect a prefix.
 
 use serde::{Deserialize, Serialize};
 
 /// A step of a change set, or a change of protection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Event {
-    /// What happened.
+    /// The kind of step or change.
     pub kind: EventKind,
     /// The id of the change set.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -18,7 +18,7 @@ pub struct Event {
     pub prefix: String,
     /// The description of the change set, or the new rule of protection.
     pub description: String,
-    /// The comment of the step, or the reason for an emergency or for the judge's decision.
+    /// The comment of the step, or the reason for an emergency or for an automatic decision about a release.
     pub comment: String,
 }
 
@@ -50,30 +50,31 @@ pub enum EventKind {
     Resumed,
     /// A release was taken back.
     Withdrawn,
-    /// A change set got a set time.
+    /// A change set was scheduled for a time.
     Scheduled,
     /// A user removed that time.
     Unscheduled,
     /// A change set could not go ahead at its time.
     Missed,
-    /// A change set reached its end.
+    /// A temporary change set reached the end of its period.
     Ended,
     /// It reached its end, but some fields were changed meanwhile and keep their values.
     Conflict,
 }
 
 impl EventKind {
-    /// Returns whether only a version with periods can read a rule that names this kind.
+    /// Returns whether this kind is about the end of a temporary change set. A version of the server without that
+    /// feature cannot read a notification rule that names it.
     pub fn is_of_period(self) -> bool {
         matches!(self, Self::Ended | Self::Conflict)
     }
 
-    /// Returns whether only a version with set times can read a rule that names this kind.
+    /// Like [`EventKind::is_of_period`], for scheduled change sets.
     pub fn is_of_schedule(self) -> bool {
         matches!(self, Self::Scheduled | Self::Unscheduled | Self::Missed)
     }
 
-    /// Returns whether only a version with releases can read a rule that names this kind.
+    /// Like [`EventKind::is_of_period`], for gradual releases.
     pub fn is_of_release(self) -> bool {
         matches!(
             self,

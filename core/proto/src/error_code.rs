@@ -3,7 +3,7 @@
 use tonic::Status;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-/// Accompanies [`ErrorCode::KeyFrozen`].
+/// The metadata key for the id of the release in an [`ErrorCode::KeyFrozen`].
 const RELEASE_METADATA: &str = "cfgstore-release-id";
 
 /// Declares [`ErrorCode`] and its conversions from and to the names on the wire, so that each code is listed only once.
@@ -98,6 +98,7 @@ impl ErrorCode {
     pub fn from_metadata(metadata: &MetadataMap) -> Option<ErrorCode> {
         let text = |key: &str| metadata.get(key)?.to_str().ok();
         Some(match ErrorCode::from_name(text(Self::METADATA)?) {
+            // Without the id of its release, a frozen key is reported as merely protected.
             ErrorCode::KeyFrozen(_) => text(RELEASE_METADATA)
                 .and_then(|id| id.parse().ok())
                 .map_or(ErrorCode::Protected, ErrorCode::KeyFrozen),

@@ -17,6 +17,7 @@ use crate::rustls::pki_types::CertificateDer;
 use crate::rustls::pki_types::pem::PemObject;
 
 const AUTHORITY_YEARS: u32 = 50;
+/// The beginning of a CA's common name. A part of its key's fingerprint follows.
 pub(crate) const AUTHORITY_NAME: &str = "cfgstore cluster ";
 
 /// Returns the SHA-256 hash in hexadecimal.
@@ -118,7 +119,7 @@ impl PublicKeyData for PublicKey<'_> {
 pub struct Unverified(Certificate<'static>);
 
 impl Unverified {
-    /// Returns `None` if it is missing or malformed.
+    /// Parses the first certificate. Returns `None` if it is missing or malformed.
     pub fn parse(pem: &str) -> Option<Unverified> {
         let der = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
         Some(Unverified(Certificate::parse(&der).ok()?.into_owned()))

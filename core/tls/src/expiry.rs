@@ -23,7 +23,7 @@ const MAX_PRESENTED: usize = 256;
 /// A warning travels in a header, so a longer subject is cut.
 const MAX_SUBJECT_CHARS: usize = 100;
 
-/// The end of a certificate's validity. The order is that of the time.
+/// The end of a certificate's validity. Values are ordered by that time, so the minimum is the first to expire.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Expiry {
     /// The last moment at which the certificate is valid.
@@ -42,7 +42,7 @@ pub struct Expiries {
     pub client_identity: Option<Expiry>,
     /// The CA file. The system's authorities are not examined.
     pub authority: Option<Expiry>,
-    /// The certificates that the other sides presented within the last day and that expire soon.
+    /// The first to expire of the certificates that other sides have presented within the last day, if that is soon.
     pub presented: Option<Expiry>,
 }
 
@@ -54,13 +54,17 @@ impl Expiry {
         }
     }
 
+    /// Returns the earliest expiry among the certificates that can be parsed.
     pub(crate) fn first_of(certificates: &[CertificateDer<'_>]) -> Option<Expiry> {
         let parsed = certificates.iter().flat_map(|der| Certificate::parse(der));
         parsed.map(|certificate| Expiry::of(&certificate)).min()
     }
 
     pub(crate) fn of_identity(identity: Option<&Reloading<Identity>>) -> Option<Expiry> {
-        Expiry::first_of(&identity?.last_valid().ok()?.resolve(&[], &[])?.cert)
+        let identity = identity?.last_valid().ok()?;
+        // rustls's trait for choosing a client certificate gives access to the chain.
+        let certified_key = identity.resolve(&[], &[])?;
+        Expiry::first_of(&certified_key.cert)
     }
 
     pub(crate) fn of_trust(trust: &Reloading<Trust>) -> Option<Expiry> {
@@ -93,8 +97,8 @@ fn is_soon(not_after: SystemTime, now: SystemTime) -> bool {
     not_after < now + WARNING_PERIOD
 }
 
-/// The verified certificates that other sides have presented, and that expire soon. They are tracked here, because perhaps
-/// nobody else monitors the files of an application or an administrator.
+/// The verified certificates that other sides have presented, and that expire soon. They are tracked here, because
+/// perhaps nobody else monitors the files of an application or an administrator.
 #[derive(Debug, Default)]
 pub(crate) struct Presented {
     /// The end of the validity and the time of the last handshake, by subject.

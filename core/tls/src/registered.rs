@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use crate::certificate::Certificate;
 use crate::cluster::fingerprint;
 
-/// Who has presented a certificate.
+/// The identity in a certificate that the other side has presented.
 #[derive(Debug)]
 pub struct Holder {
     /// The common name.
@@ -36,7 +36,8 @@ impl std::fmt::Debug for IsRegistered {
     }
 }
 
-/// The open connections, each with the holder of its certificate. Dropping a sender ends its connection.
+/// The open connections, each with the holder of its certificate, or `None` if it has no certificate that names one.
+/// Dropping a sender ends its connection.
 #[derive(Debug, Default)]
 pub(crate) struct Connections(Mutex<Vec<(Option<Holder>, oneshot::Sender<()>)>>);
 
@@ -53,6 +54,7 @@ impl Connections {
         receiver
     }
 
+    /// Ends every connection whose holder `keep` rejects.
     pub fn close_unless(&self, keep: impl Fn(Option<&Holder>) -> bool) {
         let mut open = self.0.lock().ignore_poison();
         open.retain(|(holder, connection)| !connection.is_closed() && keep(holder.as_ref()));
