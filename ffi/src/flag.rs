@@ -74,8 +74,8 @@ pub unsafe extern "C" fn cfgstore_flag_details(
     })
 }
 
-/// Evaluates a flag, and passes the outcome to `convert`. Only an invalid pointer is an error: any other failure is part of
-/// the outcome.
+/// Evaluates a flag, and passes the outcome to `convert`. Only an invalid pointer is an error: any other failure is
+/// part of the outcome.
 fn evaluate<T>(
     store: &Store,
     name: &[u8],

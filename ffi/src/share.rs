@@ -1,5 +1,5 @@
-//! The C library's functions for shared work: workers divide a fixed number of parts among themselves, and hold a lock for
-//! each part that they own.
+//! The C library's functions for shared work: workers divide a fixed number of parts among themselves, and hold a lock
+//! for each part that they own.
 
 use std::collections::BTreeMap;
 use std::ffi::c_char;
@@ -19,16 +19,19 @@ use crate::store::cfgstore_t;
 pub struct cfgstore_share_t {
     share: Share,
     /// Locked until a call has stored its result, so that an older result cannot replace a newer one.
-    turn: Mutex<()>,
+    rebalancing: Mutex<()>,
     results: Mutex<Results>,
+    /// The lock that makes this process a worker. Releasing it gives up all parts.
     worker: cfgstore_lock_t,
 }
 
-/// The caller has pointers to these locks, so the maps are replaced but never changed.
+/// The results of the last two calls of `cfgstore_share_rebalance`, with the lock of each owned part. The C caller has
+/// pointers to these locks, so the maps are replaced but never changed.
 #[derive(Default)]
 struct Results {
     latest: BTreeMap<i64, Box<cfgstore_lock_t>>,
     previous: BTreeMap<i64, Box<cfgstore_lock_t>>,
+    /// The parts for which this worker is a standby.
     standby: Vec<i64>,
 }
 
@@ -63,7 +66,7 @@ pub unsafe extern "C" fn cfgstore_share_join(
             .share(name, parts, standbys, duration(ttl_ms, "ttl_ms")?)?;
         joined.give(cfgstore_share_t {
             share,
-            turn: Mutex::default(),
+            rebalancing: Mutex::default(),
             results: Mutex::default(),
             worker: cfgstore_lock_t::new(store, lock),
         });
@@ -85,9 +88,10 @@ pub unsafe extern "C" fn cfgstore_share_rebalance(
 ) -> cfgstore_status_t {
     reading(error, || {
         let handle = handle(share, "share")?;
-        let turn = handle.turn.try_lock();
-        if matches!(turn, Err(TryLockError::WouldBlock)) {
-            // A forked child can inherit a locked turn. This call gives it the error for an inherited worker.
+        let rebalancing_guard = handle.rebalancing.try_lock();
+        if matches!(rebalancing_guard, Err(TryLockError::WouldBlock)) {
+            // A forked child can inherit the mutex locked. In a child, this call fails with the proper error for an
+            // inherited worker, and its result is not needed otherwise.
             handle.share.standby_parts()?;
             let message = "another call is rebalancing this worker; wait until it returns";
             return Err(invalid(message));

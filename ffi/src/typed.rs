@@ -119,6 +119,7 @@ fn read<T>(
     let store = &handle(store, "store")?.store;
     let guard = store.read()?;
 
+    // Borrow the value from shared memory if possible. `None` means that it takes the general read, which copies.
     let copied;
     let value = match store.try_find(&guard, name) {
         Some(entry) => entry.map(|entry| entry.value),

@@ -33,8 +33,9 @@ pub unsafe extern "C" fn cfgstore_value_watch_open(
     reading(error, || {
         let watch = out(watch, "watch")?;
         let store = &handle(store, "store")?.store;
+        let no_default = None;
         watch.give(cfgstore_value_watch_t {
-            watch: store.watch_value(key_argument(name, name_length)?, None)?,
+            watch: store.watch_value(key_argument(name, name_length)?, no_default)?,
         });
         Ok(())
     })
@@ -57,6 +58,7 @@ pub unsafe extern "C" fn cfgstore_value_watch_next(
     error: *mut cfgstore_error_t,
 ) -> cfgstore_status_t {
     reading(error, || {
+        // `result` may be NULL here, so that error is ignored.
         let result = out(result, "result").ok();
         let watch = &handle(watch, "watch")?.watch;
         let deadline = milliseconds(timeout_ms).and_then(|timeout| Instant::now().checked_add(timeout));

@@ -34,7 +34,8 @@ pub struct cfgstore_view_t {
 impl Drop for cfgstore_view_t {
     fn drop(&mut self) {
         if self.paths.try_lock().is_err() {
-            // The fork may have interrupted a change of the map.
+            // A forked child may have inherited the mutex locked. The fork may then have interrupted a change of the
+            // map, so the map is leaked instead of freed.
             std::mem::forget(std::mem::take(&mut self.paths));
         }
     }
@@ -120,6 +121,7 @@ fn get_otherwise(
 impl cfgstore_view_t {
     /// Returns a value that lives as long as this view.
     fn find(&self, name: &[u8]) -> Result<Option<*const [u8]>> {
+        // The name may be a key whose value can be borrowed from the snapshot.
         if let Some(Some(entry)) = self.store.try_get(&self.guard, name) {
             return Ok(Some(entry.value));
         }
@@ -138,7 +140,8 @@ impl cfgstore_view_t {
             return Ok(value);
         }
 
-        // The value is not in the snapshot as it is read, so the view keeps a copy.
+        // The value cannot be borrowed from the snapshot, because it must be decrypted, merged, chosen in a release or
+        // fetched. So the view keeps a copy.
         if let Some(copy) = self.copies.lock().ignore_poison().get(name) {
             return Ok(Some(&copy[..]));
         }
@@ -149,6 +152,7 @@ impl cfgstore_view_t {
     }
 }
 
+/// Returns the view behind a pointer, unless a permission has been withdrawn since it was opened.
 fn readable<'a>(view: *const cfgstore_view_t) -> Result<&'a cfgstore_view_t> {
     let view = handle(view, "view")?;
     view.guard.check().map(|()| view)

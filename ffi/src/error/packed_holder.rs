@@ -1,7 +1,11 @@
-//! Stores who holds a lock inside the error that a C caller gets when the lock is refused.
+//! Stores the holder of a lock inside the error that a C caller gets when the lock is refused.
 //!
-//! The error's struct is released and cannot grow. It can hold no pointer either, because callers copy it and never free
-//! it. So the holder's fields are packed into the end of the message's buffer, behind the message's NUL.
+//! The error's struct is released and cannot grow. It can hold no pointer either, because callers copy it and never
+//! free it. So the holder's fields are packed into the end of the message's buffer, behind the message's NUL.
+//!
+//! ```text
+//! message, NUL, unused | is_this_process | pid | since | host | client
+//! ```
 
 use std::ffi::c_char;
 use std::ops::Range;
@@ -21,6 +25,7 @@ const IS_THIS_PROCESS: usize = PID.start - 1;
 /// One byte remains for the NUL.
 const MAX_MESSAGE_BYTES: usize = IS_THIS_PROCESS - 1;
 
+/// Returns the range of `size_bytes` that ends at `end`.
 const fn before(end: usize, size_bytes: usize) -> Range<usize> {
     end - size_bytes..end
 }
