@@ -10,6 +10,7 @@ use crate::engine::{self, sys};
 use crate::failure::Result;
 use crate::read::Scope;
 
+/// PHP's names for the remedies that the warnings recommend.
 const CURES: Cures = Cures {
     watch_value: "watchValue",
     with_lock: "a variable for the object, or withLock() in place of lock()",
@@ -48,8 +49,8 @@ pub fn first_field<'a>(
     dotted.find(|name| keys.is_field(name)).map(<[u8]>::to_vec)
 }
 
-/// Logs what is wrong with a new watch. `after` is the revision after which it starts, or `None` if the script has chosen
-/// the start itself.
+/// Logs a likely mistake in a new watch. `after` is the revision after which it starts, or `None` if the script has
+/// chosen the start itself.
 pub fn check_watch(scope: &Scope, prefix: &[u8], after: Option<StoreRevision>) -> Result {
     let journal = &scope.store.journal;
     let full_prefix = scope.prefixed(prefix);
@@ -83,8 +84,8 @@ pub fn check_lock_is_kept(name: &[u8]) -> Result {
     Ok(())
 }
 
-/// Returns the keys in the mirror, if that is at hand. A hint must neither wait nor choose the revision of the request,
-/// so this does not read as the script does.
+/// Returns the keys in the mirror (the host's copy of the store), if that is available at once. A hint must neither
+/// wait nor fix the revision of the request, so this does not read as the script does.
 fn keys_of(scope: &Scope) -> Option<LayeredKeys> {
     Some(LayeredKeys {
         keys: Keys::Mirror(scope.store.source().glance()?),

@@ -1,7 +1,7 @@
 //! Units of work: the jobs and requests of a process that PHP sees as one long request.
 //!
-//! Like a web request, each unit reads one revision, draws its own lots in gradual releases, and releases its locks at
-//! its end.
+//! Like a web request, each unit reads one revision, draws its own *lots* (its groups in gradual releases), and
+//! releases its locks at its end.
 //!
 //! A script marks them with `beginRequest()` and `endRequest()`. FrankenPHP's worker mode starts no PHP request for
 //! them either, but activates the SAPI for each, which its source recommends extensions to hook.
@@ -47,7 +47,7 @@ impl Unit {
         self.state.set(State::Request);
     }
 
-    /// Returns whether the script has reported a failure.
+    /// Ends PHP's own request, and returns whether the script has reported a failure in it.
     pub fn php_request_ends(&self) -> bool {
         self.state.set(State::Idle);
         self.reported_failure.take()
@@ -62,6 +62,7 @@ impl Unit {
     /// Returns `cfgstore.fail_fast`, with "auto" resolved. A queue's worker waits, because it would otherwise fail
     /// all its jobs within seconds.
     pub fn fails_fast(&self) -> bool {
+        // RoadRunner sets `RR_MODE` for its workers, and Laravel Octane sets `LARAVEL_OCTANE`.
         static SERVES_HTTP: LazyLock<bool> = LazyLock::new(|| {
             std::env::var_os("RR_MODE").map_or_else(
                 || std::env::var_os("LARAVEL_OCTANE").is_some(),
@@ -114,6 +115,7 @@ impl Unit {
         }
     }
 
+    /// Begins a unit. Whatever ran before it ends as a success, unless the script has reported a failure.
     fn open(&self, state: State) {
         self.close(false);
         self.state.set(state);
@@ -122,6 +124,7 @@ impl Unit {
         globals().locks.begin_unit();
     }
 
+    /// Ends the present unit, or the stretch before or between units, and moves to [`State::Between`].
     fn close(&self, has_failed: bool) {
         let globals = globals();
         let has_failed = self.reported_failure.take() || has_failed;
@@ -129,7 +132,8 @@ impl Unit {
             State::Served => globals.lottery.end(has_failed),
             _ => globals.lottery.end_without_response(has_failed),
         }
-        if matches!(self.state.replace(State::Between), State::Called | State::Served) {
+        let previous = self.state.replace(State::Between);
+        if matches!(previous, State::Called | State::Served) {
             globals.stats.set_outcome(has_failed);
             globals.stats.end();
             globals.locks.end_unit();
@@ -157,8 +161,8 @@ pub fn hook_server() {
     }
 }
 
-/// Begins a unit for a request of FrankenPHP's worker. PHP itself calls both hooks outside of its own requests, so a call
-/// inside one comes from a worker.
+/// Begins a unit for a request of FrankenPHP's worker. PHP itself calls both hooks outside of its own requests, so a
+/// call inside one comes from a worker.
 extern "C" fn activate() -> c_int {
     let status = call_replaced(ACTIVATE);
     ignore_panic(|| {
@@ -166,12 +170,14 @@ extern "C" fn activate() -> c_int {
         if globals.unit.state.get() != State::Idle {
             sys::cfg_reset_exit_status();
             globals.unit.open(State::Served);
-            globals.settings.follow_request(true);
+            let is_serving = true;
+            globals.settings.follow_request(is_serving);
         }
     });
     status
 }
 
+/// Ends the unit that [`activate`] has begun.
 extern "C" fn deactivate() -> c_int {
     ignore_panic(|| {
         let globals = globals();
@@ -181,7 +187,8 @@ extern "C" fn deactivate() -> c_int {
             globals.unit.close(has_failed);
             // The request that started the worker is not counted.
             globals.stats.forget();
-            globals.settings.follow_request(false);
+            let is_serving = false;
+            globals.settings.follow_request(is_serving);
         }
     });
     call_replaced(DEACTIVATE)

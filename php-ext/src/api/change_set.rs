@@ -29,6 +29,7 @@ use release::{Release, ReleaseArguments};
 #[php(name = "Cfgstore\\ChangeSet")]
 #[derive(Default)]
 pub struct ChangeSet {
+    // `None` if a client did not create the object.
     session_and_id: Option<(Session, i64)>,
     /// The step that its release had reached, or 0 if it had none.
     release_step: u32,
@@ -58,8 +59,12 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     Ok(())
 }
 
-/// Creates the PHP object. Without `has_details`, `differences` and `violations` stay uninitialized, because empty lists
-/// would look like a harmless change.
+// The values of `has_details` in `to_object`.
+const WITH_DETAILS: bool = true;
+const WITHOUT_DETAILS: bool = false;
+
+/// Creates the PHP object. Without `has_details`, `differences` and `violations` stay uninitialized, because empty
+/// lists would look like a harmless change.
 fn to_object(session: &Session, set: client::ChangeSet, has_details: bool) -> Result<Object<ChangeSet>> {
     let reviews = Vec::from_iter(set.reviews.into_iter().map(Review::from));
     let requirements = Vec::from_iter(set.requirements.into_iter().map(Requirement::from));
@@ -84,6 +89,7 @@ fn to_object(session: &Session, set: client::ChangeSet, has_details: bool) -> Re
             set.state.to_php(),
             set.description.to_php(),
             set.author.name().to_php(),
+            // `verified`: whether the author is an authenticated user.
             (!set.author.user.is_empty()).to_php(),
             (set.time_unix_ms as f64 / 1000.0).to_php(),
             set.revision.to_php(),
@@ -112,7 +118,7 @@ pub fn get(session: &Session, id: i64) -> Result<Object<ChangeSet>> {
             ..client.release_status(id).await?
         })
     })?;
-    to_object(session, set, true)
+    to_object(session, set, WITH_DETAILS)
 }
 
 pub fn list(session: &Session, states: &List, limit: i64) -> Result<Vec<Object<ChangeSet>>> {
@@ -124,7 +130,7 @@ pub fn list(session: &Session, states: &List, limit: i64) -> Result<Vec<Object<C
     let limit = check_limit(limit)?.try_into().unwrap_or(usize::MAX);
     let sets = session.run(async |client| client.change_sets(&states, limit).await)?;
     sets.into_iter()
-        .map(|set| to_object(session, set, false))
+        .map(|set| to_object(session, set, WITHOUT_DETAILS))
         .collect()
 }
 
@@ -143,7 +149,7 @@ impl ChangeSet {
         let (session, id) = self.session_and_id()?;
         let comment = checked_comment(comment)?;
         let set = session.run(async |client| call(&client, *id, comment).await)?;
-        to_object(session, set, true)
+        to_object(session, set, WITH_DETAILS)
     }
 
     /// Makes a call that controls the release. Later reads see its result.
@@ -152,12 +158,13 @@ impl ChangeSet {
         call: impl AsyncFnOnce(client::Client, i64) -> client::Result<client::ChangeSet>,
     ) -> Result<Object<ChangeSet>> {
         let (session, id) = self.session_and_id()?;
+        // `write` wants only the revision, so the change set leaves the closure through this variable.
         let mut set = None;
         session.write(async |client| {
             let changed = set.insert(call(client, *id).await?);
             Ok(changed.revision)
         })?;
-        to_object(session, set.expect("the call has succeeded"), false)
+        to_object(session, set.expect("the call has succeeded"), WITHOUT_DETAILS)
     }
 }
 
@@ -220,11 +227,13 @@ impl ChangeSet {
     }
 
     fn pause(&self) -> Return<Object<ChangeSet>> {
-        method(|| self.control(async |client, id| client.pause_release(id, false).await))
+        let resume = false;
+        method(|| self.control(async |client, id| client.pause_release(id, resume).await))
     }
 
     fn resume(&self) -> Return<Object<ChangeSet>> {
-        method(|| self.control(async |client, id| client.pause_release(id, true).await))
+        let resume = true;
+        method(|| self.control(async |client, id| client.pause_release(id, resume).await))
     }
 
     #[php(defaults(reason = EMPTY))]

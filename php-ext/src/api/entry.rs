@@ -21,6 +21,7 @@ data_class! {
 impl Entry {
     pub fn read(reader: &Reader, key: &[u8]) -> Result<Entry> {
         reader.with_entry(key, |entry| {
+            // The read is noted for the hints about watches. A length of 0 says that the key does not exist.
             let key_length = if entry.is_some() { key.len() } else { 0 };
             reader.note_read(key, key_length);
             let entry = entry.ok_or_else(|| reader.no_entry(key))?;

@@ -63,8 +63,8 @@ pub fn signatures<O: Origin>() -> [FunctionBuilder<'static>; 2] {
     ]
 }
 
-/// Keeps the parameter `$default` mixed. ext-php-rs removes null from the type of each parameter whose default is another
-/// value.
+/// Keeps the parameter `$default` mixed. ext-php-rs removes null from the type of each parameter whose default is
+/// another value.
 pub fn complete(class: Class) {
     for method in ["flag", "flagDetails"] {
         class.widen_parameter(method, 1, Type::NULL);
@@ -85,7 +85,8 @@ extern "C" fn flag<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
     }
 }
 
-/// The fast path. It returns `None`, without a result, unless the flag is cached and current.
+/// The fast path. It sets `result` and returns `Some` if the flag's cache entry (its *slot*) is current, and otherwise
+/// returns `None`. The [getters](super::getters) explain the three ways in which a slot can be current.
 #[inline(always)]
 fn cached<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) -> Option<()> {
     let origin = origin::<O>(frame);
@@ -106,7 +107,9 @@ fn cached<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) -> Option<()> {
 
     with_optional(rest, |default, context| {
         match slot.flag().map(|flag| (flag, flag.constant(default))) {
+            // The flag does not exist.
             None => zval::copy(result, default),
+            // The flag has the same value for every context.
             Some((_, Some(value))) => zval::copy(result, value),
             Some((flag, None)) => evaluate(flag, default, context, result)?,
         }
@@ -118,6 +121,7 @@ fn cached<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) -> Option<()> {
 /// Evaluates a cached flag for a context. It leaves a `Stringable`, a fault and a panic to the slow path.
 #[inline(never)]
 fn evaluate(flag: &CompiledFlag, default: &Zval, context: &Zval, result: &mut Zval) -> Option<()> {
+    // Converting an object to a string could run PHP code, so the closure converts none.
     let outcome = catch_unwind(AssertUnwindSafe(|| flag.evaluate(default, context, |_| None))).ok()?;
     if outcome.fault().is_some() {
         return None;
@@ -167,6 +171,7 @@ extern "C" fn read<O: Origin, const HAS_DETAILS: bool>(frame: &mut ExecuteData, 
     });
 }
 
+/// Reads a flag and evaluates it once. `strings` supplies the strings of the objects in the context.
 fn details(
     origin: &impl Origin,
     name: &ZendStr,

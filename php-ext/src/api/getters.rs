@@ -1,5 +1,5 @@
-//! The PHP methods that read one value: `get()`, the typed getters, `has()`, `getBytes()`, `revision()`, and the function
-//! `cfgstore_get()`. They are the extension's hottest code, so they are raw handlers.
+//! The PHP methods that read one value: `get()`, the typed getters, `has()`, `getBytes()`, `revision()`, and the
+//! function `cfgstore_get()`. They are the extension's hottest code, so they are raw handlers.
 //!
 //! A [`Scope`] caches each name that was read in a [`Slot`], with the number of the *view* (the snapshot of the store)
 //! in which the value was current. A slot may be used in three cases:
@@ -32,7 +32,7 @@ use crate::read::{ReadResult, Reader, Scope, Slot, describe};
 
 type Handler = extern "C" fn(&mut ExecuteData, &mut Zval);
 
-/// What a getter reads from: a client, a view, or the settings.
+/// The source that a getter reads from: a client, a view, or the store that PHP's settings name.
 pub trait Origin: 'static {
     /// Whether reads may follow the newest revision.
     const FOLLOWS: bool = true;
@@ -152,6 +152,8 @@ unsafe fn cached<'a>(origin: &'a impl Origin, name: &Zval) -> Option<(&'a Scope,
 }
 
 /// Passes the value of a current slot to `present`, or calls `absent` if the name is known not to exist.
+///
+/// Returns `None` if the slow path is needed: if the callback declines, or if the name is no key but may be a path.
 #[inline(always)]
 fn deliver<T>(
     scope: &Scope,
@@ -168,8 +170,8 @@ fn deliver<T>(
     }
 }
 
-/// Reads a name from the cache if the view is fixed, and otherwise returns `None`. The callbacks are those of
-/// [`deliver`], and must not use a scope or run PHP code.
+/// Reads a name from the cache if reads are fixed at its slot's view, and otherwise returns `None`. The callbacks are
+/// those of [`deliver`], and must not use a scope or run PHP code.
 #[inline(always)]
 pub fn with_fixed<T>(
     origin: &impl Origin,
@@ -187,7 +189,8 @@ pub fn with_fixed<T>(
     }
 }
 
-/// Like [`with_fixed`], while reads follow the newest revision, or for a name whose value the request's lot has chosen.
+/// Like [`with_fixed`], for the other two cases: the slot's view is still the newest, or the slot holds the value of a
+/// released key that was chosen for this request.
 #[inline(always)]
 pub fn with_chosen<O: Origin, T>(
     origin: &O,
@@ -254,6 +257,7 @@ extern "C" fn get<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: &
         let slot = unsafe { &*slot.cast::<Slot>() };
         let view = slot.view.get();
         let origin = origin::<O>(frame);
+        // As a last resort, `carry` moves the slot to a later view if none of the scope's keys has changed since.
         let is_current = (O::FOLLOWS && scope.store.is_newest(view))
             || origin.has_chosen(scope, view)
             || (scope.carry(slot) && origin.is_fixed_at(scope, slot.view.get()));
@@ -283,7 +287,8 @@ extern "C" fn get<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: &
     read::<O, TYPE>(frame, result);
 }
 
-/// Returns the key and, if `default_type` allows one, the default. Throws if the arguments are invalid.
+/// Returns the key and the default, if one was given. `default_type` is the mask of its allowed types, or `None` if the
+/// method takes no default. For invalid arguments, this throws and returns `None`.
 #[inline(always)]
 fn parse(frame: &mut ExecuteData, default_type: Option<u32>) -> Option<(&ZendStr, Option<&Zval>)> {
     let max = 1 + u32::from(default_type.is_some());
@@ -319,6 +324,7 @@ extern "C" fn read<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: 
             result.value.dval = integer as f64;
             result.u1.type_info = ffi::IS_DOUBLE;
         } else {
+            // A secret that was not decrypted looks like an array, and gets a more helpful error.
             Reader::refuse_sealed(name, value)?;
             return Err(wrong_type(&reader.scope, name, key_length, value, TYPE));
         }

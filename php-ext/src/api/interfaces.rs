@@ -1,8 +1,11 @@
 //! The interfaces through which an application can use a fake in place of the extension.
 //!
 //! This file holds the tables that say which methods each interface has. Their signatures are copied from the classes,
-//! so the two cannot differ. A released interface never changes, because that would break the classes that implement it.
-//! New methods go into an interface that extends it.
+//! so the two cannot differ. A released interface never changes, because that would break the classes that implement
+//! it. New methods go into an interface that extends it.
+//!
+//! In a table, each method has a return type that replaces the class's, or `None` to keep that. An interface that is
+//! registered with `None` in place of a table gets all methods of its class.
 
 use std::iter::once;
 
@@ -126,7 +129,8 @@ const TRANSACTION_METHODS: [(&str, Option<Type>); 9] = [
     ("commit", None),
 ];
 
-/// The classes must be complete, because the engine compares their signatures with those of the interfaces.
+/// Registers all interfaces. The classes must be complete before, because the engine compares their signatures with
+/// those of the interfaces.
 pub fn register() -> Result<()> {
     register_basic_interfaces()?;
     register_extended_interfaces()?;

@@ -53,10 +53,11 @@ pub struct ValueWatch {
 struct OpenWatch {
     watch: cfgstore_local::ValueWatch,
     session: Session,
-    /// The duration of each loop in seconds.
+    /// The duration of each `foreach` loop in seconds, or `None` for no limit.
     timeout: Option<f64>,
+    /// The end of the running loop, or `None` if it has none.
     deadline: Cell<Option<Instant>>,
-    /// The value of the loop's present turn.
+    /// The value of the loop's present iteration. `None` ends the loop.
     current: RefCell<Option<Arc<ValueReading>>>,
     /// The revision that [`OpenWatch::record`] has last passed on.
     recorded: Cell<Option<StoreRevision>>,
@@ -110,6 +111,7 @@ pub fn open(frame: &mut ExecuteData, result: &mut Zval, session: impl FnOnce() -
         let default = arguments
             .get(1)
             .filter(|default| !default.is_identical(&no_default));
+        // With the default's JSON, the watch does not report a change between a missing value and an equal stored one.
         let default_json = match default {
             Some(default) if is_plain_json(default, MAX_DEFAULT_DEPTH) => Some(json::encode(default)?),
             _ => None,
@@ -209,12 +211,13 @@ impl OpenWatch {
     /// says nothing about the present store.
     fn record(&self, reading: &ValueReading) {
         let read_at = reading.revision();
-        if self.recorded.replace(Some(read_at)) != Some(read_at) {
+        let previous = self.recorded.replace(Some(read_at));
+        if previous != Some(read_at) {
             self.session.scope.store.record_value(read_at);
         }
     }
 
-    /// Begins the next turn of a loop. It throws what `get()` would throw for the new state.
+    /// Begins the next iteration of a loop. It throws the exception that `get()` would throw for the new state.
     fn advance(&self) -> Result {
         self.current.take();
         if let Some(reading) = self.wait(self.deadline.get(), cfgstore_local::ValueWatch::take)? {
@@ -229,7 +232,8 @@ impl OpenWatch {
         if reading.value.clone()?.is_some() || own_default().is_some() {
             return Ok(());
         }
-        // The message of `get()` names a similar key, but a request must not choose its revision for that.
+        // Prefer the error of `get()`, which suggests a similar key. But a request that stays at one revision does
+        // without, because that read could fix its revision.
         if !globals().unit.stays_at_revision() {
             Reader::of(self.session.scope.clone())?.check_exists(self.watch.name())?;
         }
@@ -257,7 +261,8 @@ impl OpenWatch {
     }
 }
 
-/// Returns the default of the watch whose method is running.
+/// Returns the default of the watch whose method is running, or `None` if it has none. It is in a PHP property of
+/// `$this`, which this function takes from the engine's current frame.
 fn own_default() -> Option<Shared> {
     // SAFETY: only methods of `ValueWatch` call this, and that class declares one property.
     let default = unsafe { &(*(*crate::engine::current_frame()).This.value.obj).properties_table[0] };

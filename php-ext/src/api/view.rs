@@ -1,6 +1,9 @@
 //! The PHP class `Cfgstore\View`, whose reads all see one revision of the store for as long as the object lives.
 //!
 //! It shares the raw [getters](super::getters) with `Cfgstore\Client`, and tells them through [`Origin`] where to read.
+//!
+//! In the methods of that trait, `view` is the number of the snapshot in which a cached value was current. A `stamp`
+//! takes its place if a gradual release has decided the value.
 
 use bytes::Bytes;
 use ext_php_rs::builders::ClassBuilder;

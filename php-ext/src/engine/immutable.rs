@@ -1,8 +1,8 @@
 //! Builds [immutable PHP values](../../c/value.c) in one block of memory.
 //!
 //! PHP counts no references to an immutable string or array, so such a value can outlive a request, and processes can
-//! share it. A [`ValueLayout`] first lists the parts of a value and adds up their size. The caller then chooses the memory, and
-//! [`ValueLayout::place`] fills it.
+//! share it. A [`ValueLayout`], the *plan*, first lists the parts of a value and adds up their size. The caller then
+//! chooses the memory, and [`ValueLayout::place`] fills it. A *table* is PHP's structure for an array.
 
 use std::fmt;
 use std::hash::BuildHasher;
@@ -16,7 +16,8 @@ use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use super::{sys, zval};
 
-/// Records repeat their field names, so a string is stored once for as long as it keeps its place in a table of this size.
+/// The size of a cache of recent strings, indexed by one byte of their hash. Records repeat their field names, and a
+/// string that is still in this cache is stored only once.
 const RECENT_STRINGS: usize = 1 << u8::BITS;
 
 /// One part of a value. A table precedes its elements, and a key its value.
@@ -24,9 +25,9 @@ const RECENT_STRINGS: usize = 1 << u8::BITS;
 enum Part {
     /// The type and the content of a value that needs no memory of the block.
     Ready(u32, ffi::zend_value),
-    /// A string, which is the next `length` bytes of the plan's text. `recent` is its place among the recent strings.
+    /// A string, which is the next `length` bytes of the plan's text. `recent` is its index among the recent strings.
     String { length: usize, recent: u8 },
-    /// The last string with this place among the recent ones.
+    /// A repetition of the last string with this index among the recent ones.
     Repeated(u8),
     /// An array that is not empty.
     Table { elements: u32, is_list: bool },
@@ -35,9 +36,11 @@ enum Part {
 /// A value that is ready to be placed.
 pub struct ValueLayout {
     parts: Vec<Part>,
+    /// The bytes of all strings, one after the other.
     text: Vec<u8>,
     /// Where each recent string is in `text`, by its hash.
     recent: [Option<Range<usize>>; RECENT_STRINGS],
+    /// Whether all strings are known to be UTF-8.
     is_utf8: bool,
     size_bytes: usize,
 }
@@ -55,10 +58,12 @@ impl ValueLayout {
 
     /// Plans what `json_decode($bytes, true)` returns, without the engine's allocation for each string and table.
     ///
-    /// Returns `None` for invalid JSON, and for the little that PHP reads differently, such as `TRUE`, `-0` and deep nesting.
+    /// Returns `None` for invalid JSON, and for the little that PHP reads differently, such as `TRUE`, `-0` and deep
+    /// nesting.
     pub fn of_json(bytes: &[u8]) -> Option<ValueLayout> {
         let mut reader = serde_json::Deserializer::from_str(str::from_utf8(bytes).ok()?);
-        let mut plan = ValueLayout::new(true);
+        let is_utf8 = true;
+        let mut plan = ValueLayout::new(is_utf8);
         // Growing these vectors step by step would copy and fault in much more memory.
         plan.parts.reserve(bytes.len() / 6);
         plan.text.reserve(bytes.len());
@@ -68,7 +73,8 @@ impl ValueLayout {
 
     /// Plans a copy of plain data. The copy points to the parts that are immutable already, so they must outlive it.
     pub fn of_value(value: &Zval) -> ValueLayout {
-        let mut plan = ValueLayout::new(false);
+        let is_utf8 = false;
+        let mut plan = ValueLayout::new(is_utf8);
         plan.add_value(value);
         plan
     }
@@ -147,6 +153,7 @@ impl ValueLayout {
                     let Some((key, element)) = entries.next() else {
                         return Ok(false);
                     };
+                    // `Err` is an integer key, which a list does not store.
                     match key {
                         Ok(name) => plan.add_string(name),
                         Err(_) if is_list => {}
@@ -214,11 +221,13 @@ impl<'de> Visitor<'de> for &mut ValueLayout {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
-        self.add_table(true, |plan| Ok(items.next_element_seed(plan)?.is_some()))
+        let is_list = true;
+        self.add_table(is_list, |plan| Ok(items.next_element_seed(plan)?.is_some()))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
-        self.add_table(false, |plan| match members.next_key_seed(&mut *plan)? {
+        let is_list = false;
+        self.add_table(is_list, |plan| match members.next_key_seed(&mut *plan)? {
             Some(()) => members.next_value_seed(plan).map(|()| true),
             None => Ok(false),
         })

@@ -18,7 +18,8 @@ use crate::failure::{Failure, boundary};
 /// Creates the signatures of some methods.
 pub type Signatures = fn() -> Vec<FunctionBuilder<'static>>;
 
-/// Registers an interface with all of the methods, or with those in `selection`, which may change a return type.
+/// Registers an interface. If `selection` is `None`, it gets all methods of `signatures`. Otherwise it gets those that
+/// the selection names, each with a new return type or with `None` for its own.
 pub fn register(
     name: &str,
     signatures: Signatures,
@@ -35,7 +36,8 @@ pub fn register(
             .fold(builder, |builder, method| builder.method(method, flags))
     })?;
 
-    // If the selection changes return types, an `object` in it is meant, and must not become `static`.
+    // `complete_signature` can turn the return type `object` into `static`. If the selection changes return types, an
+    // `object` in it is meant literally, so that must not happen.
     let keeps_types = selection
         .into_iter()
         .flatten()

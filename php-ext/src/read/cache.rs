@@ -3,6 +3,9 @@
 //! All scopes (key prefixes) of the store share it, so a value is decoded only once until its key changes. A read
 //! replaces only the value of its own key, and nobody reads an expired key again. So from time to time, a *sweep* drops
 //! the values of keys that are gone or have changed.
+//!
+//! A *view* is a snapshot of the store, and views are numbered in order. Each scope refers to the values from its
+//! *slots*, its own entries for the names that it has read.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -27,15 +30,15 @@ const MAX_DECODED_BYTES: u64 = 8 << 20;
 const MIN_PAUSE_MS: u64 = 1_000;
 /// The pause grows with the number of values, so that sweeps take a small and constant share of the time.
 const ITEMS_PER_PAUSE_MS: u64 = 10;
-/// Beyond both limits, a sweep also drops what was not read since the one before.
+/// If the cache exceeds both of these limits, a sweep also drops the values that were not read since the sweep before.
 const MAX_IDLE: CacheLoad = CacheLoad {
     items: 1024,
     bytes: 32 << 20,
 };
-/// About what a value or a slot takes besides its content.
+/// The estimated memory of a value or a slot besides its content.
 const ITEM_BYTES: usize = 200;
 
-/// What a value is made of: an entry, or several if layers are merged.
+/// The input from which a value is decoded: an entry, or several if layers are merged.
 #[derive(Clone, Copy)]
 pub struct ValueSource<'a> {
     pub entries: &'a [Entry<'a>],
@@ -79,7 +82,8 @@ impl Decoded {
         self.is_dropped.get()
     }
 
-    /// Returns whether a read may still need the value. That read makes the exact comparison.
+    /// Returns whether all keys of the value still have its revisions, so that a read may need it. Such a read makes
+    /// the exact comparison.
     fn is_stored(&self, snapshot: &Snapshot) -> bool {
         let mut all = self.keys.iter().zip(self.version.revisions());
         all.all(|(key, revision)| is_stored(snapshot, key, revision))
@@ -101,7 +105,7 @@ impl Drop for Kept {
     }
 }
 
-/// An amount of cached things, and the memory of their content.
+/// A number of cached items, and the memory of their content.
 #[derive(Clone, Copy, Default)]
 pub struct CacheLoad {
     pub items: usize,
@@ -133,8 +137,8 @@ impl Cache {
             .map(|kept| kept.0.clone())
     }
 
-    /// Replaces the value of a source's keys. During a gradual release, earlier values stay, because the requests of the
-    /// other group still need them.
+    /// Replaces the value of a source's keys. During a gradual release, earlier values stay, because the requests of
+    /// the other group still need them.
     pub fn insert(&self, source: ValueSource, decoded: Rc<Decoded>, is_released: bool) {
         let mut values = self.values.borrow_mut();
         let versions = values
@@ -152,11 +156,14 @@ impl Cache {
 
     /// Drops the values that no scope holds, if the cache is large. Merged layers can make many of a small store.
     pub fn trim(&self) {
-        if self.retain(|_| true).bytes > MAX_IDLE.bytes {
+        // This `retain` drops nothing, and only measures the cache.
+        let load = self.retain(|_| true);
+        if load.bytes > MAX_IDLE.bytes {
             self.drop_unused();
         }
     }
 
+    /// Drops the values to which only the cache refers.
     fn drop_unused(&self) {
         self.retain(|decoded| Rc::strong_count(decoded) > 1);
     }
@@ -166,9 +173,8 @@ impl Cache {
         let view = store.view();
         let last = self.last_sweep.get();
         let decoded_bytes = globals().registry.decoded_bytes.get();
-        if last.view != view
-            && (now_ms >= last.next_ms || decoded_bytes - last.decoded_bytes >= MAX_DECODED_BYTES)
-        {
+        let is_due = || now_ms >= last.next_ms || decoded_bytes - last.decoded_bytes >= MAX_DECODED_BYTES;
+        if last.view != view && is_due() {
             let items = self.sweep(store, snapshot, last.view);
             self.last_sweep.set(LastSweep {
                 view,
@@ -178,12 +184,13 @@ impl Cache {
         }
     }
 
-    /// Drops what is outdated and, if the cache is still large, what has not been read since `last_view`. Returns the
-    /// number of values and slots that were not outdated.
+    /// Drops the outdated values and, if the cache is still large, those that have not been read since `last_view`.
+    /// Returns the number of values and slots that were not outdated.
     #[cold]
     fn sweep(&self, store: &Store, snapshot: &Snapshot, last_view: u64) -> usize {
         let registry = &globals().registry;
         let mut load = self.retain(|decoded| decoded.is_stored(snapshot));
+        // No view is older than 0, so the scopes only let go of the values that were just dropped.
         registry.each_scope_of(store, |scope| scope.prune(0, &mut load));
         if load.items > MAX_IDLE.items && load.bytes + load.items * ITEM_BYTES > MAX_IDLE.bytes {
             registry.each_scope_of(store, |scope| scope.prune(last_view, &mut CacheLoad::default()));

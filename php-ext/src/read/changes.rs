@@ -12,8 +12,10 @@ const MAX_KEYS: usize = 512;
 
 #[derive(Default)]
 pub struct Changes {
-    /// The number of the newest view, and the mirror's name for its generation.
+    /// The number of the newest view.
     view: u64,
+    /// Identifies that view in the mirror (the host's copy of the store), which can list the keys that have changed
+    /// since. `None` before the first view.
     mark: Option<Mark>,
     /// All changes after this view are known.
     known_since: u64,
@@ -46,6 +48,7 @@ impl Changes {
         }
     }
 
+    /// Gives up the list, so that nothing is known about the changes up to the newest view.
     fn forget(&mut self) {
         self.keys.clear();
         self.known_since = self.view;

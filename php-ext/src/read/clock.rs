@@ -10,7 +10,8 @@ type Time = unsafe extern "C" fn(*mut i64) -> i64;
 /// The function behind [`wall_second`]. [`find_clock`] replaces it with a faster one if it can.
 static TIME: AtomicPtr<c_void> = AtomicPtr::new(coarse_time as Time as *mut c_void);
 
-/// Stands in for `time`. ARM's vDSO lacks that, and musl's version reads the precise clock, which costs as much as a read.
+/// Stands in for `time`. ARM's vDSO lacks that, and musl's version reads the precise clock, which costs as much as a
+/// read.
 extern "C" fn coarse_time(_: *mut i64) -> i64 {
     read_clock(libc::CLOCK_REALTIME_COARSE).tv_sec
 }
@@ -36,7 +37,8 @@ pub fn find_clock() {
     }
 }
 
-/// Returns the second of the wall clock. No clock is cheaper, so a script's reads use it to notice that time has passed.
+/// Returns the second of the wall clock. No clock is cheaper, so a script's reads use it to notice that time has
+/// passed.
 #[inline(always)]
 pub fn wall_second() -> i64 {
     // SAFETY: both functions have this signature, and accept null.

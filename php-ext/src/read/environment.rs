@@ -14,8 +14,8 @@ use super::reader::ViewContent;
 use crate::failure::Result;
 
 impl Reader {
-    /// Returns the releases below `folder` whose candidates the request reads, or `None` if no release runs there.
-    /// It draws their lots.
+    /// Returns the ids of the releases below `folder` whose candidates the request reads, or `None` if no release runs
+    /// there. This assigns the request to a group in each, if it has none yet.
     pub fn canaries(&self, folder: &str) -> Result<Option<Vec<i64>>> {
         let Some(choice) = self.choice() else {
             return Ok(None);
@@ -29,7 +29,7 @@ impl Reader {
         Ok(Some(chosen.map(|step| step.id).collect()))
     }
 
-    /// Returns whether nothing below `folder` has changed since a view. This does not touch the mirror.
+    /// Returns whether nothing below `folder` has changed since the snapshot with the number `view`. This reads no key.
     pub fn is_folder_unchanged(&self, view: u64, folder: &str) -> bool {
         self.has_no_change_since(view, |key| key.starts_with(folder.as_bytes()))
     }

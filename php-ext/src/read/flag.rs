@@ -1,7 +1,7 @@
 //! Connects the evaluation of feature flags to PHP's values.
 //!
-//! A [`CompiledFlag`] keeps each of a flag's possible results (its variants) as a ready PHP value. [`Attribute`] lets the
-//! flag's rules read the context that the script has passed, without converting it first.
+//! A [`CompiledFlag`] keeps each of a flag's possible results (its variants) as a ready PHP value. [`Attribute`] lets
+//! the flag's rules read the context that the script has passed, without converting it first.
 
 use cfgstore_local::flags::{Context, Fault, Flag, FlagOutcome, MAX_CONTEXT_BYTES, Shape, VariantKind};
 use ext_php_rs::ffi;
@@ -11,11 +11,13 @@ use super::value::Value;
 use crate::engine::{sys, zval};
 use crate::failure::Result;
 
-/// What the slot of a flag holds.
+/// A flag as it is cached.
 pub struct CompiledFlag {
+    /// The flag, or why its definition is invalid.
     flag: std::result::Result<Flag, Fault>,
     variants: Vec<Value>,
-    /// For a flag that needs no context: the index of its variant, or `None` for the caller's default.
+    /// `None` if the flag must be evaluated at each call. Otherwise its result is always the same: `Some(Some(index))`
+    /// is a variant, and `Some(None)` is the caller's default.
     constant: Option<Option<usize>>,
 }
 
@@ -30,6 +32,7 @@ impl CompiledFlag {
             flag,
         };
         if compiled.flag.as_ref().is_ok_and(Flag::is_constant) {
+            // Evaluate it once, with null as the default, which accepts every type, and as the context.
             let outcome = compiled.evaluate(&Zval::new(), &Zval::new(), |_| None);
             if outcome.fault().is_none() {
                 compiled.constant = Some(outcome.variant.map(|variant| variant.index));
@@ -117,6 +120,7 @@ impl<'a, F: Fn(&Zval) -> Option<&'a [u8]> + Copy> Context<'a> for Attribute<'a, 
         })
     }
 
+    /// Returns whether the value is no plain data, but for example an object or a resource.
     fn is_foreign(&self) -> bool {
         zval::type_of(self.value) > ffi::IS_ARRAY
     }

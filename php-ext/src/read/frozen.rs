@@ -1,7 +1,8 @@
 //! The state behind PHP's `Cfgstore\View`: a scope (a key prefix with its cached values) at one snapshot of the store.
 //!
-//! The store's own view moves on with each change, but this one never does. While both are the same, they share their
-//! cached slots. Afterwards this one gets slots of its own.
+//! A *view* is a numbered snapshot, and a *slot* is a scope's cached value of one name. The store's own view moves on
+//! with each change, but this one never does. While both are the same, they share their slots. Afterwards this one gets
+//! slots of its own.
 
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -23,12 +24,13 @@ pub struct Frozen {
     snapshot: Arc<Snapshot>,
     /// The groups in gradual releases of the request that took the view.
     choice: Option<Rc<Choice>>,
-    /// The stamp of `choice`, or [`NO_VIEW`].
+    /// The *stamp* of `choice`, the number that marks the slots whose values it has chosen, or [`NO_VIEW`] without one.
     stamp: u64,
-    /// The mirror's word that says which generations are withdrawn, and the snapshot's generation. They are copied from
-    /// the snapshot, which keeps the word mapped, so that the fast path is short.
+    /// The shared word below which the mirror's generations are *withdrawn* (unreadable after a loss of permissions),
+    /// and the snapshot's generation. They are copied from the snapshot, which keeps the word mapped, so that the fast
+    /// path is short.
     validity: (*const AtomicU64, u64),
-    /// The slots for later reads, which must not replace the newer values of the store's view.
+    /// The scope for reads after the store has moved on, which must not replace the newer values of the store's view.
     left_behind: OnceCell<Rc<Scope>>,
 }
 
@@ -41,7 +43,8 @@ impl Frozen {
         if choice.as_ref().is_some_and(|choice| choice.steps.has_ended()) {
             // The request still reads the values of a release that has ended. Later requests at the same view fill the
             // scope's slots without knowing of that release, so this view needs a scope of its own.
-            scope = Rc::new(Scope::new(scope.store.clone(), scope.layers.clone(), false));
+            let is_kept = false;
+            scope = Rc::new(Scope::new(scope.store.clone(), scope.layers.clone(), is_kept));
         }
         Ok(Frozen {
             view: scope.store.view(),
@@ -79,7 +82,8 @@ impl Frozen {
             &self.scope
         } else {
             self.left_behind.get_or_init(|| {
-                let mut scope = Scope::new(store.clone(), layers.clone(), false);
+                let is_kept = false;
+                let mut scope = Scope::new(store.clone(), layers.clone(), is_kept);
                 scope.origin = Some(self.scope.clone());
                 Rc::new(scope)
             })

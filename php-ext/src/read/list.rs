@@ -1,7 +1,10 @@
 //! Reads all keys that start with a prefix as one PHP array, for `all()`, `tree()` and `section()`.
 //!
-//! A framework asks for the same prefix in every request, so each scope keeps its last [`Listing`]s, and returns the same
-//! array for as long as none of its keys changes.
+//! A framework asks for the same prefix in every request, so each scope keeps its last [`Listing`]s, and returns the
+//! same array for as long as none of its keys changes.
+//!
+//! A *scope* is a client's key prefix, or several that are read as *layers*. A *view* is a numbered snapshot of the
+//! store. During a gradual release, a key may have a *candidate*, a new value that only one *group* of requests reads.
 
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::rc::Rc;
@@ -54,13 +57,14 @@ pub struct Listing {
     view: u64,
     /// See [`Reader::digest`].
     digest: Option<u64>,
-    /// The result. It is kept only from the second equal result on, because a replaced one occupies memory for a minute.
+    /// The result. It is `None` until the same values have been listed twice, because an array that is replaced still
+    /// occupies memory for a minute.
     array: Option<Value>,
     values: Vec<Rc<Decoded>>,
 }
 
 impl Listing {
-    /// See [`Scope::prune`](super::Scope::prune).
+    /// Returns whether the listing survives a [`Scope::prune`](super::Scope::prune), and then adds it to `load`.
     pub(super) fn stays(&self, oldest_view: u64, load: &mut CacheLoad) -> bool {
         let stays = self.view >= oldest_view && !self.values.iter().any(|value| value.is_dropped());
         if stays {
@@ -118,6 +122,7 @@ impl Reader {
         Ok(keys)
     }
 
+    /// Returns the keys below `prefix` as an array of this shape, from the kept listing if that is still current.
     fn list(&self, prefix: &[u8], shape: Shape) -> Result<Zval> {
         let listings = &self.scope.listings;
         let stats = &self.scope.store.stats;
@@ -161,6 +166,7 @@ impl Reader {
             .borrow_mut()
             .extract_if(.., |last| is_wanted(last))
             .last();
+        // The outer `Option` says whether there is an equal listing, and the inner one whether it has kept its array.
         let (result, array) = match last.filter(has_same_values).map(|last| last.array) {
             Some(Some(array)) => (Shared::copy_of(&array.zval), Some(array)),
             equal_listing => {
@@ -176,8 +182,10 @@ impl Reader {
             None
         };
 
-        // Keep the listing. During a release, the next request may be in the other group, so it must know its groups.
-        if !is_released || !groups.is_empty() {
+        // Keep the listing. During a release, the next request may be in the other group, so a listing with released
+        // keys is kept only if it records the groups for which it holds.
+        let is_reusable = !is_released || !groups.is_empty();
+        if is_reusable {
             if let Some(array) = &array {
                 self.scope.note(array);
             }
@@ -203,9 +211,9 @@ impl Reader {
         Ok(result.shallow_clone())
     }
 
-    /// Returns the request's group in the release of each released key below `prefix`, so that each group gets a listing
-    /// of its own. The result is empty with layers, where a hidden key must draw no lot, and once a release has ended
-    /// during the request.
+    /// Returns the request's group in the release of each released key below `prefix`, so that each group gets a
+    /// listing of its own. The result is empty with layers, where a hidden key must draw no lot, and once a release has
+    /// ended during the request.
     fn groups(&self, prefix: &[u8]) -> Result<Vec<(i64, Group)>> {
         let choice = self.choice().filter(|choice| !choice.steps.has_ended());
         let (Some(choice), [layer]) = (choice, self.scope.layers.prefixes()) else {
@@ -241,8 +249,8 @@ impl Reader {
         (newest.is_unchanged_since(self.view, prefix) || is_equal()).then_some(newest)
     }
 
-    /// Returns a hash of the keys below `prefix`. It shows that they are unchanged where the mirror does not list its
-    /// changes, as after the release of a lock.
+    /// Returns a hash of the keys below `prefix`, or `None` if none is available, as during a release. It shows that
+    /// they are unchanged where the mirror does not list its changes, as after the release of a lock.
     fn digest(&self, prefix: &[u8]) -> Option<u64> {
         let snapshot = self.held_snapshot()?;
         if self.choice().is_some() {
@@ -267,13 +275,15 @@ impl Reader {
         })
     }
 
+    /// Returns whether it is known that no key that `matters` has changed between `view` and this reader's view.
     pub(super) fn has_no_change_since(&self, view: u64, matters: impl Fn(&[u8]) -> bool) -> bool {
         let changes = self.scope.store.cache.changes.borrow();
         view == self.view
             || (self.view == changes.view() && changes.unchanged_since(view, usize::MAX, matters) == view)
     }
 
-    /// Returns the values below `prefix`, and whether a release has one of their keys. `starts` has `prefix` in each layer.
+    /// Returns the values below `prefix`, and whether a release has one of their keys. `starts` has `prefix` in each
+    /// layer.
     fn values<'a>(
         &self,
         ViewContent { snapshot, choice }: &'a ViewContent,
@@ -287,6 +297,7 @@ impl Reader {
         let mut is_released = false;
         let value_of = |key, entry: Entry| Result::Ok((key, self.decoded(snapshot, key, &[entry])?));
 
+        // Each `layer` is a slice of one prefix, which is the form that `denied` takes.
         for (layer, start) in layers.chunks(1).zip(starts) {
             if !snapshot.covers_prefix(start) {
                 return Err(denied(layer, "all keys that start with", prefix));
@@ -352,11 +363,11 @@ impl Reader {
 /// Puts the values into a PHP array of the given shape.
 fn arrange(values: &Values, prefix: &[u8], shape: Shape) -> Result<Zval> {
     // A flat listing of the whole store may be a backup, so it stays complete.
-    let is_complete = shape == Shape::Flat && prefix.is_empty();
+    let lists_whole_store = shape == Shape::Flat && prefix.is_empty();
     let values = values
         .iter()
         .filter(|(key, decoded)| {
-            (is_complete && key.starts_with(b"/")) || is_setting(key, &decoded.value.zval)
+            (lists_whole_store && key.starts_with(b"/")) || is_setting(key, &decoded.value.zval)
         })
         .map(|(key, decoded)| (*key, Shared::copy_of(&decoded.value.zval)));
     match shape {
@@ -393,7 +404,8 @@ fn is_promotion_list(value: &Zval) -> bool {
     })
 }
 
-/// Converts a tree. `inherited` is what a shorter key has at this place. This may bail out.
+/// Converts a tree into nested arrays. `inherited` is the value that a shorter key's document has at this place. PHP
+/// may bail out of this with a long jump, so call it within [`protect`].
 fn nested(tree: &Tree<Shared>, inherited: Option<&Zval>) -> Zval {
     let own = tree.value.as_deref().or(inherited);
     if let Some(value) = own

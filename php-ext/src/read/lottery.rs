@@ -1,5 +1,5 @@
 //! Decides which value a PHP request reads for a key that is in a gradual release: the stored one, or the release's
-//! *candidate*. Each request draws a *lot* for that, once for each release.
+//! *candidate*. Each request draws a *lot* for that, a choice of its group, once for each release.
 //!
 //! A cached value (a slot) usually carries the number of the view, or snapshot, in which it is current. The slot of a
 //! released key instead carries the *stamp* of a [`Choice`], which lasts for one view in one request at most. So each
@@ -34,6 +34,7 @@ pub struct Lottery {
 
 /// The releases of one view, as one request sees them.
 pub struct Choice {
+    /// A number that no other choice and no view has.
     pub stamp: u64,
     pub steps: Rc<Steps>,
     lots: Rc<RefCell<Lots>>,
@@ -44,10 +45,11 @@ pub struct Choice {
 
 /// The releases of a store's current view.
 pub struct Releases {
+    /// The running step of each release, or `None` if there is no release.
     steps: RefCell<Option<Rc<Steps>>>,
-    /// Replaces `steps` for a request whose view has moved.
+    /// Replaces `steps` for a request whose view has moved, so that the request never sees half of a release.
     carried: RefCell<Option<Rc<Steps>>>,
-    /// See [`Steps::after_move`].
+    /// Whether the next move drops the candidates of ended releases. See [`Steps::after_move`].
     wants_newest: Cell<bool>,
     /// `None` until a read needs it, and again when the view, the request or the settings change.
     choice: RefCell<Option<Rc<Choice>>>,
@@ -73,6 +75,7 @@ impl Releases {
         self.stamp.get()
     }
 
+    /// Returns the steps that apply to the running request.
     #[inline]
     fn of_request(&self) -> Option<Rc<Steps>> {
         self.carried
@@ -81,18 +84,20 @@ impl Releases {
             .or_else(|| self.steps.borrow().clone())
     }
 
+    /// Returns the request's choice, which is made at the first call, or `None` if no release runs.
     #[inline]
     pub fn choice(&self) -> Option<Rc<Choice>> {
         let steps = self.of_request()?;
         let mut choice = self.choice.borrow_mut();
-        let choice = choice.get_or_insert_with(|| Rc::new(globals().lottery.choice(steps)));
+        let choice = choice.get_or_insert_with(|| Rc::new(globals().lottery.new_choice(steps)));
         self.stamp.set(choice.stamp);
         Some(choice.clone())
     }
 
     #[inline]
     pub fn forget_choice(&self) {
-        if self.stamp.replace(NO_VIEW) != NO_VIEW {
+        let had_choice = self.stamp.replace(NO_VIEW) != NO_VIEW;
+        if had_choice {
             self.choice.take();
         }
     }
@@ -159,6 +164,7 @@ impl Lottery {
     fn record_response(&self, has_failed: bool) {
         let response = sys::cfg_last_response();
         let class = match response.status {
+            // PHP has sent no response, as on the command line.
             0 => return,
             _ if has_failed => Class::FAILED,
             status => Class::of(status, (!response.is_head).then_some(response.body_bytes)),
@@ -184,6 +190,8 @@ impl Lottery {
         }
     }
 
+    /// Returns the id of the request's user, from `setSubject()` or the cookie. It is empty if there is none, or if it
+    /// is too long.
     fn subject(&self) -> Vec<u8> {
         let of_cookie = || engine::cookie(&globals().settings.subject_cookie.borrow());
         let subject = self.subject.borrow().clone().or_else(of_cookie);
@@ -192,15 +200,18 @@ impl Lottery {
             .unwrap_or_default()
     }
 
-    fn choice(&self, steps: Rc<Steps>) -> Choice {
+    /// Makes a choice with a new stamp. Outside of a request, it gets lots that belong to no request.
+    fn new_choice(&self, steps: Rc<Steps>) -> Choice {
         let lots = if globals().unit.draws_lots() && !sys::cfg_is_preloading() {
             let new = || Rc::new(RefCell::new(Lots::of_request(self.began_ms.get())));
             self.lots.borrow_mut().get_or_insert_with(new).clone()
         } else {
             Rc::default()
         };
+        let earlier_stamps = self.stamps.get();
+        self.stamps.set(earlier_stamps + 1);
         Choice {
-            stamp: FIRST_STAMP + self.stamps.replace(self.stamps.get() + 1),
+            stamp: FIRST_STAMP + earlier_stamps,
             steps,
             lots,
             mode: globals().unit.release_mode(),
@@ -218,6 +229,7 @@ impl Choice {
         } else {
             self.mode
         };
+        // A sticky step derives the group from the user's id.
         if step.is_sticky && lots.is_open() {
             lots.subject = globals.lottery.subject();
         }

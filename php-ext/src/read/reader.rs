@@ -1,4 +1,5 @@
-//! The slow path of a read: looks a name up in the mirror, decodes its value, and caches the result.
+//! The slow path of a read: looks a name up in the mirror (the host's copy of the store in shared memory), decodes its
+//! value, and caches the result.
 //!
 //! A *name* is a key, or a dotted path into a key's document. A [`Scope`] is the client's key prefix, or several that
 //! are read as layers. It has a [`Slot`] for each name, with the number of the *view* (the snapshot) in which the slot
@@ -36,11 +37,12 @@ use crate::module::globals;
 pub struct Reader {
     pub scope: Rc<Scope>,
     pub(super) view: u64,
-    /// If `None`, the view is that of the store, whose snapshot is fetched only when a slot is outdated.
+    /// The snapshot and the choice of a reader that stays at one view. If `None`, the view is that of the store, whose
+    /// snapshot is fetched only when a slot is outdated.
     frozen: Option<(Arc<Snapshot>, Option<Rc<Choice>>)>,
 }
 
-/// What one read looks its keys up in.
+/// The snapshot in which one read looks its keys up, and the request's groups in gradual releases.
 pub(super) struct ViewContent {
     pub snapshot: Arc<Snapshot>,
     /// `None` if no release runs.
@@ -136,7 +138,7 @@ impl Reader {
         Ok(ReadResult { value, key_length })
     }
 
-    /// Returns the reader of this one's flags.
+    /// Returns a reader of the same view for the scope's feature flags.
     pub fn of_flags(self) -> Reader {
         let scope = self.scope.flags().clone();
         Reader { scope, ..self }
@@ -171,7 +173,8 @@ impl Reader {
     fn resolve(&self, name: &[u8]) -> Result<Ref<'_, Slot>> {
         let mut is_readable = false;
         let mut stamp = self.view;
-        // The result depends on a lot if any key on the way does. Stamps are higher than the numbers of views.
+        // If a release decides any key on the way, the result needs the choice's stamp in place of the view's number.
+        // Stamps are higher than the numbers of views, so the maximum gives that.
         let mut key_slot = |key| {
             let slot = self.key_slot(key)?;
             stamp = stamp.max(match &slot {
@@ -209,7 +212,8 @@ impl Reader {
         if let Some((key, path, source)) = &document {
             let step = |value, segment: std::borrow::Cow<[u8]>| zval::find(zval::as_array(value)?, &segment);
             let part = path::segments(path).try_fold(&*source.value.zval, step);
-            // The rule of `sealed::hides`, for decoded values.
+            // A missing part, or an object, may be an artefact of a document that is still encrypted, which is then an
+            // error. This is the rule of `sealed::hides`, for decoded values.
             let is_map = |part| zval::as_array(part).is_some_and(|array| !sys::cfg_is_list(array));
             if part.is_none_or(is_map) {
                 Reader::refuse_sealed(key, &source.value.zval)?;
@@ -253,6 +257,7 @@ impl Reader {
     #[inline(always)]
     fn current(&self, find: impl FnOnce(&Slots) -> Option<&Slot>) -> Option<Ref<'_, Slot>> {
         let is_current = |slot: &&Slot| {
+            // `confirm` moves an older slot to the store's view if none of its keys can have changed.
             if slot.view.get() < self.view && self.view == self.scope.store.view() {
                 self.scope.confirm(slot);
             }
@@ -283,6 +288,7 @@ impl Reader {
             self.look_up(&content.snapshot, choice, &layer[0], key, &mut stamp)
                 .map(|entry| entry.ok_or(layer))
         };
+        // `search` fills `entries`, and returns `None` unless an unreadable layer matters.
         match search(layers.prefixes().chunks(1), layers.merges(), &mut entries, read)? {
             None => self
                 .update_slot(&content.snapshot, key, hash, &entries, stamp)
@@ -292,8 +298,8 @@ impl Reader {
         }
     }
 
-    /// Looks up a key in the layer `prefix`. Returns `None` if it may not be read, and `Some(None)` if it is missing. Sets
-    /// `stamp` if the key is in a release.
+    /// Looks up a key in the layer `prefix`. Returns `None` if it may not be read, and `Some(None)` if it is missing.
+    /// Sets `stamp` if the key is in a release.
     fn look_up<'a>(
         &self,
         snapshot: &'a Snapshot,
@@ -318,11 +324,13 @@ impl Reader {
         Ok(entry)
     }
 
-    /// Looks up a key in the first layer.
+    /// Looks up a key in the first layer, and passes its entry to `body`, or `None` if it is missing.
     pub fn with_entry<T>(&self, key: &[u8], body: impl FnOnce(Option<&Entry>) -> Result<T>) -> Result<T> {
         let ViewContent { snapshot, choice } = self.content()?;
         let layer = &self.scope.layers.prefixes()[..1];
-        let entry = self.look_up(&snapshot, choice.as_deref(), &layer[0], key, &mut 0)?;
+        // No slot is filled here, so the stamp is not needed.
+        let mut unused_stamp = 0;
+        let entry = self.look_up(&snapshot, choice.as_deref(), &layer[0], key, &mut unused_stamp)?;
         let entry = entry.ok_or_else(|| denied(layer, "key", key))?;
         self.scope.store.stats.count_read(entry.is_some());
         body(entry.as_ref())
@@ -401,6 +409,8 @@ impl Reader {
         Ok(decoded)
     }
 
+    /// Decrypts, merges and decodes the entries of a key. With `is_kept`, the value must outlive the request. With a
+    /// `place`, other workers can share it.
     fn decode(
         &self,
         key: &[u8],

@@ -48,14 +48,17 @@ impl Choice {
 }
 
 impl Reader {
-    /// Returns a text that identifies the values of the scope. It draws the lots of the releases in the scope, because
-    /// a request that finds its result in a cache uses their values without reading them.
+    /// Returns a key under which an application can cache results that depend on the scope's values. It assigns the
+    /// request to a group in each release of the scope, because a request that finds its result in a cache uses their
+    /// values without reading them.
     pub fn cache_key(&self) -> Result<String> {
         let Some(choice) = self.choice() else {
             return Ok(Lots::cache_key(self.revision(), []));
         };
 
-        // The scope remembers its releases for one view. If one has ended, they hold only for this request's choice.
+        // The scope caches the list of its releases under the number of the view (snapshot). If a release has ended
+        // during the request, the list holds only for this request, so it is cached under the choice's own number, its
+        // stamp.
         let (known_for, known_steps) = &mut *self.scope.releases.borrow_mut();
         let validity = if choice.steps.has_ended() {
             choice.stamp

@@ -1,8 +1,15 @@
-//! Builds the result of `View::section()`, with which the Composer package lays stored keys over Laravel's configuration.
+//! Builds the result of `View::section()`, with which the Composer package lays stored keys over Laravel's
+//! configuration.
 //!
 //! The keys of a section, such as `mail/from.name`, are nested by their slashes and dots. The result has two arrays of
-//! that shape: `values`, and `keys` with the name of each value's key. `keys` also marks the branches that PHP has to
-//! merge itself, so that a request merges only those and what its files also have. The stub has the details.
+//! that shape: `values`, and `keys` with the name of each value's key. `keys` also marks the branches that the
+//! package's PHP code has to merge itself, so that a request merges only those, and the ones that Laravel's own files
+//! also have:
+//!
+//! - `/own` is the key of a branch that has a value as well as children.
+//! - `/unmerged` lists the children that need such a merge.
+//!
+//! No part of a name contains a slash, so these cannot clash with one.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +60,7 @@ pub(super) fn arrange<'a>(values: impl Iterator<Item = (&'a [u8], Shared)>, name
     })
 }
 
-/// Converts a node with its children. This may bail out.
+/// Converts a node with its children. PHP may bail out of this with a long jump, so call it within [`protect`].
 fn nested(node: &Node) -> Branch {
     if let Some((key, value)) = node.value
         && node.children.is_empty()

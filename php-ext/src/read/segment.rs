@@ -10,6 +10,14 @@
 //!
 //! Workers find segments through a table of hints. Every pool can write there, so a hint is never trusted: the segment
 //! itself says what it holds. If anything fails, the worker keeps a private copy.
+//!
+//! A *hint* is one word that says where a value's segment may be. The *label* in a segment says which value it holds.
+//!
+//! ```text
+//! bits 63..32   the segment's id
+//! bits 31..20   a tag from the hash of the label, never 0
+//! bits 19..0    the segment's address, in units from the start of the segments' range
+//! ```
 
 use std::cell::RefCell;
 use std::ffi::c_int;
@@ -28,14 +36,16 @@ use crate::engine::immutable::ValueLayout;
 
 /// A smaller text is not worth a segment.
 pub const MIN_TEXT_BYTES: usize = 8 << 10;
-/// Linux allows 4,096 segments by default, and other programs need some too.
+/// No segment is created once the system has this many. Linux allows 4,096 by default, and other programs need some
+/// too.
 const MAX_SEGMENTS: c_int = 1024;
-/// Smaller segments may use only half of them, so that frequent changes leave some for the values that matter most.
+/// A segment below this size is created only up to half of [`MAX_SEGMENTS`], so that frequent changes leave some for
+/// the values that matter most.
 const LARGE_BYTES: usize = 256 << 10;
-/// Only the hints in use take memory.
+/// The number of hints in the table. Only those in use take memory.
 const HINTS: usize = 1 << 16;
-/// The hints come in groups of this size.
-/// A value may use any hint of its group. Two that needed the same would displace each other in every worker.
+/// The size of a group of hints. A value may use any hint of its group, because two values that needed the same one
+/// would displace each other in every worker.
 const GROUP: usize = 4;
 /// The bits of a hint that come from the hash of its label. They tell the values of a group apart.
 const TAG_MASK: u64 = 0xfff << 20;
@@ -48,8 +58,8 @@ const SHM_INFO: c_int = 14;
 
 /// The hints, followed by the number of units that were handed out. A hint is a segment's id, a tag and its first unit.
 static TABLE: LazyLock<Option<&[AtomicU64]>> = LazyLock::new(|| cfgstore_local::shared_words(HINTS + 1));
-/// The time at which the master started, which is part of each label. Values point into the engine, which Apache loads at
-/// another address when it reloads, so those of an earlier start must not be used. Zero turns sharing off.
+/// The time at which the master started, which is part of each label. Values point into the engine, which Apache loads
+/// at another address when it reloads, so those of an earlier start must not be used. Zero turns sharing off.
 static STARTUP: AtomicU64 = AtomicU64::new(0);
 /// The process that has made the table. If it serves requests itself, it has nobody to share with.
 static MASTER: AtomicU32 = AtomicU32::new(0);
@@ -66,7 +76,8 @@ pub fn share_values() {
     STARTUP.store(now_ns(), Relaxed);
 }
 
-/// An attached segment: the value, the length of its label, the label, and then the value's strings and tables.
+/// An attached segment: the value, the length of its label, its own address, the label, and then the value's strings
+/// and tables.
 ///
 /// It stays writable, because PHP makes harmless writes to immutable values. Opcache counts a reference to the path of
 /// an included file, and `ldap_search()` rewinds an array.
@@ -85,19 +96,20 @@ impl Drop for Segment {
     }
 }
 
-/// Where the value with a name is shared.
+/// The hint and the label through which one value is found or published.
 pub struct SharedPlace {
     table: &'static [AtomicU64],
     hint: &'static AtomicU64,
     tag: u64,
     /// The hint when it was last tried.
     seen: u64,
-    /// What the value's segment must say about itself: the master's start, the unix user and the value's name.
+    /// The label that the value's segment must have: the master's start, the unix user and the value's name.
     label: Vec<u8>,
 }
 
 impl SharedPlace {
-    /// `name` must identify the value, and the rights with which it was read. Returns `None` if it cannot be shared.
+    /// Returns the place for a value, or `None` if it cannot be shared. `name` must identify the value, and the rights
+    /// with which it was read.
     pub fn of(name: &[u8]) -> Option<SharedPlace> {
         let startup = STARTUP.load(Relaxed);
         if startup == 0 || MASTER.load(Relaxed) == std::process::id() {
@@ -108,6 +120,7 @@ impl SharedPlace {
         let user = cfgstore_os::effective_user_id();
         let label = [&startup.to_ne_bytes()[..], &user.to_ne_bytes(), name].concat();
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&label);
+        // The tag must not be 0, which an unused hint has.
         let tag = (hash & TAG_MASK).max(1 << 20);
         let group = &table[hash as usize % HINTS / GROUP * GROUP..][..GROUP];
 
@@ -182,24 +195,25 @@ impl SharedPlace {
             ManuallyDrop::into_inner(value)
         };
 
+        // The mode 0700 tells the other workers that the segment is complete.
         let mut status = status(id_in(hint))?;
         status.shm_perm.mode = 0o700;
         // SAFETY: the status is valid.
         let is_complete = unsafe { libc::shmctl(id_in(hint), libc::IPC_SET, &raw mut status) == 0 };
         let segment = remember(hint, segment);
-        // Workers that read a change at the same time agree on the first copy.
-        if is_complete
-            && self
-                .hint
-                .compare_exchange(self.seen, hint, Relaxed, Relaxed)
-                .is_err()
-        {
-            return self.find().or(Some((value, segment)));
+        // Announce the segment. If another worker has changed the hint first, prefer its copy, so that workers which
+        // read a change at the same time agree on one.
+        if is_complete {
+            let announced = self.hint.compare_exchange(self.seen, hint, Relaxed, Relaxed);
+            if announced.is_err() {
+                return self.find().or(Some((value, segment)));
+            }
         }
         Some((value, segment))
     }
 
-    /// Returns what a segment of this value has from [`LABEL_LENGTH_AT`] on. It includes the address.
+    /// Returns the bytes that a segment of this value has from [`LABEL_LENGTH_AT`] on: the length of the label, the
+    /// segment's own address, and the label.
     fn label_at(&self, segment: &Segment) -> Vec<u8> {
         let numbers = [self.label.len(), segment.start.addr()].map(usize::to_ne_bytes);
         [numbers.as_flattened(), &self.label].concat()

@@ -28,6 +28,7 @@ pub struct Instances {
     list: Value,
     /// The elements of the list.
     items: Box<[Shared]>,
+    /// The instances' weights, prepared for a random pick.
     choice: Choice,
     json_bytes: usize,
 }
@@ -98,6 +99,7 @@ impl Lookups {
         bucket.iter().find(|lookup| lookup.query == *query).and_then(step)
     }
 
+    /// Caches a look-up. It replaces an older result of the same query, or else the oldest one of a full bucket.
     fn keep(&self, hash: u64, new: Lookup) {
         let mut buckets = self.buckets.borrow_mut();
         let index = hash as usize % BUCKETS;
@@ -165,7 +167,7 @@ impl Store {
             return Ok(instances);
         }
 
-        // Otherwise only other keys may have changed.
+        // The store has changed, but perhaps not this service's keys.
         let snapshot = self.snapshot()?;
         let prefix = prefix_of(&query.name);
         let entries = entries(&snapshot, &prefix)?;
@@ -182,7 +184,9 @@ impl Store {
 
         self.stats.count_decode();
         let listing = Listing::select(query, entries.iter().map(|entry| (entry.key, entry.value)));
-        let instances = Rc::new(Instances::decode(listing, true)?);
+        let outlives_request = true;
+        let instances = Rc::new(Instances::decode(listing, outlives_request)?);
+        // A refcounted list lives in request memory after all, so the end of the request must drop it.
         if zval::is_refcounted(instances.list()) {
             globals().registry.has_request_values.set(true);
         }

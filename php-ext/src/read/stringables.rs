@@ -12,7 +12,7 @@ use crate::engine::zval::{self, Shared};
 use crate::engine::{protect, sys};
 use crate::failure::{Failure, Result};
 
-/// Through a reference, each `__toString()` could put a new object into the context.
+/// The limit on repetitions. Through a reference, each `__toString()` could put a new object into the context.
 const MAX_ROUNDS: usize = 64;
 
 #[derive(Default)]
@@ -30,7 +30,7 @@ impl Stringables {
         let mut all = Stringables::default();
         let result = all.repeat(evaluate);
         for object in all.objects.into_inner().into_values() {
-            // The last reference runs a destructor.
+            // Dropping the last reference runs a destructor, which is PHP code and may bail out.
             protect(|| drop(object))?;
         }
         result
@@ -40,6 +40,7 @@ impl Stringables {
         loop {
             let result = evaluate(self)?;
             let objects = self.objects.get_mut();
+            // The result is final if the evaluation has met no object whose string is still unknown.
             if objects.len() == self.strings.len() {
                 return Ok(result);
             }
@@ -60,8 +61,8 @@ impl Stringables {
         }
     }
 
-    /// Returns the string of an object. A new object is only noted, and counts as empty until the next round, so that one
-    /// round finds all items of a list.
+    /// Returns the string of an object. A new object is only noted, and counts as empty until the next round, so that
+    /// one round finds all items of a list.
     pub fn get(&self, value: &Zval) -> Option<&[u8]> {
         let handle = value.object()?.handle;
         match self.strings.get(&handle) {

@@ -1,5 +1,5 @@
-//! Suggests what a missing name may have been meant to be, for the message of the exception. It runs only for a read that
-//! throws. `layers` are the client's key prefixes, which the script's names do not include.
+//! Suggests a similar name for a missing one, as in "did you mean …?", for the message of the exception. It runs only
+//! for a read that throws. `layers` are the client's key prefixes, which the script's names do not include.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -13,8 +13,8 @@ use ext_php_rs::types::Zval;
 
 use crate::engine::zval;
 
-/// The most names that one listing returns. It is less than in `cfgctl`, because a program may catch the exception and go
-/// on.
+/// The most names that one listing returns. It is less than in `cfgctl`, because a program may catch the exception and
+/// go on.
 const PAGE_NAMES: u32 = 128;
 const MAX_FIELDS: usize = 1_024;
 
@@ -31,7 +31,8 @@ pub fn for_key(snapshot: &Snapshot, layers: &[Vec<u8>], name: &[u8]) -> Option<S
 
     // If the client's prefix has no keys at all, the mistake is more likely in that prefix.
     if list(snapshot, layers, "", 1).is_empty() {
-        let meant = similar(snapshot, &[Vec::new()], str::from_utf8(&layers[0]).ok()?)?;
+        let whole_store = [Vec::new()];
+        let meant = similar(snapshot, &whole_store, str::from_utf8(&layers[0]).ok()?)?;
         return meant
             .ends_with('/')
             .then(|| format!("did you mean the prefix {meant:?}?"));
@@ -83,10 +84,11 @@ pub fn for_path(key: &[u8], document: &Zval, path: &[u8]) -> Option<String> {
     Some(format!("did you mean {meant:?}?"))
 }
 
+/// Returns an existing key or prefix that resembles `name`.
 fn similar(snapshot: &Snapshot, layers: &[Vec<u8>], name: &str) -> Option<String> {
     let list = async |prefix: &str, limit| Some(list(snapshot, layers, prefix, limit));
     let mut suggestions = Suggestions::new(PAGE_NAMES, list);
-    // A listing of the mirror never waits.
+    // The search is asynchronous, but a listing of a snapshot never waits, so one poll completes it.
     match pin!(suggestions.similar(name)).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(found) => found,
         Poll::Pending => None,

@@ -9,14 +9,16 @@ use foldhash::fast::FixedState;
 /// Identifies a value by the entries that make it up: none if the key is absent, and several if layers are merged.
 ///
 /// The revisions of the entries nearly suffice. But a restored etcd keeps its cluster id and assigns revisions a second
-/// time. The agent then publishes a new *base* (a complete file of the mirror), so the hash of the bytes is compared once
-/// for each base.
+/// time. The agent then publishes a new *base* (a complete file of the mirror), so the hash of the bytes is compared
+/// once for each base.
 pub struct Version {
     cluster_id: u64,
-    /// The revision of each entry, which is 0 if there is none. One transaction gives two layers the same revision,
-    /// so the hash of the keys says which layers they are of.
+    /// The revision of the first entry, or 0 if there is none.
     first_revision: i64,
+    /// The revisions of the entries in further layers (the key prefixes whose documents are merged).
     later_revisions: Box<[i64]>,
+    /// One transaction gives two layers the same revision, so the hash of the keys says which layers the entries are
+    /// of.
     keys_hash: u64,
     values_hash: u64,
     /// The last base in which the values had that hash.
@@ -55,7 +57,8 @@ impl Version {
         name
     }
 
-    /// Returns whether these entries of `snapshot` still have this version.
+    /// Returns whether these entries of `snapshot` still have this version. If so, it remembers the snapshot's base, so
+    /// that the values are not hashed again for that base.
     pub fn is_of(&self, snapshot: &Snapshot, entries: &[Entry]) -> bool {
         let is_same = self.cluster_id == snapshot.cluster_id()
             && self.first_revision == first_revision(entries)

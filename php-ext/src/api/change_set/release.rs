@@ -87,7 +87,8 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     Release::register()
 }
 
-/// The arguments of `ChangeSet::release()`. The server checks their limits, and has the defaults.
+/// The arguments of `ChangeSet::release()`. The server checks their limits, and uses its default for each that is
+/// `None`.
 pub struct ReleaseArguments<'a> {
     pub steps: List<'a>,
     pub wait_secs: Option<f64>,

@@ -42,7 +42,8 @@ pub fn signatures() -> [FunctionBuilder<'static>; 2] {
     ]
 }
 
-/// Sets `result` to the list, or to one instance of it. If there is none to pick, it stays null, as the engine has set it.
+/// Sets `result` to the list, or to one instance of it. If there is none to pick, it stays null, as the engine has set
+/// it.
 #[inline(always)]
 fn answer<const PICKS: bool>(store: &Store, instances: &Instances, result: &mut Zval) {
     store.stats.count_read(!instances.is_empty());
@@ -55,6 +56,7 @@ fn answer<const PICKS: bool>(store: &Store, instances: &Instances, result: &mut 
 
 /// The fast path, for a call with only a name and perhaps tags, whose result is cached.
 extern "C" fn look_up<const PICKS: bool>(frame: &mut ExecuteData, result: &mut Zval) {
+    let all = false;
     if let Some(session) = &this(frame).session
         && let Some((name, tags)) = match arguments::of_frame(frame) {
             [name] => Some((name, None)),
@@ -63,7 +65,7 @@ extern "C" fn look_up<const PICKS: bool>(frame: &mut ExecuteData, result: &mut Z
         }
         && let Some(name) = zval::as_hashed_string(name)
         // SAFETY: nothing that could start a look-up runs before the result is set.
-        && let Some(instances) = unsafe { session.scope.store.cached_instances(zval::bytes(name), name.h, tags, false) }
+        && let Some(instances) = unsafe { session.scope.store.cached_instances(zval::bytes(name), name.h, tags, all) }
     {
         return answer::<PICKS>(&session.scope.store, instances, result);
     }
@@ -116,6 +118,7 @@ extern "C" fn with_all_arguments<const PICKS: bool>(frame: &mut ExecuteData, res
         return;
     };
 
+    // The cache has only this data centre. An empty result does not suffice if the caller wants a fallback to others.
     if let Some(session) = &services.session
         && datacenter.is_empty()
         // SAFETY: as in `look_up`.
@@ -134,7 +137,7 @@ extern "C" fn with_all_arguments<const PICKS: bool>(frame: &mut ExecuteData, res
     });
 }
 
-/// Looks in the mirror, and asks the agent only for another data centre.
+/// Looks a service up in the host's copy of the store, and asks the agent only for another data centre.
 fn find(session: &Session, query: Query, datacenter: &str, fallback: bool) -> Result<Rc<Instances>> {
     if datacenter.is_empty() {
         let own = session.scope.store.instances(&query)?;
@@ -148,5 +151,6 @@ fn find(session: &Session, query: Query, datacenter: &str, fallback: bool) -> Re
         ..query
     };
     let found = session.ask_agent(async |client| client.find_service_by_agent(&query).await)?;
-    Instances::decode(Listing::new(found), false).map(Rc::new)
+    let outlives_request = false;
+    Instances::decode(Listing::new(found), outlives_request).map(Rc::new)
 }

@@ -24,6 +24,7 @@ pub struct ServiceWatch {
     open: Option<Box<(Changes, RefCell<Tracker>)>>,
     /// The duration of each loop in seconds.
     timeout: Option<f64>,
+    // The end of the running loop, or `None` if it has none.
     deadline: Cell<Option<Instant>>,
     /// The revision of the tracker's instances.
     revision: Cell<i64>,
@@ -54,7 +55,7 @@ impl ServiceWatch {
         })
     }
 
-    /// Waits for the next list until the deadline. Without one, the iterator is no longer valid.
+    /// Waits until the deadline for the next list. If none arrives, `current` stays `None`, which ends PHP's loop.
     fn advance(&self) -> Result {
         let message = r"The Cfgstore\ServiceWatch was not created by Cfgstore\Services::watch()";
         let (changes, tracker) = self
