@@ -19,6 +19,7 @@ const FREE_RECOVERIES: u32 = 5;
 
 /// The part of an instance that is saved, and survives a restart of the server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(expecting = "struct Record")]
 pub(crate) struct InstanceRecord {
     pub registration: Registration,
     /// The name of the file in `--services-dir` that defines it, or `None` if a client has registered it.

@@ -2,8 +2,8 @@
 //! host's copy of the store in shared memory) share.
 //!
 //! The publisher writes each version of the keys, a *generation*, into files, and announces it in a control page.
-//! Readers in other processes take no lock, so only the order of these accesses keeps them from seeing half of a
-//! change.
+//! No lock protects these words, so only the order of the accesses keeps readers in other processes from seeing half
+//! of a change.
 //!
 //! x86 hides most mistakes in that order, and so does an emulator on x86. `core/mirror/model` therefore compiles this
 //! file with loom's atomics and tries every order that ARM may produce. The file must import nothing else.

@@ -160,7 +160,8 @@ impl Source {
             })
     }
 
-    /// Returns whether the mirror's heartbeat has been missing for at least `timeout`.
+    /// Returns whether the mirror's heartbeat has been missing for `timeout`, or for `SILENT_MS` if that is longer.
+    /// A server that may still be starting does not count as down.
     ///
     /// The mirror has two times. The *heartbeat* says when its content was last known to be current. The *silence* is
     /// the time since its server last showed that it runs, which it does even while it cannot reach the members.
