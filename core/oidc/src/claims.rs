@@ -27,12 +27,14 @@ pub(crate) struct OtherClaims {
 
 impl AdditionalClaims for OtherClaims {}
 
-/// What one source says. Sources are never mixed, because `email_verified` applies only to the address beside it.
+/// The name and the groups according to one source. The claims of two sources are never mixed, because `email_verified`
+/// applies only to the address beside it.
 #[derive(Default)]
 pub(crate) struct Claims {
     pub name: Option<String>,
+    /// `None` if the source lacks their claim, which is not the same as an empty list.
     pub groups: Option<Vec<String>>,
-    /// Whether the groups exist, but were left out.
+    /// Whether the provider has left the groups out because there are too many, which is called an *overage*.
     pub has_overage: bool,
 }
 
@@ -43,7 +45,8 @@ impl Claims {
         let names = ["name", "preferred_username", "email"].map(|claim| all[claim].as_str());
         let name = names.into_iter().flatten().find(|name| !name.trim().is_empty());
 
-        // Of the standard claims, only the subject and a verified address can serve as a group.
+        // Of the standard claims, only the subject and a verified address can serve as a group. An address that the
+        // provider calls unverified gives no group.
         let groups = match (groups_claim, all["email_verified"].as_bool()) {
             ("sub", _) | ("email", Some(true)) => texts(&all[groups_claim]),
             ("email", Some(false)) => Some(Vec::new()),
@@ -61,8 +64,9 @@ impl Claims {
     }
 }
 
-/// Returns the groups at a path with dots. A last `*` stands for the names of an object's members.
-/// A name may contain dots itself, as a URL does, and the longest name that fits has priority.
+/// Returns the groups at a path with dots, such as `realm_access.roles`, or `None` if there is no such claim. A last
+/// `*` stands for the names of an object's members. A name may contain dots itself, as a URL does, and the longest name
+/// that fits has priority.
 fn groups_at(claims: &Map<String, Value>, path: &str) -> Option<Vec<String>> {
     if let Some(claim) = claims.get(path) {
         return texts(claim);

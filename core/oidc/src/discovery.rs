@@ -1,6 +1,6 @@
 //! Loads and caches the endpoints and signing keys of an OpenID Connect provider.
 //!
-//! They are loaded only when a login needs them, so a member starts even while the provider is away.
+//! They are loaded only when a login needs them, so the server starts even while the provider is unreachable.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +13,13 @@ use tokio::time::{Instant, sleep_until};
 use crate::error::{Error, cause};
 use crate::http::Http;
 
-/// The least time between two loads, which anybody can cause. A failure is remembered for as long.
+/// The least time between two loads, because anybody can cause one by starting a login. A failure is cached for as
+/// long.
 pub(crate) const PAUSE: Duration = Duration::from_secs(1);
 
 type MetadataResult = Result<Arc<CoreProviderMetadata>, Error>;
 
+/// The cached metadata of one provider.
 pub(crate) struct Discovery {
     issuer: IssuerUrl,
     cache: Mutex<Cache>,
@@ -39,7 +41,8 @@ impl Discovery {
         Discovery { issuer, cache }
     }
 
-    /// Returns a result that was at most `max_age` old at the time of the call. Calls that wait share one load.
+    /// Returns the provider's metadata, and loads it unless the cached result was at most `max_age` old at the time of
+    /// the call. Concurrent calls share one load.
     pub async fn get(&self, http: &Http, max_age: Duration) -> MetadataResult {
         let asked = Instant::now();
         let mut cache = self.cache.lock().await;
@@ -51,7 +54,8 @@ impl Discovery {
         }
 
         sleep_until(cache.next_load).await;
-        // The next time is set first, so that a load which its client cancels counts too.
+        // `next_load` is set before the load, so that a load which its client cancels counts towards the rate limit
+        // too.
         cache.next_load = Instant::now() + PAUSE;
         let loaded = self.load(http).await;
 

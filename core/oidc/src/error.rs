@@ -9,13 +9,13 @@ pub enum Error {
     /// The provider gave no response that could be used.
     #[error("the identity provider is not available: {0}; try again later, or log in with a password")]
     Unavailable(String),
-    /// The provider did not exchange the code.
+    /// The provider did not exchange the authorization code for tokens.
     #[error("the identity provider refused the login: {0}; try again, or tell an administrator")]
     Refused(String),
     /// The ID token did not pass a check.
     #[error("the identity provider's token is not valid: {0}; try again, or tell an administrator")]
     InvalidToken(String),
-    /// The provider has only referred to the groups, so they are unknown.
+    /// The person has so many groups that the provider has left them out.
     #[error(
         "you are in too many groups for the identity provider to send them (group overage); ask an administrator to \
          have it send only the groups that are assigned to this application, or to use application roles"
@@ -23,7 +23,7 @@ pub enum Error {
     GroupOverage,
 }
 
-/// Describes an error with its sources, in which the library has the details.
+/// Describes an error together with its chain of sources, because `openidconnect` puts the details there.
 pub(crate) fn cause(error: &dyn std::error::Error) -> String {
     let texts = std::iter::successors(Some(error), |error| error.source()).map(ToString::to_string);
     shortened(&Vec::from_iter(texts).join(": "))

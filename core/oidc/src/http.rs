@@ -16,7 +16,8 @@ use serde_json::{Value, json};
 const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
-/// Parses a URL whose traffic nobody on the network can read or change.
+/// Parses a URL, and fails unless it uses TLS or a loopback address. Nobody on the network can then read or change its
+/// traffic.
 pub fn protected_url(text: &str) -> Result<Url, String> {
     let url = Url::parse(text)
         .map_err(|error| format!("{text:?} is not a URL that begins with https://: {error}"))?;

@@ -1,7 +1,8 @@
 //! Checks an ID token as in section 3.1.3.7 of OpenID Connect Core.
 //!
-//! The signature, issuer, nonce and expiry are checked. The client must be an audience, and the `azp` if there is one.
-//! Other audiences must be trusted. Unsigned and encrypted tokens are refused, and so is the HS family.
+//! The signature, issuer, nonce and expiry are checked. Our client id must be among the audiences, and must be the
+//! authorized party (`azp`) if the token names one. Other audiences must be trusted. Unsigned and encrypted tokens are
+//! refused, and so are those signed with a shared secret (HS256 and the like).
 
 use openidconnect::core::{
     CoreGenderClaim, CoreIdTokenVerifier, CoreJweContentEncryptionAlgorithm, CoreJwsSigningAlgorithm,
@@ -21,6 +22,7 @@ pub(crate) type IdToken = openidconnect::IdToken<
     CoreJwsSigningAlgorithm,
 >;
 
+/// Checks a token from `provider`, and returns its claims.
 pub(crate) fn verify(
     token: &IdToken,
     provider: &CoreProviderMetadata,
@@ -30,7 +32,8 @@ pub(crate) fn verify(
 ) -> Result<IdTokenClaims<OtherClaims, CoreGenderClaim>, ClaimsVerificationError> {
     let issuer = provider.issuer().clone();
     let keys = provider.jwks().clone();
-    // The verifier of a public client refuses a signature with the client's secret, which is not the provider's alone.
+    // The verifier is that of a public client even if we have a secret. It then refuses a signature made with that
+    // secret, which would not prove that the provider has signed.
     let verifier = CoreIdTokenVerifier::new_public_client(client_id.clone(), issuer, keys)
         .set_other_audience_verifier_fn(|audience| trusted_audiences.contains(audience))
         .set_allowed_algs(provider.id_token_signing_alg_values_supported().clone());

@@ -1,7 +1,7 @@
 //! The login at an OpenID Connect provider, by the authorization code flow with PKCE. It knows nothing of the store.
 //!
-//! The browser keeps the secrets of a login between [`Provider::start`] and [`Provider::finish`], so any member can
-//! finish it.
+//! The browser keeps the secrets of a login between [`Provider::start`] and [`Provider::finish`], so any member (a
+//! server of the cluster) can finish it.
 //!
 //! A member loads the provider's keys at the start of a login and for an unknown key. It sends the client's secret as
 //! `client_secret_basic`, or as `client_secret_post` if the provider does not offer that.

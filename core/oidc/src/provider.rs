@@ -29,6 +29,7 @@ const MAX_KEY_AGE: Duration = Duration::from_secs(60);
 /// At most this many logins are finished at the same time. Further ones are refused.
 const MAX_EXCHANGES: usize = 32;
 
+/// The library's client. The type parameters say which of the provider's endpoints it knows.
 type Client = CoreClient<
     EndpointSet,
     EndpointNotSet,
@@ -58,7 +59,7 @@ pub struct Settings {
     pub tls: Connector,
 }
 
-/// A login that has begun.
+/// A login that has begun. It is sent to the browser, which keeps the secrets until it returns from the provider.
 #[derive(Serialize)]
 pub struct Started {
     /// The provider's page, to which the browser goes.
@@ -66,14 +67,16 @@ pub struct Started {
     redirect_url: String,
     /// The browser must find this in the address to which it returns.
     state: String,
+    /// The ID token must contain this, which ties it to this login.
     nonce: String,
+    /// The secret of PKCE, without which the provider does not exchange the code.
     verifier: String,
 }
 
 /// The provider's code, with the secrets that the browser has kept from [`Started`].
 #[derive(Deserialize)]
 pub struct Callback {
-    /// It works once.
+    /// The authorization code, which can be exchanged only once.
     pub code: String,
     nonce: Nonce,
     verifier: PkceCodeVerifier,
@@ -89,11 +92,12 @@ pub struct Provider {
     trusted_audiences: Vec<String>,
     http: Http,
     discovery: Discovery,
+    /// Limits the concurrent calls of [`Provider::finish`].
     exchanges: Semaphore,
 }
 
 impl Provider {
-    /// Sends no request. Fails if one of the URLs is invalid.
+    /// Creates the provider without contacting it. Fails if one of the URLs is invalid.
     pub fn new(settings: Settings) -> Result<Provider, openidconnect::url::ParseError> {
         let scopes = settings.scopes.into_iter().filter(|scope| scope != "openid");
         Ok(Provider {
@@ -114,9 +118,11 @@ impl Provider {
         &self.groups_claim
     }
 
-    /// Begins a login. It contacts the provider first, because a browser could not explain why the provider is away.
+    /// Begins a login. It contacts the provider first, so that an outage yields our error message instead of a
+    /// browser's error page.
     pub async fn start(&self) -> Result<Started, Error> {
         let metadata = self.discovery.get(&self.http, PAUSE).await?;
+        // The person will type a password into that page, so it must use TLS or stay on this machine.
         protected_url(metadata.authorization_endpoint())
             .map_err(|cause| Error::Unavailable(shortened(&cause)))?;
 
@@ -140,13 +146,15 @@ impl Provider {
     /// Exchanges the code for an ID token, and checks that. UserInfo supplies only what the token lacks.
     pub async fn finish(&self, callback: Callback) -> Result<Identity, Error> {
         let busy = |_| Error::Unavailable(format!("{MAX_EXCHANGES} logins are waiting for it"));
-        let _turn = self.exchanges.try_acquire().map_err(busy)?;
+        let _permit = self.exchanges.try_acquire().map_err(busy)?;
         let metadata = self.discovery.get(&self.http, MAX_KEY_AGE).await?;
         let (token, access_token) = self.exchange(&metadata, callback.code, callback.verifier).await?;
         let claims = self.verify(&token, &metadata, &callback.nonce).await?;
         self.identify(&claims, access_token).await
     }
 
+    /// Checks an ID token, and returns its claims. After a bad signature, it loads the provider's keys again and
+    /// retries once.
     async fn verify(
         &self,
         token: &IdToken,
@@ -189,6 +197,7 @@ impl Provider {
                 Ok(claims) => of_user_info = claims,
                 // Unknown groups must not count as none, which would revoke the person's roles.
                 Err(error) if of_token.groups.is_none() && !of_token.has_overage => return Err(error),
+                // Otherwise only the name is missing, or the overage below refuses the login.
                 Err(error) => tracing::warn!(reason = error.to_string(), "cannot use UserInfo"),
             }
         }
@@ -204,6 +213,7 @@ impl Provider {
         })
     }
 
+    /// Asks the provider's UserInfo endpoint for the claims of the person `subject`.
     async fn user_info(&self, token: AccessToken, subject: &SubjectIdentifier) -> Result<Claims, Error> {
         let client = self.client(&*self.discovery.get(&self.http, MAX_KEY_AGE).await?);
         // A provider need not have the endpoint.
@@ -262,6 +272,7 @@ impl Provider {
         Ok((token, response.access_token().clone()))
     }
 
+    /// Builds the library's client for the provider's present endpoints.
     fn client(&self, metadata: &CoreProviderMetadata) -> Client {
         let methods = metadata.token_endpoint_auth_methods_supported();
         // Without a list, the specification of discovery says that the secret goes into the header.
