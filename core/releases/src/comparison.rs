@@ -1,11 +1,15 @@
-//! Finds a clear difference between the [responses](crate::responses) of the canary and the baseline.
+//! Finds a clear difference between the HTTP [responses](crate::responses) of the two groups of a gradual release: the
+//! *canary* requests, which get the new values, and the *baseline* (or stable) requests, which do not.
 //!
-//! Each status class and each of several size ranges gets the [judge](crate::judge)'s test, in both directions: an error
-//! page may have the size of a healthy one, and then shows only in the page that has disappeared. The evidence is the
-//! mean of all tests, so their number adds no false alarms.
+//! Each status class and each of several size ranges gets the [judge](crate::judge)'s likelihood-ratio test, which asks
+//! whether one group has such responses more often than chance explains. It is run in both directions: an error page
+//! may have the size of a healthy one, and then shows only in the page that has disappeared. The *evidence* is the mean
+//! likelihood ratio of all tests, so their number adds no false alarms.
 //!
 //! The test uses the observed share of the canary, because the responses are a sample. Ville's inequality therefore
 //! holds only approximately, and `tests/judge/responses.rs` measures the false alarms. Each step is tested alone.
+//!
+//! A set of response classes is a `u32` with one bit for each class. An array of two counts is `[stable, canary]`.
 
 use crate::judge::{ENOUGH_EVIDENCE, Limits, Observations, RATIOS, TOLERATED_RATIO, log_likelihood_ratio};
 use crate::records::Group;
@@ -28,13 +32,14 @@ pub(crate) enum Selection {
     Sizes(u8, u8),
 }
 
-/// Returns the set of the size buckets from `first` to `last`.
+/// Returns the set of the size buckets from `first` to `last`, which has exactly those bits set.
 fn buckets(first: u8, last: u8) -> u32 {
     (2 << last) - (1 << first)
 }
 
 impl Selection {
-    /// Narrow ones come first, so that the most precise of equal results is shown.
+    /// Returns every selection that is tested. Narrow ones come first, so that the most precise of equal results is
+    /// shown.
     fn all() -> impl Iterator<Item = Selection> {
         let successes = buckets(0, LAST_SIZE) | Class::HEAD.bit() | Class::NOT_MODIFIED.bit();
         let statuses = [
@@ -51,10 +56,12 @@ impl Selection {
             .chain(sizes.map(|(first, last)| Selection::Sizes(first, last)))
     }
 
-    /// Returns the selected classes, those that count as the same in the other group, and those that may hide them.
+    /// Returns three sets of classes: `selected`, the `similar` ones that count as the same response in the other
+    /// group, and the `hiding` ones that may stand in for a selected response there.
     ///
-    /// A few bytes can move a page into the next bucket, or change its ETag so that a body replaces a 304. Failures have
-    /// their own test, and a repair replaces them with any response.
+    /// Neighbouring buckets are similar, because a few bytes can move a page into the next one. A 304 hides a page,
+    /// because a changed ETag replaces it with a body. A failure hides any response, because a change that repairs it
+    /// replaces it with any. Failures have their own test.
     fn classes(self) -> [u32; 3] {
         match self {
             Selection::Status(classes, _) => [classes, classes, Class::FAILED.bit()],
@@ -76,7 +83,8 @@ pub struct Difference {
     pub text: String,
 }
 
-/// Compares the groups of a step in which chance decides the group of each request, or of each user.
+/// Compares the groups of a step in which chance decides the group of each request, or with `by_user`, of each user.
+/// Returns `None` if a group is empty, or if there is not even a suspicious difference.
 pub fn compare(responses: &Responses, by_user: bool) -> Option<Difference> {
     let totals = responses.count(ALL_CLASSES, by_user);
     if totals.contains(&0) {
@@ -91,22 +99,26 @@ pub fn compare(responses: &Responses, by_user: bool) -> Option<Difference> {
         let [selected, similar, hiding] = selection
             .classes()
             .map(|classes| responses.count(classes, by_user));
-        // What the canary gets tells a person more than what it lacks.
+        // `preference` only decides which difference the message names. A response that the canary gets more often
+        // tells a person more than one that it lacks.
         for (group, preference) in [(Group::Canary, 3.0), (Group::Stable, 1.0)] {
             let own = group as usize;
             let other = 1 - own;
+            // Multiplying by `scale` converts a count of this group to the size of the other.
             let scale = totals[other] as f64 / totals[own] as f64;
             // The other group's surplus of hiding responses may stand for the selected ones.
             let hidden = (hiding[other] as f64 - hiding[own] as f64 * scale).max(0.0);
             let in_own = selected[own] as f64;
             let in_other = similar[other] as f64 + hidden;
 
+            // A test within the tolerated ratio counts towards the mean, but adds no evidence.
             tests += RATIOS.len() as f64;
             if in_own * scale <= TOLERATED_RATIO * in_other {
                 continue;
             }
+            let own_share = 1.0 / (1.0 + scale);
             for ratio in RATIOS {
-                let logarithm = log_likelihood_ratio(ratio, 1.0 / (1.0 + scale), in_own, in_other);
+                let logarithm = log_likelihood_ratio(ratio, own_share, in_own, in_other);
                 sum_of_evidence += logarithm.exp();
                 if logarithm * preference > best_score {
                     best_score = logarithm * preference;
@@ -147,7 +159,8 @@ pub(crate) enum Doubt<'a> {
     },
 }
 
-/// Checks whether the responses let the running step pass. The result is `None` if the step has no groups to compare.
+/// Checks whether the responses let the running step pass. Returns `Ok(None)` if the step does not split its requests
+/// by chance, and so has no groups to compare.
 pub(crate) fn check_passing<'a>(
     facts: &'a Observations,
     limits: &Limits,
@@ -155,7 +168,9 @@ pub(crate) fn check_passing<'a>(
     let Some((target, tally)) = facts.steps.last().filter(|(target, _)| target.lot().is_some()) else {
         return Ok(None);
     };
-    let [_, recorded] = facts.responses.count(ALL_CLASSES, false);
+    // The coverage counts requests, even in a step that compares users.
+    let by_user = false;
+    let [_, recorded] = facts.responses.count(ALL_CLASSES, by_user);
     let coverage = Coverage {
         recorded,
         requests: tally.canary.requests.max(recorded),

@@ -1,8 +1,12 @@
 //! Decides from counted requests whether a release is withdrawn, waits or may go on.
 //!
-//! A release gives new values, its candidates, to some requests, which are the canary group. The others are the stable
-//! group. A step "has a lot" if chance decides between them. Four rules can withdraw a release, and so can the
-//! [`comparison`] of responses. The module `wording` explains each decision.
+//! A gradual release gives new values, its *candidates*, to some requests, which are the *canary* group. The others are
+//! the *stable* group. It proceeds in *steps* that reach more and more requests. A step *has a lot* if chance decides
+//! the group of each request or user, so that the groups are comparable. A step *follows users* (is *sticky*) if each
+//! user, called a *subject*, stays in one group.
+//!
+//! [`judge`] is the entry point. Four rules, described below, can withdraw a release, and so can the [`comparison`] of
+//! responses. The module `wording` explains each decision. A request is *bad* if it has failed or was slow.
 //!
 //! **The test.** Chance decides the group of a request. If the candidates make requests bad `r` times as often, a bad
 //! request is therefore a canary request with the probability `q(r) = rp / (rp + 1 - p)`, where `p` is the share. The
@@ -13,12 +17,15 @@
 //! adds up. The bound also holds if one host is worse than the others, but assumes that one request's failure does not
 //! cause another's.
 //!
-//! **The ceiling** covers the steps without a lot, and damage that reaches both groups. It spares a repair: stable
-//! requests that have failed since the release began, while canary requests work.
+//! **The ceiling** is a plain limit on the failure rate of the last minute. It covers the steps without a lot, and
+//! damage that reaches both groups. It does not withdraw a *repair*: a change whose requests work, while the stable
+//! ones have failed since before the release.
 //!
-//! **Few users** never reach the counts of the test or the ceiling, so `by_users` also weighs who had no trouble.
+//! **The rule for few users.** A handful of users never reach the counts that the test or the ceiling need, so
+//! `by_users` also weighs how many users of each group had no trouble.
 //!
-//! **A stall** needs its own rule. Each worker that hangs gives one count, so a small pool is full before the test has enough.
+//! **The rule for a stall.** Each worker process that hangs counts as only one slow request, so a small pool of workers
+//! is blocked completely before the test has enough evidence.
 
 use std::ops::Add;
 use std::time::Duration;
@@ -37,14 +44,16 @@ pub const CEILING_PERIOD: Duration = Duration::from_secs(60);
 pub const LOST_AFTER: Duration = Duration::from_secs(300);
 /// The ceiling needs at least this many failures.
 const CEILING_FAILURES: u64 = 20;
-/// Fewer failures, or failing users, may have causes of their own.
+/// The least number of failures, or of failing users, that is blamed on the change. Fewer may have causes of their own.
 const SEVERAL: u64 = 3;
-/// Users change from unaffected to affected while the judge looks, so Ville's inequality does not apply. The simulation
-/// in the tests checks this margin.
+/// The evidence that the rule for few users needs. It is higher, because users change from unaffected to affected while
+/// the judge looks, so Ville's inequality does not apply. The simulation in the tests checks this margin.
 const ENOUGH_EVIDENCE_OF_USERS: f64 = 10.0 * ENOUGH_EVIDENCE;
+/// A stall needs at least this many canary requests that hang.
 const STALLED_REQUESTS: u64 = 3;
 /// A stall lasts this many times the limit for slow requests.
 const STALL_PERIODS: u32 = 5;
+/// A change may make requests bad this many times as often without being withdrawn by the test.
 pub(crate) const TOLERATED_RATIO: f64 = 1.25;
 /// The larger ratios that the test weighs against the tolerated one.
 pub(crate) const RATIOS: [f64; 4] = [2.0, 4.0, 16.0, 256.0];
@@ -61,7 +70,7 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Returns the counts that prove the lower failure rate.
+    /// Returns whichever counts have the lower upper bound on their failure rate.
     pub fn healthier(self, other: Counts) -> Counts {
         std::cmp::min_by_key(self, other, |counts| upper_bound(*counts).0)
     }
@@ -103,7 +112,7 @@ impl Tally {
         self.combine(other, u64::max)
     }
 
-    /// Returns what has been added to `earlier`.
+    /// Returns the counts that were added since the `earlier` tally.
     pub fn since(self, earlier: Tally) -> Tally {
         self.combine(earlier, u64::saturating_sub)
     }
@@ -143,7 +152,7 @@ pub struct SilentHost {
     pub has_candidates: bool,
 }
 
-/// What the judge knows.
+/// The input of the judge: all counts of one release at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Observations {
     /// The id of the release.
@@ -152,9 +161,11 @@ pub struct Observations {
     pub is_held: bool,
     /// The steps so far. The last one is running.
     pub steps: Vec<(Target, Tally)>,
-    /// If the running step follows users, its [subjects](crate::subjects) who have had failed or slow requests.
+    /// If the running step follows users, this counts the [subjects](crate::subjects) who have had failed or slow
+    /// requests, each as one request.
     pub subjects: Tally,
-    /// Those of `subjects` whom a host lists.
+    /// Those of `subjects` whom a host reports by their hash, so that none of them counts twice. Hosts only count the
+    /// rest.
     pub listed: Tally,
     /// All users whom a host lists, with or without trouble, at the index of their [`Group`].
     pub users: [u64; 2],
@@ -176,14 +187,15 @@ pub struct Observations {
     pub silent: Vec<SilentHost>,
     /// The responses of the running step.
     pub responses: Responses,
-    /// What their [`comparison`] has found.
+    /// The difference that their [`comparison`] has found, if any.
     pub difference: Option<Difference>,
-    /// Whether no later step has a baseline.
+    /// Whether no later step has a lot, so that this is the last chance to compare responses.
     pub is_last_comparison: bool,
 }
 
 impl Observations {
-    /// Returns the requests of the running step, without the further failures of each subject.
+    /// Returns the requests of the running step as the ceiling counts them. In a step that follows users, all failures
+    /// of one user count as one request.
     pub fn counted(&self) -> Tally {
         let successes = |all: Counts| Counts {
             requests: all.requests.saturating_sub(all.failed),
@@ -209,7 +221,8 @@ impl Observations {
     /// Returns the counts that the test uses. A user keeps their group, so the steps that follow users are not
     /// independent, and each is tested alone.
     pub fn tested(&self) -> Vec<(Target, Tally)> {
-        // A request that fails early might have been as slow as the repaired ones.
+        // If the change is a repair, failed stable requests count as slow too. They might have been as slow as the
+        // repaired ones, had they not failed early.
         let comparable = |mut counted: Tally, all: &Tally| {
             if all.is_repair() {
                 counted.stable.slow = counted.stable.slow.saturating_add(counted.stable.failed);
@@ -228,7 +241,7 @@ impl Observations {
     }
 }
 
-/// What the judge concludes.
+/// The judge's conclusion about the running step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The step has had too few canary requests.
@@ -243,7 +256,7 @@ pub enum Verdict {
     Failed,
 }
 
-/// What makes a request bad.
+/// The way in which a request is bad.
 #[derive(Clone, Copy)]
 pub(crate) enum Symptom {
     Failed,
@@ -286,7 +299,7 @@ pub(crate) enum Harm<'a> {
     TooManyFailuresInStep,
 }
 
-/// What the counts say about the running step.
+/// The judge's finding about the running step, with the details that its explanation needs.
 pub(crate) enum StepFinding<'a> {
     Harmful(Harm<'a>),
     TooFewRequests,
@@ -323,14 +336,15 @@ fn canary_probability(ratio: f64, share: f64) -> f64 {
     ratio * share / (ratio * share + 1.0 - share)
 }
 
-/// Weighs `ratio` against the tolerated one, given the bad requests inside and outside of a group with this `share`.
+/// Returns the log-likelihood ratio of "a group's requests are bad `ratio` times as often" to the tolerated ratio. The
+/// group has this `share` of all requests, and `inside` and `outside` count the bad requests in it and in the other.
 pub(crate) fn log_likelihood_ratio(ratio: f64, share: f64, inside: f64, outside: f64) -> f64 {
     let suspected = canary_probability(ratio, share);
     let tolerated = canary_probability(TOLERATED_RATIO, share);
     inside * (suspected / tolerated).ln() + outside * ((1.0 - suspected) / (1.0 - tolerated)).ln()
 }
 
-/// Returns the evidence that the candidates cause the requests that `bad` selects.
+/// Returns the test's evidence that the candidates make requests bad. `bad` selects the failed or the slow ones.
 pub fn evidence(steps: &[(Target, Tally)], bad: fn(&Counts) -> u64) -> f64 {
     let likelihood_ratio = |ratio: f64| {
         let logarithms = steps.iter().filter_map(|(target, tally)| {
@@ -347,7 +361,8 @@ pub fn evidence(steps: &[(Target, Tally)], bad: fn(&Counts) -> u64) -> f64 {
 
 /// Returns the verdict, and its reason as a sentence with the counts.
 pub fn judge(facts: &Observations, limits: &Limits) -> (Verdict, String) {
-    // Missing data never advances a release, but a lost host that got no candidate has none to give.
+    // A release waits for a silent host, because its counts are missing. The exception is a lost host that got no
+    // candidates, which has nothing to tell about them. Hosts with candidates are named first.
     let awaited_host = facts
         .silent
         .iter()
@@ -367,7 +382,8 @@ pub fn judge(facts: &Observations, limits: &Limits) -> (Verdict, String) {
         reason += wording::LATE_SUBJECTS;
     }
     if let Some(host) = awaited_host {
-        // The change itself may have brought the host down.
+        // The change itself may have brought the host down, so its loss withdraws the release, unless a person is in
+        // charge.
         if host.silence >= LOST_AFTER && facts.elapsed >= limits.wait && !facts.is_held {
             return (Verdict::Failed, wording::lost_host(host));
         }
@@ -376,6 +392,8 @@ pub fn judge(facts: &Observations, limits: &Limits) -> (Verdict, String) {
     (verdict, reason)
 }
 
+/// Applies the rules that can withdraw a release, and then checks whether the step may pass. `missing` names a host
+/// whose counts have not arrived.
 fn examine_step<'a>(facts: &'a Observations, limits: &Limits, missing: Option<&'a str>) -> StepFinding<'a> {
     let harm = by_test(facts)
         .or_else(|| by_ceiling(facts, limits.max_errors))
@@ -420,6 +438,7 @@ fn examine_step<'a>(facts: &'a Observations, limits: &Limits, missing: Option<&'
     }
 }
 
+/// Applies the statistical test, first to the failed requests and then to the slow ones.
 fn by_test(facts: &Observations) -> Option<Harm<'_>> {
     let tested = facts.tested();
     let symptom = if evidence(&tested, |counts| counts.failed) >= ENOUGH_EVIDENCE {
@@ -443,7 +462,7 @@ fn by_test(facts: &Observations) -> Option<Harm<'_>> {
     })
 }
 
-/// Judges a step that follows few users, once those without trouble have had time to appear.
+/// Applies the rule for few users to a step that follows users, once those without trouble have had time to appear.
 fn by_users<'a>(facts: &Observations, limits: &Limits) -> Option<Harm<'a>> {
     let (target @ Target::Users(share), all) = facts.steps.last()? else {
         return None;
@@ -458,6 +477,7 @@ fn by_users<'a>(facts: &Observations, limits: &Limits) -> Option<Harm<'a>> {
     let is_stable_healthy = all.stable.failure_rate() <= limits.max_errors.fraction();
     let is_outage = is_down(counted.canary) && (is_stable_healthy || is_down(counted.stable));
 
+    // Trouble is widespread if several canary users have it, and its share of the canary requests is above the limit.
     let is_widespread = |symptom: Symptom| {
         let bad_requests = Counts {
             failed: symptom.count(&all.canary),
@@ -465,6 +485,7 @@ fn by_users<'a>(facts: &Observations, limits: &Limits) -> Option<Harm<'a>> {
         };
         symptom.count(&facts.listed.canary) >= SEVERAL && is_above(bad_requests, limits.max_errors)
     };
+    // It is evident if chance is very unlikely to have put the affected and the unaffected users into their groups.
     let is_evident = |symptom: Symptom| {
         let affected = [&facts.listed.stable, &facts.listed.canary].map(|users| symptom.count(users));
         target
@@ -503,6 +524,7 @@ fn is_above(counts: Counts, max_errors: Share) -> bool {
     counts.failed >= CEILING_FAILURES && counts.failed as f64 > counts.requests as f64 * max_errors.fraction()
 }
 
+/// Applies the ceiling to the recent requests of each group.
 fn by_ceiling(facts: &Observations, max_errors: Share) -> Option<Harm<'_>> {
     let Tally { stable, canary } = facts.recent;
     if is_above(canary, max_errors) {
@@ -512,7 +534,9 @@ fn by_ceiling(facts: &Observations, max_errors: Share) -> Option<Harm<'_>> {
         });
     }
 
-    // Failures without the change count only if they have begun during the release, or if both groups have them.
+    // Failures of the stable group count only in two cases. Either they began during the release: the group was once
+    // within the limit, and now fails over three times as often as then. Or both groups have them, and the change is no
+    // repair.
     let earlier_steps = facts.steps.iter().rev().skip(1);
     let best = earlier_steps.fold(facts.best_stable, |best, (_, all)| best.healthier(all.stable));
     let began_in_release = best.failure_rate() <= max_errors.fraction()
@@ -529,6 +553,7 @@ fn by_ceiling(facts: &Observations, max_errors: Share) -> Option<Harm<'_>> {
     None
 }
 
+/// Applies the rule for a stall: several canary requests hang, and none has ended for a long time.
 fn by_stall<'a>(facts: &Observations, limits: &Limits) -> Option<Harm<'a>> {
     let [stable, canary] = facts.overdue;
     let period = limits.slow * STALL_PERIODS;
@@ -537,6 +562,7 @@ fn by_stall<'a>(facts: &Observations, limits: &Limits) -> Option<Harm<'a>> {
     is_stalled.then_some(Harm::Stall { period })
 }
 
+/// Reports a clear difference between the responses of the groups, if the release is meant to compare them.
 fn by_responses<'a>(facts: &'a Observations, limits: &Limits) -> Option<Harm<'a>> {
     let difference = facts.difference.as_ref()?;
     if !limits.compares_responses || !difference.is_clear {
@@ -545,7 +571,8 @@ fn by_responses<'a>(facts: &'a Observations, limits: &Limits) -> Option<Harm<'a>
     Some(Harm::DifferentResponses(difference))
 }
 
-/// Approximates the 95 % limit for the rate of failures, which is 3 in `n` if none of `n` requests has failed.
+/// Approximates the upper 95 % confidence bound for the rate of failures, which is 3 in `n` if none of `n` requests has
+/// failed. 1.645 is the 95 % quantile of the normal distribution.
 fn upper_bound(counts: Counts) -> Share {
     let next = counts.failed as f64 + 1.0;
     let rate = (next + 1.645 * next.sqrt() + 0.35) / counts.requests.max(1) as f64;

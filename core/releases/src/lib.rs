@@ -1,8 +1,10 @@
 //! The rules of gradual releases that members, hosts and readers share. This crate performs no I/O.
 //!
-//! A release is a change set whose values are tried in [steps](Target) before it is published. The store holds a
-//! [`Candidate`] for each key, and the [`Running`] step. A host turns that step into what applies [to it](OnHost), and
-//! each request draws a lot. The [`judge`] compares the requests of both groups.
+//! A release tries the values of a change set (a proposal to change several keys) in [steps](Target) on more and more
+//! requests, before it is published. The store holds a [`Candidate`] with the new value of each key, and the
+//! [`Running`] step. An application host turns that step into an [`OnHost`] in its *mirror*, the copy of the store that
+//! its programs read. By that, each request is assigned at random to the group with the new values or the one without.
+//! The [`judge`] compares the requests of both groups.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 

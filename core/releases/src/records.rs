@@ -1,4 +1,5 @@
-//! The keys of a running release, in the store and in a host's mirror. Their formats belong to feature levels 5 and 6.
+//! The records of a running release, in the store and in a host's *mirror*, the copy of the store that its programs
+//! read. Their formats belong to feature levels 5 and 6 (versions of the stored data), and must not change.
 //!
 //! A release tries new values on a part of the requests. The store has a [`Candidate`] for each new value, and the
 //! [`Running`] step. Each host turns the latter into an [`OnHost`], by which its readers choose a request's [`Group`].
@@ -9,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::steps::{Share, Target};
 use crate::subjects::Subject;
 
-/// Precedes a sticky [`OnHost`]. Older readers would draw a lot for each request, so they must not understand it.
+/// The prefix of an encoded [`OnHost`] whose step keeps each user in one group. It makes the record unreadable for
+/// older readers, which would choose a group for each request instead.
 const STICKY: &[u8] = b"sticky ";
 
 /// Returns the key of the [`Candidate`] for a key.
@@ -22,7 +24,7 @@ pub fn release_key(id: i64) -> Vec<u8> {
     [RELEASE_PREFIX, format!("{id:019}").as_bytes()].concat()
 }
 
-/// The requests that get the same values.
+/// The group of a request in a release. The discriminants index arrays of two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Group {
     /// They get the stored values.
@@ -36,7 +38,8 @@ pub enum Group {
 pub struct Candidate<'a> {
     /// The id of the release, which is that of its change set.
     pub release: i64,
-    /// `None` if the release deletes the key. A sealed value belongs to the real key.
+    /// `None` if the release deletes the key. An encrypted value is sealed for the real key, not for the candidate's
+    /// key.
     pub value: Option<&'a [u8]>,
 }
 
@@ -61,7 +64,7 @@ impl<'a> Candidate<'a> {
     }
 }
 
-/// What distinguishes a host in a release.
+/// The properties by which a step of a release chooses hosts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Host {
     /// Stays the same when the host's server restarts. It is never 0.
@@ -87,7 +90,8 @@ fn mix(value: u64) -> u64 {
     value ^ (value >> 31)
 }
 
-/// Each release orders the hosts differently, so that not always the same one goes first.
+/// Returns a host's pseudo-random position in a release, where the lowest ranks get the candidates first. Each release
+/// orders the hosts differently, so that not always the same one goes first.
 fn rank(release: i64, identity: u64) -> u64 {
     mix(mix(release as u64) ^ identity)
 }
@@ -137,11 +141,13 @@ impl Running {
         serde_json::from_slice(stored).ok()
     }
 
-    /// Returns what the step means for a host whose mirror shows the store `cluster_id`, or `None` if it is void there.
+    /// Translates the step for a host whose mirror shows the store `cluster_id`. Returns `None` if the release began in
+    /// another store, as it has after a restore from a backup.
     pub fn on_host(&self, host: &Host, cluster_id: u64) -> Option<OnHost> {
         if self.cluster_id != cluster_id {
             return None;
         }
+        // Even a step for a share of the requests chooses hosts, for the programs that follow their host.
         let is_host_chosen = match &self.target {
             Target::Label(label) => host.labels.contains(label),
             Target::Requests(_) | Target::Hosts(_) | Target::Users(_) => {
@@ -173,9 +179,10 @@ pub struct OnHost {
     pub step: u32,
     /// The share of this host's requests that get the candidates.
     pub share: Share,
-    /// Whether programs that follow their host, instead of drawing lots, get the candidates.
+    /// Whether this host is among the chosen ones. That decides for the programs that take the group of their host,
+    /// instead of choosing one at random for each request.
     pub is_host_chosen: bool,
-    /// Whether the subject of a request decides its group.
+    /// Whether the subject (the user) of a request decides its group. It is stored as a prefix, not in the JSON.
     #[serde(skip)]
     pub is_sticky: bool,
     /// A request that takes longer counts as slow.
@@ -197,7 +204,8 @@ impl OnHost {
         Some(OnHost { is_sticky, ..step })
     }
 
-    /// Returns the group of a request. `random` must be independent of the request, and of its other lots.
+    /// Chooses the group of a request. `random` must be independent of the request, and of the numbers for other
+    /// releases.
     pub fn draw(&self, random: u64) -> Group {
         if self.share.contains(random) {
             Group::Canary
@@ -206,7 +214,8 @@ impl OnHost {
         }
     }
 
-    /// Returns the subject with this hash. It keeps the candidates as the share grows.
+    /// Returns the user with this hash, and their group. The hash takes the place of the random number, so a user keeps
+    /// the candidates as the share grows.
     pub fn subject(&self, hash: u32) -> Subject {
         Subject::new(hash, self.draw(u64::from(hash) << 32))
     }

@@ -9,15 +9,17 @@ use crate::subjects::Subject;
 /// The number of size buckets. With the other classes, they fill the 32 bits of a set.
 pub(crate) const SIZES: u8 = 27;
 const CLASSES: usize = Class::FAILED.0 as usize + 1;
-/// The sample of each group in a step that follows users. All hosts must agree on it.
+/// In a step that keeps each user in one group, the responses of this many users of each group are compared. All hosts
+/// must agree on it.
 pub const MAX_USERS: usize = 128;
 
-/// Returns the least size in each bucket after the first: 96, 128, 192, 256 and so on, up to 512 KiB.
+/// Returns the least size in bytes of a bucket. From bucket 1 on, that is 96, 128, 192, 256 and so on, up to 512 KiB.
 pub(crate) fn bucket_start(bucket: u8) -> u64 {
     (64 + 32 * u64::from(bucket % 2)) << (bucket / 2)
 }
 
-/// A kind of response. The numbers below 27 are the size buckets of the status 2xx. Pages and reports contain them.
+/// A kind of response. The numbers below 27 are the size buckets of the status 2xx. The numbers are stored and sent
+/// between processes, so they must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Class(u8);
 
@@ -29,7 +31,7 @@ impl Class {
     /// The request has failed, whatever its status.
     pub const FAILED: Class = Class(SIZES + 4);
 
-    /// Classifies an HTTP response. That to a HEAD request has no size.
+    /// Classifies an HTTP response. `body_bytes` is `None` for the response to a HEAD request.
     pub fn of(status: u16, body_bytes: Option<u64>) -> Class {
         match (status, body_bytes) {
             (500.., _) => Class::FAILED,
@@ -75,9 +77,11 @@ pub struct Response {
 /// The responses of one step. The arrays are by [`Group`].
 #[derive(Clone, Debug, Default)]
 pub struct Responses {
+    /// The number of responses in each class.
     counts: [[u64; CLASSES]; 2],
-    /// The set of classes that each of the lowest subjects has received, sorted. A subject among the lowest of the
-    /// fleet is so on each of its hosts too, so its merged set is complete.
+    /// A sorted sample of users, each with the set of classes that they have received. It has the [`MAX_USERS`] lowest
+    /// [`Subject`]s. A user who is among the lowest of all hosts together is so on each host too, so merging the hosts'
+    /// samples gives that user's complete set.
     users: [Vec<(Subject, u32)>; 2],
 }
 
@@ -99,15 +103,15 @@ impl Responses {
         users.truncate(MAX_USERS);
     }
 
-    /// Returns what a host reports: the counts of each group by class, and a number for each user, whose upper half is
-    /// the subject and whose lower half is the set of classes.
+    /// Returns a host's report: the counts of each group by class, and a number for each user, whose upper half is the
+    /// subject and whose lower half is the set of classes.
     pub fn report(&self) -> ([Vec<u64>; 2], Vec<u64>) {
         let users = self.users.iter().flatten();
         let users = users.map(|(subject, classes)| u64::from(subject.0) << 32 | u64::from(*classes));
         (self.counts.map(Vec::from), users.collect())
     }
 
-    /// Adds the report of a host, which may contain any numbers.
+    /// Adds the result of a host's [`report`](Self::report). It is not trusted, so it may contain any numbers.
     pub fn add_report(&mut self, counts: [&[u64]; 2], users: &[u64]) {
         for (sums, counts) in self.counts.iter_mut().zip(counts) {
             for (sum, count) in sums.iter_mut().zip(counts) {
@@ -119,7 +123,8 @@ impl Responses {
         }
     }
 
-    /// Returns how many responses of each group are in a set of classes, or how many users have received one of those.
+    /// Returns how many responses of each group are in a set of classes. With `by_user`, it returns how many sampled
+    /// users have received such a response.
     pub(crate) fn count(&self, classes: u32, by_user: bool) -> [u64; 2] {
         [0, 1].map(|group| {
             if by_user {

@@ -10,11 +10,11 @@ pub struct SetTime {
     pub at_unix_ms: i64,
     /// How much later it may still happen.
     pub grace_ms: u64,
-    /// The store in which the time was set.
+    /// The store in which the time was set. A store that is restored from a backup gets another id.
     pub cluster_id: u64,
 }
 
-/// What the leader does about a [`SetTime`].
+/// The leader's decision about a [`SetTime`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
     /// It waits.
@@ -28,7 +28,7 @@ pub enum Moment {
 }
 
 impl SetTime {
-    /// Returns what the leader of the store `cluster_id` does now.
+    /// Returns the present decision of the leader of the store `cluster_id`.
     pub fn moment(&self, cluster_id: u64, now_unix_ms: i64) -> Moment {
         if cluster_id != self.cluster_id {
             Moment::Restored

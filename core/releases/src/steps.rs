@@ -32,6 +32,7 @@ impl Share {
 
     /// Returns whether a uniformly random number falls into the share.
     pub fn contains(self, random: u64) -> bool {
+        // This scales `random` from 0..2^64 to 0..1,000,000.
         (u128::from(random) * u128::from(Share::ALL.0)) >> 64 < u128::from(self.0)
     }
 
@@ -71,7 +72,8 @@ pub enum Target {
 }
 
 impl Target {
-    /// Returns the share, if chance alone decides the group of a request. Only then can the groups be compared.
+    /// Returns the step's *lot*: the probability that a request or user gets the candidates, if chance alone splits
+    /// them into two groups. Only then can the groups be compared.
     pub fn lot(&self) -> Option<Share> {
         match self {
             Target::Requests(share) | Target::Users(share) if *share < Share::ALL => Some(*share),
@@ -87,7 +89,7 @@ impl Target {
         }
     }
 
-    /// Returns whether the step follows users.
+    /// Returns whether each user stays in one group, with or without the candidates, for all their requests.
     pub fn is_sticky(&self) -> bool {
         matches!(self, Target::Users(_))
     }
@@ -141,6 +143,7 @@ pub enum StepError {
     Order(Target, Target),
 }
 
+/// Returns the beginning of a text, in a form that is safe to quote in an error.
 fn excerpt(text: &str) -> String {
     printable(&String::from_iter(text.chars().take(80))).into_owned()
 }
@@ -163,6 +166,7 @@ pub fn parse_steps(texts: &[impl AsRef<str>]) -> Result<Vec<Target>, StepError> 
     let mut steps = Vec::<Target>::new();
     for text in texts {
         let step: Target = text.as_ref().parse()?;
+        // Among steps of one kind, the share must grow. Besides, nothing follows 100%, and no label is repeated.
         let forbids_step = |earlier: &&Target| match (earlier, &step) {
             (Target::Requests(before), Target::Requests(after))
             | (Target::Users(before), Target::Users(after))

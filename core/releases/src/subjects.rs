@@ -2,11 +2,13 @@
 //!
 //! In such a step of a release, a user keeps their group, with or without the new values. A [`Subject`] is such a user.
 //!
-//! Workers report a [`Mark`] beside the count of each request. A host counts each mark once, and lists its
-//! lowest ones. The judge's test sees only the union of these lists, which has no duplicates and is a fair sample.
+//! A host's worker processes report a [`Mark`] for each request: its subject, and how it went. The host counts each
+//! distinct mark once, and *lists* the lowest subjects in its report. The subjects are hashes, so the union of all
+//! hosts' lists is a fair sample without duplicates. The statistical test of the [judge](crate::judge) sees only that
+//! sample.
 //!
-//! The ceiling uses the hosts' counts instead, so beyond that sample one subject may count on several hosts. The status
-//! counts every request.
+//! The judge's limit on the failure rate uses the hosts' counts instead, so beyond that sample one subject may count on
+//! several hosts. The status of a release counts every request.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +37,7 @@ impl Subject {
     }
 }
 
-/// What has happened to a request.
+/// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
     /// It has failed.
@@ -44,28 +46,30 @@ pub enum Trouble {
     Slow = 1,
     /// It has succeeded in time.
     None = 2,
-    /// It has set its subject too late to take part.
+    /// It has named its user only after reading a key of the release, and so did not take part.
     Late = 3,
 }
 
-/// A request of a subject.
+/// The subject and the outcome of one request.
 pub type Mark = (Subject, Trouble);
 
-/// The different marks of one step.
+/// The set of the distinct marks in one step.
 #[derive(Clone, Debug, Default)]
 pub struct Marks {
     /// The subjects at the index of each [`Trouble`].
     subjects: [BTreeSet<Subject>; 4],
+    /// Counts the subjects with failed and with slow requests, each as one request.
     tally: Tally,
 }
 
 impl Marks {
-    /// Returns whether the mark is new, and of a failed or slow request.
+    /// Adds a mark. Returns whether it has changed the tally, which only a new mark of a failed or slow request does.
     pub fn add(&mut self, (subject, trouble): Mark) -> bool {
         let subjects = &mut self.subjects[trouble as usize];
         let is_new = subjects.insert(subject);
         let is_counted = matches!(trouble, Trouble::Failed | Trouble::Slow);
         let limit = if is_counted { MAX_COUNTED } else { MAX_LISTED };
+        // A full set keeps its lowest subjects, and the tally stops growing.
         if subjects.len() > limit {
             subjects.pop_last();
             return false;
@@ -87,7 +91,7 @@ impl Marks {
         true
     }
 
-    /// Adds the lists of a host.
+    /// Adds the result of a host's [`listed`](Self::listed).
     pub fn add_listed(&mut self, lists: [&[u32]; 3]) {
         for (listed, trouble) in lists
             .into_iter()
@@ -99,7 +103,7 @@ impl Marks {
         }
     }
 
-    /// Returns what a host lists, by [`Trouble`].
+    /// Returns the lists for a host's report: the lowest subjects with failed, with slow and with successful requests.
     pub fn listed(&self) -> [Vec<u32>; 3] {
         let [failed, slow, mut served, _] = (self.subjects.each_ref())
             .map(|all| Vec::from_iter(all.iter().take(MAX_LISTED).map(|subject| subject.0)));
@@ -122,7 +126,7 @@ impl Marks {
         !self.subjects[Trouble::Late as usize].is_empty()
     }
 
-    /// Returns the marks as requests, one for each.
+    /// Returns the numbers of subjects with failed and with slow requests, in the form of request counts.
     pub fn tally(&self) -> Tally {
         self.tally
     }

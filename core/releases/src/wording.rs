@@ -2,6 +2,9 @@
 //!
 //! People read these in the status of a release. They call the canary group "with the change", and the stable group
 //! "without it". A text that begins with a space is appended to another sentence.
+//!
+//! A release gives new values to the canary group of requests, in steps. A *subject* is a user in a step that keeps
+//! each user in one group.
 
 use crate::comparison::{Coverage, Difference, Doubt, LAST_SIZE, MIN_SAMPLE, Selection};
 use crate::judge::{Counts, Harm, LOST_AFTER, Limits, Observations, SilentHost, StepFinding, Symptom, Tally};
@@ -49,6 +52,7 @@ pub(crate) fn step(finding: &StepFinding<'_>, facts: &Observations, limits: &Lim
     }
 }
 
+/// Returns the reason for which a release is withdrawn.
 fn withdrawal(harm: &Harm<'_>, facts: &Observations, limits: &Limits) -> String {
     let max_errors = limits.max_errors;
     match *harm {
@@ -57,13 +61,13 @@ fn withdrawal(harm: &Harm<'_>, facts: &Observations, limits: &Limits) -> String 
             tally,
             share_of_users,
         } => {
-            let what = match symptom {
+            let predicate = match symptom {
                 Symptom::Failed => "failed".to_owned(),
                 Symptom::Slow => format!("took longer than {:?}", limits.slow),
             };
             let counts = match share_of_users {
-                Some(share) => compared_users(share, tally, symptom, &what),
-                None => compared_requests(tally, symptom, &what),
+                Some(share) => compared_users(share, tally, symptom, &predicate),
+                None => compared_requests(tally, symptom, &predicate),
             };
             format!("{counts}, which is statistically significant.")
         }
@@ -84,12 +88,12 @@ fn withdrawal(harm: &Harm<'_>, facts: &Observations, limits: &Limits) -> String 
             )
         }
         Harm::AffectedUsers { symptom, share } => {
-            let what = match symptom {
+            let predicate = match symptom {
                 Symptom::Failed => "failed",
                 Symptom::Slow => "were slow",
             };
-            let users = compared_users(share, facts.listed, symptom, what);
-            let requests = compared_requests(facts.running_tally(), symptom, what);
+            let users = compared_users(share, facts.listed, symptom, predicate);
+            let requests = compared_requests(facts.running_tally(), symptom, predicate);
             format!("{users}: {requests}.")
         }
         Harm::DifferentResponses(Difference { text, .. }) => format!(
@@ -107,24 +111,26 @@ fn failures_in_step(facts: &Observations) -> String {
     compared_requests(facts.running_tally(), Symptom::Failed, "failed")
 }
 
-fn compared_requests(tally: Tally, symptom: Symptom, what: &str) -> String {
+/// Returns a clause such as "3 of 100 requests with the change failed, and 0 of 900 without it".
+fn compared_requests(tally: Tally, symptom: Symptom, predicate: &str) -> String {
     let [canary, stable] = [tally.canary, tally.stable].map(|counts| {
         let bad = symptom.count(&counts);
         // A slow request may not have ended yet, and is then missing from `requests`.
         format!("{bad} of {}", counts.requests.max(bad))
     });
-    format!("{canary} requests with the change {what}, and {stable} without it")
+    format!("{canary} requests with the change {predicate}, and {stable} without it")
 }
 
-fn compared_users(share: Share, users: Tally, symptom: Symptom, what: &str) -> String {
+/// Like [`compared_requests`], for a tally of users. `share` is the part of all users who get the change.
+fn compared_users(share: Share, users: Tally, symptom: Symptom, predicate: &str) -> String {
     let canary = symptom.count(&users.canary);
     let stable = symptom.count(&users.stable);
     format!(
-        "Requests {what} for {canary} users among the {share} with the change, and for {stable} without it"
+        "Requests {predicate} for {canary} users among the {share} with the change, and for {stable} without it"
     )
 }
 
-/// Adds why a step that follows users may be waiting.
+/// Returns a sentence on why a step for a share of the users may be waiting, or an empty string.
 fn about_users(facts: &Observations) -> String {
     let follows_users = facts.steps.last().is_some_and(|(target, _)| target.is_sticky());
     if !follows_users {
@@ -145,7 +151,7 @@ pub(crate) fn lost_host(host: &SilentHost) -> String {
     format!("{}, possibly because of the change. {advice}.", silence(host))
 }
 
-/// Adds that the release waits for a silent host.
+/// Returns the sentences that say that the release waits for a silent host.
 pub(crate) fn awaited_host(host: &SilentHost, facts: &Observations) -> String {
     let lost = LOST_AFTER.as_secs();
     let outlook = if !host.has_candidates {
@@ -170,6 +176,7 @@ fn silence(host: &SilentHost) -> String {
     )
 }
 
+/// Says why the comparison of responses does not let the step pass yet.
 fn about_doubt(doubt: &Doubt<'_>, limits: &Limits) -> String {
     match doubt {
         Doubt::TooFewResponses(Coverage { recorded, requests }) => format!(
@@ -207,9 +214,9 @@ pub(crate) fn difference(
     let [stable, canary] = selected;
     let [all_stable, all_canary] = totals;
     let unit = unit(by_user);
-    let what = selected_responses(selection);
+    let response = selected_responses(selection);
     format!(
-        "{canary} of {all_canary} {unit} with the change got {what}, and {stable} of {all_stable} without it"
+        "{canary} of {all_canary} {unit} with the change got {response}, and {stable} of {all_stable} without it"
     )
 }
 

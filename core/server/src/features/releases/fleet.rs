@@ -2,8 +2,16 @@
 //!
 //! In each *step* of a release, a share of the requests reads the new values (the *candidates*). Those requests are the
 //! *canary* group, and the others are the *stable* one. Each host counts the failed and slow requests of both groups,
-//! and sends the counts in its reports. Hosts restart, get cloned and fall silent, so this module decides whose counts
-//! are added, and whom the judge must wait for.
+//! and sends the counts in its reports. The *judge* (`cfgstore_releases::judge`) decides from their sums whether the
+//! release goes on. Hosts restart, get cloned and fall silent, so this module decides whose counts are added, and whom
+//! the judge must wait for.
+//!
+//! A report names its sender in three ways. The `identity` is the host, and survives restarts. The `container` changes
+//! whenever the host's container starts, which begins a new *run* with counts from zero. The `instance` is one server
+//! process.
+//!
+//! A step may choose users instead of requests. Such a user is a *subject*. A request is *overdue* if it is slow and
+//! still running.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -28,10 +36,10 @@ use crate::host::releases::counts_to_wire;
 
 /// A host that has been silent for longer is not alive.
 const ALIVE: Duration = REPORT_INTERVAL.saturating_mul(2);
-/// The error in the time at which a process seems to have started.
+/// The tolerance for the start time of a process, which is estimated from its uptime and the arrival of its report.
 const SKEW: Duration = Duration::from_secs(1);
 
-/// Identifies the reports whose counts continue each other.
+/// The sender of reports, by which they are grouped: a host, or one run of it.
 #[derive(PartialEq, Eq, Hash)]
 struct Reporter {
     identity: u64,
@@ -54,16 +62,17 @@ struct FleetSum {
     hosts: u32,
 }
 
-/// The counts of a step by subject, such as a user, instead of by request.
+/// The counts of a step by subject instead of by request.
 struct SubjectCounts {
-    /// The subjects that the hosts name, each counted once.
+    /// The subjects that the hosts list in their reports, each counted once.
     listed: Marks,
-    /// The sum of those that the hosts only count.
+    /// The sum of those that the hosts only count, in which one subject can count for several hosts.
     unlisted: Tally,
+    /// Whether a request has named its subject too late to take part.
     has_late_subjects: bool,
 }
 
-/// The hosts that take part in a release.
+/// The reports of the hosts that take part in a release, at one moment.
 pub struct Fleet {
     /// The last report of each host. Clones of a machine can have one identity.
     hosts: Vec<Arc<ReceivedReport>>,
@@ -107,7 +116,8 @@ impl Fleet {
         let mut may_read_by_user = HashMap::new();
         let mut entries = hosts.entries(now);
         entries.retain(|entry| {
-            // After a restore, a host may still count for a release of the earlier store that had the same id.
+            // After a restore, a host may still count for a release of the earlier store that had the same id. In a
+            // report, the id 0 means that it names no store or no identity.
             let is_of_this_store = [0, cluster_id].contains(&entry.report.cluster_id);
             is_of_this_store
                 && entry.report.identity != 0
@@ -153,8 +163,9 @@ impl Fleet {
             .is_some_and(|step| step.share > Share::NONE)
     }
 
-    /// Returns the rank that separates the chosen hosts of a step from the others. If any hosts run PHP, only those are
-    /// ranked, because a share of idle hosts would try nothing.
+    /// Returns the highest rank that a host can have and still be chosen for a step. Each host derives a pseudo-random
+    /// rank from its identity. If any hosts run PHP (have `pools` of workers), only those are ranked, because a share
+    /// of idle hosts would try nothing. A step by label needs no ranks, and gets 0.
     pub fn cutoff(&self, id: i64, target: &Target) -> u64 {
         let has_php = self.alive(ALIVE).any(|entry| !entry.report.pools.is_empty());
         let ranked = self
@@ -164,7 +175,7 @@ impl Fleet {
         target.share().map_or(0, |share| cutoff(id, share, identities))
     }
 
-    /// Adds up a `part` of the hosts' counts of a step.
+    /// Adds up the hosts' counts of one step of the release `id`. `part` selects the counts from a report.
     fn sum(&self, id: i64, step: usize, mut part: impl FnMut(&pb::ReleaseCounts) -> Tally) -> FleetSum {
         let mut by_run = HashMap::<_, Tally>::new();
         let mut hosts = 0;
@@ -235,7 +246,7 @@ impl Fleet {
         }
     }
 
-    /// Writes the counts of the running step into `release`, and returns what the judge needs.
+    /// Writes the counts of the running step into `release`, and returns the input for the judge.
     pub fn observe(&self, id: i64, release: &mut pb::ReleaseProgress, plan: &ReleasePlan) -> Observations {
         let step = release.steps.len();
         let requests = self.sum(id, step, |counts| tally(counts.stable, counts.canary));
@@ -272,6 +283,7 @@ impl Fleet {
         }
 
         facts.silent = self.silent_hosts(&facts);
+        // Each host must have reported since the step's least time ran out.
         facts.missing = self.missing(&facts, elapsed.saturating_sub(plan.limits.wait));
         facts
     }
@@ -290,7 +302,7 @@ impl Fleet {
                 .add_report([&report.stable, &report.canary], &report.users);
         }
 
-        // Only a step that draws its requests by lot has two comparable groups.
+        // Only a step that splits its requests or users by chance (has a `lot`) has two comparable groups.
         if let Some((target, _)) = facts.steps.last()
             && target.lot().is_some()
         {
@@ -310,8 +322,8 @@ impl Fleet {
             .collect()
     }
 
-    /// Returns the hosts that take part in the running step. One that was alive when the step began may have fallen
-    /// silent because of it.
+    /// Returns the hosts whose reports the running step needs: those that have counts for it, or run PHP. That includes
+    /// each that was alive when the step began, because it may have fallen silent due to the step.
     fn awaited(&self, facts: &Observations) -> impl Iterator<Item = &ReceivedReport> {
         let id = facts.id;
         let step = facts.steps.len();
@@ -319,7 +331,8 @@ impl Fleet {
             .filter(move |entry| counts_of(entry, id, step).is_some() || !entry.report.pools.is_empty())
     }
 
-    /// Names a live host that takes part in the running step, and whose last report is older than `max_age`.
+    /// Says whose counts are missing, or returns `None` if nobody's are. That is a live host of the running step whose
+    /// last report is older than `max_age`, or any host that this member may not know yet.
     pub fn missing(&self, facts: &Observations, max_age: Duration) -> Option<String> {
         let is_late = |entry: &&ReceivedReport| self.is_alive(entry, ALIVE) && !self.is_alive(entry, max_age);
         if let Some(entry) = self.awaited(facts).find(is_late) {
@@ -379,7 +392,7 @@ impl Fleet {
     }
 }
 
-/// Tells the *runs* of a host apart. Each start of its container begins a new one.
+/// Groups reports by run. Each start of a host's container begins a new one.
 fn run_of(entry: &ReceivedReport) -> Reporter {
     Reporter {
         identity: entry.report.identity,
@@ -387,6 +400,7 @@ fn run_of(entry: &ReceivedReport) -> Reporter {
     }
 }
 
+/// Groups reports by host, across all its runs.
 fn host_of(entry: &ReceivedReport) -> Reporter {
     Reporter {
         identity: entry.report.identity,
@@ -394,8 +408,8 @@ fn host_of(entry: &ReceivedReport) -> Reporter {
     }
 }
 
-/// Returns the reports that precede a later start of their host, and the others. Processes with one identity that
-/// have run at the same time are clones, and so separate hosts.
+/// Splits the reports into those of processes that a restart has replaced, and the others. Processes with one identity
+/// that have run at the same time are clones, and so count as separate hosts.
 fn split_replaced(
     entries: Vec<Arc<ReceivedReport>>,
     now: Instant,

@@ -1,8 +1,9 @@
 //! The leader's task that watches each running gradual release, and advances or withdraws it.
 //!
-//! A release gives its new values to a share of the requests, the *canary* group, which is compared with the *stable*
-//! one. The task looks at the hosts' counts several times a second. What it remembers between two looks stays in
-//! memory, and only its decisions enter the log.
+//! A release proceeds in *steps*. Each gives the new values (the *candidates*) to a share of the requests, the *canary*
+//! group, which is compared with the *stable* one. This task, the *judge*, *looks* at the hosts' counts several times a
+//! second, and applies the rules of `cfgstore_releases::judge` to them. Its notes between two looks stay in memory, and
+//! only its decisions enter the Raft log.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -28,16 +29,19 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 const RESTORED: &str = "The store was restored from a backup.";
 
-/// What the judge remembers of a running step.
+/// The judge's notes on a running step, which it keeps between two looks.
 struct StepMemory {
+    /// The number of the step, from 1. It is 0 before the first look.
     step: usize,
-    /// The sums of the step's counts at each look during the last `CEILING_PERIOD`. The oldest sample is the last one
-    /// from before that period. A new leader begins with zeros, so it counts the whole step.
+    /// The sums of the step's counts at each look during the last `CEILING_PERIOD`, the time window of the limit on the
+    /// failure rate. The oldest sample is the last one from before that period. A new leader begins with zeros, so it
+    /// counts the whole step.
     samples: VecDeque<(Instant, Tally)>,
     /// The healthiest counts that the stable group has had during the step.
     best_stable: Counts,
     stall: Option<Stall>,
-    /// Since when the step has had its time and its requests. Every host must report after that.
+    /// Since when the step has had its least time and its least number of requests. Every host must report after that,
+    /// before the step can pass.
     ready_since: Option<Instant>,
     /// The revision of the users and roles at which no role could read a candidate without its key.
     checked_auth_revision: u64,
@@ -45,9 +49,10 @@ struct StepMemory {
     has_warned: bool,
 }
 
-/// A time during which canary requests are overdue, and none ends.
+/// A time during which canary requests are overdue (slow and still running), and none ends.
 struct Stall {
     since: Instant,
+    /// The number of ended canary requests when the stall began. Any other number ends the stall.
     ended_requests: u64,
 }
 
@@ -64,8 +69,8 @@ impl StepMemory {
         }
     }
 
-    /// Returns for how long canary requests have been overdue while none has ended.
-    fn stalled(&mut self, is_overdue: bool, ended_requests: u64, now: Instant) -> Duration {
+    /// Updates the present stall, and returns for how long it has lasted.
+    fn track_stall(&mut self, is_overdue: bool, ended_requests: u64, now: Instant) -> Duration {
         if !is_overdue {
             self.stall = None;
             return Duration::ZERO;
@@ -101,7 +106,7 @@ impl StepMemory {
         let is_canary_overdue = facts.overdue[Group::Canary as usize] > 0;
         facts.recent = self.add(facts.steps.len(), facts.counted(), fleet.now);
         facts.best_stable = self.best_stable;
-        facts.stalled = self.stalled(is_canary_overdue, canary_requests, fleet.now);
+        facts.stalled = self.track_stall(is_canary_overdue, canary_requests, fleet.now);
 
         if facts.elapsed >= plan.limits.wait && canary_requests >= plan.limits.min_requests {
             let ready_for = fleet.now - *self.ready_since.get_or_insert(fleet.now);
@@ -130,6 +135,7 @@ pub(super) async fn run(releases: Arc<Releases>) {
         memories.retain(|id, _| ids.contains(id));
 
         for &id in &ids {
+            // The memory moves to the worker, and comes back with the decision.
             let look = {
                 let releases = releases.clone();
                 let mut memory = memories
@@ -140,6 +146,7 @@ pub(super) async fn run(releases: Arc<Releases>) {
                     (decision, memory)
                 }
             };
+            // The worker is gone when the server stops.
             let Ok((decision, mut memory)) = worker.run_when_free(look).await else {
                 return;
             };
@@ -209,7 +216,8 @@ fn decide(
     let mut facts = fleet.observe(id, &mut release, &plan);
     memory.complete(&mut facts, &fleet, &plan);
 
-    // A change of a role is refused if it exposes a candidate, but one at a stalled or older member can slip through.
+    // No role may read a candidate unless it may read the real key. A change of a role is refused if it breaks that
+    // rule, but one at a stalled or older member can slip through.
     if memory.checked_auth_revision != state.auth().revision() {
         if let Err(status) = confidential::check_candidates(state, &view.differences) {
             return withdraw(&because("It cannot continue", &status));
@@ -219,6 +227,7 @@ fn decide(
 
     match fleet.judge(&mut release, &facts, &plan) {
         Verdict::Failed => withdraw(&release.reason),
+        // A manual or paused release is held, and waits for a person.
         Verdict::Passed if !facts.is_held => {
             let is_last_step = facts.steps.len() == plan.steps.len();
             advance_or_withdraw(releases, &planner, is_last_step, &release.reason).map(Some)
@@ -227,7 +236,8 @@ fn decide(
     }
 }
 
-/// Plans what follows a step that has passed: the next step, or after the last one the publication.
+/// Plans what follows a step that has passed: the next step, or after the last one the publication. If that is refused
+/// for good, it plans the withdrawal instead.
 fn advance_or_withdraw(
     releases: &Releases,
     planner: &ReleasePlanner<'_>,
@@ -238,7 +248,8 @@ fn advance_or_withdraw(
         if is_last_step {
             check_schemas(&releases.ctx, planner.view)?;
         }
-        planner.advance(0, reason)
+        let running_step = 0;
+        planner.advance(running_step, reason)
     };
     match advance() {
         // Such a refusal does not mend itself. It comes, for example, from a schema that was bound just as the release

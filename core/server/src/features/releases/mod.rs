@@ -1,9 +1,11 @@
-//! The `cfgstore.v1.Releases` service, which tries a change set on a growing share of the requests before it is
-//! published.
+//! The `cfgstore.v1.Releases` service, which tries a *change set*, a proposal to change several keys, on a growing
+//! share of the requests before it is published.
 //!
 //! A release keeps its plan and its results in the record of its change set. Its [`steps`] write the new values as
 //! *candidates* beside the real keys, and the running step, which hosts publish to their readers. The hosts' counts of
 //! failed and slow requests stay in memory ([`fleet`]), and the leader's [`judge`] decides on them.
+//!
+//! Each method plans one command on a *worker*, a thread for costly work, and proposes it through [`ChangeSets::run`].
 
 pub(super) mod fleet;
 mod judge;
@@ -49,8 +51,10 @@ const DECISIONS: [(Kind, &str); 3] = [
 
 pub(crate) struct Releases {
     ctx: Arc<Context>,
+    /// This host's copy of the store in shared memory, from which local programs read.
     mirror: Mirror,
     change_sets: Arc<ChangeSets>,
+    /// The last report of each host.
     hosts: Arc<Hosts>,
     /// How often this member's judge has made each of the [`DECISIONS`].
     decisions: [AtomicU64; 3],
@@ -104,12 +108,15 @@ impl Releases {
         let step = AtomicU32::new(step);
         let advance = move |planner: &ReleasePlanner<'_>| {
             planner.view.check_writer()?;
+            // This fails, as intended, if the number is set already.
             let _ = step.compare_exchange(0, planner.begun() as u32, Relaxed, Relaxed);
-            planner.advance(step.load(Relaxed), "")
+            let no_reason = "";
+            planner.advance(step.load(Relaxed), no_reason)
         };
         self.step(&request, id, "advance", advance).await
     }
 
+    /// Pauses or resumes a release. Reviewers may pause it too, but only writers resume it.
     pub async fn pause(self: &Arc<Self>, request: Request<pb::PauseReleaseRequest>) -> Reply {
         let pb::PauseReleaseRequest { id, resume } = *request.get_ref();
         let name = if resume { "resume" } else { "pause" };
@@ -137,6 +144,7 @@ impl Releases {
     pub async fn review(self: &Arc<Self>, request: Request<pb::ReviewChangeSetRequest>) -> Reply {
         let pb::ReviewChangeSetRequest { id, comment, .. } = request.get_ref().clone();
         let is_rejection = request.get_ref().verdict() == pb::review_change_set_request::Verdict::Reject;
+        // A lagging member might not know of the release yet.
         if is_rejection {
             self.ctx.linearizable().await?;
         }
@@ -170,7 +178,7 @@ impl Releases {
             planner.view.check_writer()?;
             let planned = planner.start(&plan)?;
             this.check_size(planner.view)?;
-            // Candidates lie outside every schema, so this checks them under their real keys.
+            // Candidates are stored under keys that no schema covers, so this checks them under their real keys.
             change_sets::steps::check_schemas(&this.ctx, planner.view)?;
             Ok(planned)
         }))

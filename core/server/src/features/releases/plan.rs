@@ -26,7 +26,7 @@ pub struct ReleasePlan {
     pub limits: Limits,
     /// Whether a step that has passed waits for a person to advance the release.
     pub is_manual: bool,
-    /// Why the responses are meant to differ, or empty.
+    /// The author's reason why the HTTP responses are meant to differ with the new values, or empty if they are not.
     pub expected_difference: String,
 }
 
@@ -48,6 +48,7 @@ impl ReleasePlan {
         check_comment(&plan.expected_difference)?;
 
         let expected_difference = plan.expected_difference.trim().to_owned();
+        // If a difference is expected, it must not withdraw the release.
         let compares_responses = plan.compare_responses && expected_difference.is_empty();
         let wait_ms = plan.wait_ms.unwrap_or(DEFAULT_WAIT_MS);
         let slow_ms = plan.slow_ms.unwrap_or(DEFAULT_SLOW_MS);
@@ -72,6 +73,7 @@ impl ReleasePlan {
                 "the maximum error rate must be from 0.0001% to 100%; as a number, 5% is 0.05",
             ));
         }
+        // Responses can only be compared in a step that leaves a random part of the requests without the new values.
         let has_baseline = steps.iter().any(|step| step.lot().is_some());
         if compares_responses && !has_baseline {
             return Err(invalid(

@@ -4,6 +4,9 @@
 //! a real key, and the release's own key says which requests get the candidates in the present step. After the last
 //! step, the values move to the real keys. Each plan is one command, which only applies if the state that it has seen
 //! still holds.
+//!
+//! A change set is a reviewed proposal to change several keys. The *judge* is the leader's task that advances or
+//! withdraws a release according to the hosts' counts of failed and slow requests.
 
 use bytes::Bytes;
 use cfgstore_common::namespace::RELEASE_PREFIX;
@@ -34,6 +37,7 @@ const MAX_RECORDED_STEPS: usize = 100;
 pub fn running(state: &Store) -> Vec<i64> {
     let end = prefix_range_end(RELEASE_PREFIX);
     let mut ids = Vec::new();
+    // These keys count only once the store has reached the feature level (the version of the stored data) of releases.
     if state.auth().has_releases() {
         state.each_key(KeyRange::new(RELEASE_PREFIX, &end), |record| {
             ids.extend(Running::decode(record.value()).map(|step| step.id));
@@ -46,6 +50,7 @@ pub fn running(state: &Store) -> Vec<i64> {
 /// Plans the next step in the release of one change set.
 pub struct ReleasePlanner<'a> {
     pub view: &'a ChangeSetView<'a>,
+    /// The hosts' reports on the release.
     pub fleet: &'a Fleet,
     pub cluster_id: u64,
 }
@@ -83,6 +88,8 @@ impl ReleasePlanner<'_> {
         }
         let mut planned = self.plan_step(Kind::Released, &comment, release, compare, writes);
         planned.cost_bytes += steps::cost_of_values(view);
+        // These flags raise the cluster's feature level, the version of the stored data that all members must
+        // understand.
         if let Some(Command::Release(start)) = &mut planned.command {
             start.is_sticky = plan.steps.iter().any(Target::is_sticky);
             start.compares_responses = plan.limits.compares_responses;
@@ -151,6 +158,7 @@ impl ReleasePlanner<'_> {
     pub fn advance(&self, step: u32, reason: &str) -> Result<PlannedStep, Status> {
         let view = self.view;
         let begun = self.begun();
+        // A repeated call changes nothing.
         let has_step_ended = view.set.state() == State::Releasing && (1..begun).contains(&(step as usize));
         let has_release_ended = view.set.state() == State::Published && begun > 0;
         if has_step_ended || has_release_ended {
@@ -274,7 +282,7 @@ impl ReleasePlanner<'_> {
         let plan = ReleasePlan::read(&release.plan)?;
         let facts = self.fleet.observe(self.view.set.id, &mut release, &plan);
         self.fleet.judge(&mut release, &facts, &plan);
-        // The evidence is stored with the counts, but a verdict holds only for the moment.
+        // The statistical evidence is stored with the counts, but a verdict holds only for the moment, so it is unset.
         release.verdict = 0;
         release.reason.clear();
         Ok((release, plan))
@@ -317,8 +325,8 @@ impl ReleasePlanner<'_> {
         PlannedStep::unchanged(self.view.set.clone())
     }
 
-    /// Returns the plan that records a step of the kind `kind` with the new state of `release`, together with other
-    /// writes.
+    /// Returns the plan that records an event of the kind `kind` in the change set, with the new state of `release`.
+    /// The command also has the conditions `compare`, and the writes `success`.
     fn plan_step(
         &self,
         kind: Kind,
@@ -330,6 +338,7 @@ impl ReleasePlanner<'_> {
         let mut set = self.view.set.clone();
         compare.push(records::unchanged(records::state_key(set.id), set.revision));
         set.release = Some(release);
+        // A scheduled start has either come, or is obsolete now.
         set.schedule = None;
         set.scheduler = None;
         set.steps.push(steps::step(kind, self.view.caller, comment));

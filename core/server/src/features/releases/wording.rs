@@ -1,10 +1,13 @@
 //! The sentences that the server appends to the judge's reason for the state of a release. Each begins with a space.
+//!
+//! A gradual release gives new values to a part of the requests, in steps. The *judge* decides whether it may go on.
 
 use cfgstore_common::printable;
 
 use super::fleet::UnexpectedReach;
 use super::plan::ReleasePlan;
 
+/// Warns that a step reaches no host, or more hosts than its author expects.
 pub fn unexpected_reach(reach: UnexpectedReach<'_>) -> String {
     match reach {
         UnexpectedReach::NoHostWithLabel(label) => format!(" No host has the label {label}."),
