@@ -1,6 +1,10 @@
 //! Lets service discovery read and write the store with the rights of the client that it serves.
 //!
 //! Discovery makes ordinary gRPC calls, which stay inside this process but pass the same checks as those from outside.
+//! [`HostServices::call_as`] makes such a call, and [`LocalCaller`] represents a client on the host's unix socket.
+//!
+//! This server is a *member* of the cluster, which checks permissions itself, or an *agent*, which forwards calls to
+//! the members under its own login.
 
 use std::sync::Arc;
 
@@ -24,8 +28,12 @@ use crate::net::caller::Peer;
 use crate::role::Role;
 use crate::rpc;
 
+/// The answer of [`Caller::readable`] and [`Caller::writable`] for a client that may use every key that the host may.
+pub(super) const ALL_KEYS_OF_HOST: Allowed = Ok(None);
+
 impl HostServices {
-    /// Makes a unary call as if it had arrived from `peer` at the host's socket.
+    /// Makes a unary gRPC call as if it had arrived from `peer` at the host's socket. `request` and the result are
+    /// encoded messages without gRPC's frame.
     pub(super) async fn call_as(
         &self,
         peer: &Arc<Peer>,
@@ -35,7 +43,7 @@ impl HostServices {
     ) -> Result<Bytes, Status> {
         let length = u32::try_from(request.len())
             .map_err(|_| Status::resource_exhausted("the request is too large"))?;
-        // A gRPC message follows a byte that says whether it is compressed, and its length.
+        // gRPC's frame is one byte that says whether the message is compressed (0 for no), and the message's length.
         let body = Full::new(Bytes::from([&[0], &length.to_be_bytes()[..], request].concat()));
         let (mut head, ()) = Request::new(()).into_parts();
         head.uri = Uri::from_static(path);
@@ -44,10 +52,14 @@ impl HostServices {
         head.headers.insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
         head.headers.insert(TE, HeaderValue::from_static("trailers"));
 
+        // The server identifies a method by its index in the table of all RPCs.
+        let rpc_index = rpc::row_of(path);
         let response = self
-            .server
-            .call(rpc::row_of(path), &mut head, Body::new(body), peer)
+            .inner_server
+            .call(rpc_index, &mut head, Body::new(body), peer)
             .await;
+
+        // gRPC reports an error in the headers, or in the trailers after the body.
         check_status(response.headers())?;
         let whole = response.into_body().collect().await?;
         if let Some(trailers) = whole.trailers() {
@@ -62,6 +74,7 @@ impl HostServices {
     }
 }
 
+/// Fails if the headers or trailers of a response carry a gRPC error.
 fn check_status(headers: &HeaderMap) -> Result<(), Status> {
     // Reading a status copies all headers, which the usual success does not need.
     if headers.get(Status::GRPC_STATUS).is_none_or(|code| code == "0") {
@@ -73,41 +86,46 @@ fn check_status(headers: &HeaderMap) -> Result<(), Status> {
     }
 }
 
-/// A process on the host's socket, for one of its calls.
-pub(super) struct Process {
+/// The local process that has made one call of discovery on the host's socket.
+pub(super) struct LocalCaller {
     host: Arc<HostServices>,
     peer: Arc<Peer>,
-    /// The metadata that decides about its rights.
+    /// The headers of the call that decide about its rights: a token, or a list of roles to which it limits itself.
     credentials: HeaderMap,
 }
 
-impl Process {
-    pub fn new(host: Arc<HostServices>, peer: Arc<Peer>, headers: &HeaderMap) -> Process {
+impl LocalCaller {
+    /// Creates the caller of a request, and keeps only those of its `headers` that are credentials.
+    pub fn new(host: Arc<HostServices>, peer: Arc<Peer>, headers: &HeaderMap) -> LocalCaller {
         let mut credentials = HeaderMap::new();
         for name in [TOKEN, AUTHORIZATION, ROLES] {
             for value in headers.get_all(&name) {
                 credentials.append(&name, value.clone());
             }
         }
-        Process {
+        LocalCaller {
             host,
             peer,
             credentials,
         }
     }
 
-    /// Returns whether a token decides about its rights. Members ignore tokens while authentication is off.
+    /// Returns whether the caller has sent a token that decides about its rights. Members ignore tokens while
+    /// authentication is off.
     pub fn is_logged_in(&self) -> bool {
-        admission::token(&self.credentials).is_some() && self.host.role.is_auth_enabled() != Some(false)
+        // An agent that has not reached a member yet does not know whether authentication is on (`None`).
+        let is_auth_known_to_be_off = || self.host.role.is_auth_enabled() == Some(false);
+        admission::token(&self.credentials).is_some() && !is_auth_known_to_be_off()
     }
 
-    async fn keys(&self) -> Result<Arc<PermittedKeys>, Status> {
+    /// Returns the keys that the caller may read and write, from the cache or else from the members.
+    async fn permitted_keys(&self) -> Result<Arc<PermittedKeys>, Status> {
         let hash = CallerHash::of(&self.peer.local, &self.credentials);
         self.host.permissions.of(hash, self).await
     }
 }
 
-impl Caller for Process {
+impl Caller for LocalCaller {
     fn call(&self, path: &'static str, request: Bytes) -> BoxFuture<'_, Result<Bytes, Status>> {
         let headers = self.credentials.clone();
         async move { self.host.call_as(&self.peer, headers, path, &request).await }.boxed()
@@ -116,27 +134,33 @@ impl Caller for Process {
     fn readable(&self) -> BoxFuture<'_, Allowed> {
         Box::pin(async move {
             if self.is_unrestricted() {
-                return Ok(None);
+                return ALL_KEYS_OF_HOST;
             }
-            Ok(Some(self.keys().await?.readable.clone()))
+            Ok(Some(self.permitted_keys().await?.readable.clone()))
         })
     }
 
     fn writable(&self) -> BoxFuture<'_, Allowed> {
         Box::pin(async move {
             if self.is_unrestricted() {
-                return Ok(None);
+                return ALL_KEYS_OF_HOST;
             }
-            Ok(Some(self.keys().await?.writable.clone()))
+            Ok(Some(self.permitted_keys().await?.writable.clone()))
         })
     }
 
+    /// Returns whether the caller has all rights of the host, so that no member needs to be asked for its permissions.
     fn is_unrestricted(&self) -> bool {
         let has_rights_of_host = match (&self.peer.local, &self.host.role) {
+            // An owner runs as root or as the server's user. `Group` is any other process on a host without access
+            // rules, and an agent lends it its own login.
             (Some(LocalAccess::Owner), _) | (Some(LocalAccess::Group), Role::Agent(_)) => true,
+            // On a member, such a process has the host's rights only while authentication is off.
             (Some(LocalAccess::Group), role) => role.is_auth_enabled() == Some(false),
+            // An access rule limits the process, no rule admits it, or it is not on the host's socket.
             _ => false,
         };
+        // With a token or a list of roles, even such a process asks for those rights instead of the host's.
         has_rights_of_host && !self.is_logged_in() && !self.credentials.contains_key(ROLES)
     }
 }

@@ -1,7 +1,7 @@
 //! The `cfgstore.v1.Services` service, with which local processes register their services and find others.
 //!
-//! It wraps the server of the host's socket, and passes all other calls on. It needs no member, so a host keeps its
-//! checks going during an outage.
+//! It wraps the gRPC server of the host's unix socket, and passes the calls of all other services on. It runs on the
+//! host itself and needs no member of the cluster, so a host keeps its health checks going during an outage.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use tonic::codegen::http::request::Parts;
 use tonic::{Code, Status};
 
 use super::HostServices;
-use super::caller::Process;
+use super::caller::LocalCaller;
 use crate::grpc::request::{Reader, decode};
 use crate::grpc::response::{self, ResponseBody, encode};
 use crate::grpc::{Backend, Responding};
@@ -27,7 +27,7 @@ use crate::rpc::{RPCS, Rpc};
 pub(crate) const PREFIX: &str = "/cfgstore.v1.Services/";
 const MAX_MESSAGE_BYTES: usize = 64 << 10;
 
-/// Refuses a call that did not arrive at the host's socket.
+/// Returns the error for a call that did not arrive at the host's socket.
 pub(crate) fn not_local() -> Status {
     Status::failed_precondition(
         "cfgstore: services belong to a host, so this call needs the unix socket of that host's cfgstored; run an agent there",
@@ -36,22 +36,24 @@ pub(crate) fn not_local() -> Status {
 
 impl Backend for Arc<HostServices> {
     fn request_budget(&self, rpc: &'static Rpc, headers: &HeaderMap, peer: &Peer) -> &MemoryBudget {
-        self.server.backend.request_budget(rpc, headers, peer)
+        self.inner_server.backend.request_budget(rpc, headers, peer)
     }
 
     fn call<'a>(
         &'a self,
-        row: Option<usize>,
+        rpc_index: Option<usize>,
         head: &'a mut Parts,
         body: Body,
         peer: &'a Arc<Peer>,
     ) -> Responding<'a> {
-        let Some(method) = row.and_then(|row| RPCS[row].path.strip_prefix(PREFIX)) else {
-            return self.server.backend.call(row, head, body, peer);
+        // `rpc_index` is the method's index in the table `RPCS`, or `None` for an unknown method.
+        let Some(method) = rpc_index.and_then(|rpc_index| RPCS[rpc_index].path.strip_prefix(PREFIX)) else {
+            return self.inner_server.backend.call(rpc_index, head, body, peer);
         };
         Box::pin(async move {
-            let caller = Process::new(self.clone(), peer.clone(), &head.headers);
+            let caller = LocalCaller::new(self.clone(), peer.clone(), &head.headers);
             let access = peer.local.as_ref().ok_or_else(not_local)?;
+            // If the host has access rules, but none for this process, the process needs a token.
             if matches!(access, LocalAccess::Refused) && !caller.is_logged_in() {
                 return Err(Status::permission_denied(NO_RULE));
             }
@@ -104,14 +106,13 @@ async fn serve(
 
         "Maintain" => {
             let pb::MaintainServiceRequest { id, enable, reason } = decode(request)?;
-            encode(
-                &discovery
-                    .maintain(caller, &id, enable.then_some(&*reason))
-                    .await?,
-            )
+            // A reason starts the maintenance of a service, and `None` ends it.
+            let maintenance_reason = enable.then_some(&*reason);
+            encode(&discovery.maintain(caller, &id, maintenance_reason).await?)
         }
 
         "Local" => {
+            // This host's instances come from memory, so the permissions are checked here. `None` allows all keys.
             let readable = caller.readable().await?;
             let mut instances = discovery.local();
             if let Some(keys) = readable {

@@ -1,7 +1,13 @@
-//! Connects service discovery to a member or an agent.
+//! Connects service discovery (the crate `cfgstore_discovery`) to this server, which is either a *member* of the Raft
+//! cluster or an *agent* that forwards its host's calls to the members.
 //!
-//! [`calls`] serves `cfgstore.v1.Services` on the host's socket, and [`visitors`] identifies the clients of the ports for
-//! DNS and Consul's API. Both act through a [`caller`], whose calls pass the usual checks.
+//! Discovery has two kinds of clients. [`calls`] serves `cfgstore.v1.Services` to the local processes on the host's
+//! unix socket. [`visitors`] authenticates the *visitors*, which are the clients of the ports for DNS and for Consul's
+//! API. For both, discovery reads and writes the store with ordinary gRPC calls ([`caller`]), so the usual permission
+//! checks apply.
+//!
+//! A server sets this up in three steps: [`HostServices::discovery`] opens discovery, [`HostServices::new`] connects it
+//! to the server's other gRPC calls, and [`HostServices::server`] returns the gRPC server that serves both.
 
 mod caller;
 mod calls;
@@ -32,57 +38,75 @@ use crate::net::caller::Peer;
 use crate::role::Role;
 use crate::start_error::StartError;
 
-/// Service discovery with what it knows of its clients.
+/// This host's service discovery, with the state for checking the rights of its clients.
 pub(crate) struct HostServices {
     pub discovery: Arc<Discovery>,
+    /// The member or the agent that this process runs.
     role: Role,
-    /// Serves the other calls of the host's socket.
-    server: Arc<grpc::Server>,
+    /// Serves all calls of the host's socket except those of discovery. Discovery makes its own calls through it.
+    inner_server: Arc<grpc::Server>,
+    /// Whether the host has local access rules, which limit its processes to certain roles.
     has_rules: bool,
+    /// Caches the keys that each recent client may read and write.
     permissions: Permissions,
+    /// Caches the tokens of the visitors that send a password.
     logins: Logins,
+    /// Caches the keys that visitors without a token may read.
     role_keys: RoleKeys,
 }
 
 impl HostServices {
-    /// Resumes the saved registrations. An agent passes a client of its members and their URLs.
+    /// Opens this host's service discovery, which resumes the saved registrations of services. The result is for
+    /// [`HostServices::new`].
+    ///
+    /// An agent passes its `upstream`: a client of the cluster's members, and their URLs. A member has no upstream, and
+    /// passes `None`. The `mirror` is the host's copy of the store in shared memory.
     pub fn discovery(
         config: &HostConfig,
         mirror: &Mirror,
-        members: Option<(Client, Vec<String>)>,
+        upstream: Option<(Client, Vec<String>)>,
     ) -> Result<Arc<Discovery>, StartError> {
-        let client = Client::new(Options {
+        // Discovery writes through the host's own socket, like any local program.
+        let socket_client = Client::new(Options {
             address: Address::Unix(config.socket_path()),
             autostart: false,
             client_name: "cfgstored-services".to_owned(),
             ..Options::default()
         });
-        let client = client.map_err(|error| StartError::config("--socket", error.message))?;
+        let socket_client = socket_client.map_err(|error| StartError::config("--socket", error.message))?;
 
-        let is_member = members.is_none();
-        let (leases, urls) = members.unwrap_or_else(|| (client.clone(), config.client_urls()));
+        // An agent renews discovery's lease directly at the members. The URLs only serve to choose the default
+        // address of this host's services.
+        let is_member = upstream.is_none();
+        let (lease_client, store_urls) = match upstream {
+            Some(upstream) => upstream,
+            None => (socket_client.clone(), config.client_urls()),
+        };
         let links = Links {
-            client,
-            leases,
+            client: socket_client,
+            leases: lease_client,
             mirror: Arc::new(mirror.clone()),
         };
-        let mut settings = config.services.completed(&config.data_dir, host_name(), &urls);
+        let mut settings = config
+            .services
+            .completed(&config.data_dir, host_name(), &store_urls);
         settings.is_member = is_member;
         Discovery::open(settings, links)
             .map_err(|error| StartError::config("--other-datacenter", error.message))
     }
 
-    /// Connects discovery to the server. `server` has the other calls of the host's socket.
+    /// Connects discovery to `inner_server`, which serves the other calls of the host's socket, and registers the
+    /// metrics of discovery.
     pub fn new(
         discovery: Arc<Discovery>,
         role: Role,
-        server: grpc::Server,
+        inner_server: grpc::Server,
         rules: &Rules,
     ) -> Arc<HostServices> {
         let services = Arc::new(HostServices {
             discovery,
             role,
-            server: Arc::new(server),
+            inner_server: Arc::new(inner_server),
             has_rules: !rules.is_empty(),
             permissions: Permissions::default(),
             logins: Logins::default(),
@@ -92,16 +116,18 @@ impl HostServices {
         services
     }
 
-    /// Returns the server for the host's socket, which adds the calls of discovery to the others.
+    /// Builds the gRPC server for the host's socket. It serves the calls of discovery, and passes all others on to the
+    /// inner server.
     pub fn server(self: &Arc<Self>) -> Arc<grpc::Server> {
         Arc::new(grpc::Server {
-            calls: self.server.calls.clone(),
-            tracer: self.server.tracer.clone(),
+            calls: self.inner_server.calls.clone(),
+            tracer: self.inner_server.tracer.clone(),
             backend: Box::new(self.clone()),
         })
     }
 
-    /// Returns what identifies the clients behind `peer`, which is not on the host's socket.
+    /// Returns an authenticator for one DNS or Consul connection, or for the DNS port as a whole. `protocol` is `dns`
+    /// or `consul`.
     pub fn visitors(self: &Arc<Self>, peer: Arc<Peer>, protocol: &str) -> Arc<dyn Visitors> {
         Arc::new(Port::new(self.clone(), peer, protocol))
     }

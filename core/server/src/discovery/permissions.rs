@@ -1,4 +1,4 @@
-//! Asks the members which keys a client of service discovery may use, and remembers the answer for a moment.
+//! Asks the cluster's members which keys a client of service discovery may use, and caches the answer for a second.
 //!
 //! During an outage the last answer stays valid, because refused heartbeats would turn every TTL check critical.
 
@@ -21,16 +21,18 @@ use crate::host::mirrors::key_ranges;
 use crate::host::rules::LocalAccess;
 
 /// A change of permissions takes effect after this time.
-const FRESH: Duration = Duration::from_secs(1);
-/// How long a known caller waits for members that do not respond.
-const PATIENCE: Duration = Duration::from_millis(500);
+const CACHE_LIFETIME: Duration = Duration::from_secs(1);
+/// How long a caller with a cached answer waits for members that do not respond.
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
 const MAX_CALLERS: usize = 4_096;
 
-/// A hash that two callers share only if they have the same rights. Tables keep it instead of a password or a token.
+/// Identifies a caller in a cache, without keeping its password or token. Two callers have the same hash only if they
+/// have the same rights.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct CallerHash([u8; 32]);
 
 impl CallerHash {
+    /// Hashes the two things that decide about a caller's rights: its access to the host's socket, and its headers.
     pub fn of(access: &Option<LocalAccess>, credentials: &HeaderMap) -> CallerHash {
         let access = format!("{access:?}");
         let headers = credentials
@@ -39,6 +41,7 @@ impl CallerHash {
         CallerHash::of_parts(headers.chain([access.as_bytes()]))
     }
 
+    /// Hashes byte strings. Each follows its length, so that different lists never yield the same input.
     pub fn of_parts<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> CallerHash {
         let mut hash = Context::new(&SHA256);
         for part in parts {
@@ -57,7 +60,7 @@ pub(super) struct PermittedKeys {
     pub writable: Arc<KeyRanges>,
 }
 
-/// A value for each recent caller, with the time at which it was stored.
+/// A cache with one value for each of the most recent callers. Each value has the time at which it was stored.
 pub(super) struct Recent<T>(Mutex<HashMap<CallerHash, (T, Instant)>>);
 
 impl<T> Default for Recent<T> {
@@ -88,13 +91,13 @@ impl<T: Clone> Recent<T> {
     }
 }
 
-/// What the members have last said about a caller.
+/// The cached permissions of one caller.
 struct LastAnswer {
     keys: Arc<PermittedKeys>,
     asked_at: Instant,
 }
 
-/// The permissions of the recent callers. Whoever holds the lock of an answer asks for all concurrent calls.
+/// The cache of permissions. Each entry has a lock, so that concurrent calls of one caller share one refresh.
 #[derive(Default)]
 pub(super) struct Permissions(Recent<Arc<tokio::sync::Mutex<LastAnswer>>>);
 
@@ -112,9 +115,10 @@ impl Permissions {
         };
 
         let mut last = answer.lock().await;
-        if last.asked_at.elapsed() >= FRESH {
-            match timeout(PATIENCE, ask(caller)).await {
+        if last.asked_at.elapsed() >= CACHE_LIFETIME {
+            match timeout(REFRESH_TIMEOUT, ask(caller)).await {
                 Ok(Ok(keys)) => last.keys = keys,
+                // The members have refused the caller, so its cached permissions must go.
                 Ok(Err(status)) if !is_outage(&status) => {
                     self.0.forget(hash);
                     return Err(status);
@@ -122,8 +126,10 @@ impl Permissions {
                 // The members are unavailable or slow, so the last answer stays.
                 _ => {}
             }
-            // The time moves only after the question, so a client that leaves in between prolongs nothing.
+            // The time is updated only after the refresh. Otherwise a client could keep old permissions alive by
+            // cancelling its calls.
             last.asked_at = Instant::now();
+            // Storing the entry again marks it as recent, which protects it from eviction.
             self.0.set(hash, answer.clone());
         }
         Ok(last.keys.clone())
@@ -134,6 +140,7 @@ fn is_outage(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded)
 }
 
+/// Asks the members for a caller's permissions, with that caller's own credentials.
 async fn ask(caller: &dyn Caller) -> Result<Arc<PermittedKeys>, Status> {
     let response = caller.call("/cfgstore.v1.Access/Identity", Bytes::new()).await;
     let response = response.map_err(|status| match status.code() {

@@ -1,8 +1,10 @@
 //! Decides with which rights the clients of the ports for DNS and for Consul's API use service discovery.
 //!
-//! Unlike the processes on the host's socket, these clients have no unix user. A *guest* sends a token, and has the
-//! rights of that login. A *stranger* sends none. It has all rights of the host if that is open to all, and else those
-//! of `--service-role`.
+//! Unlike the processes on the host's socket, these clients, the *visitors*, have no unix user. A *guest* sends a
+//! token, and has the rights of that login. A *stranger* sends none. It has all rights of the host if the store needs
+//! no login and the host has no local access rules, and else those of `--service-role`.
+//!
+//! This server is a *member* of the cluster, or an *agent* that forwards calls to the members.
 
 use std::sync::{Arc, Mutex};
 
@@ -21,6 +23,7 @@ use tonic::codegen::http::{HeaderMap, HeaderValue};
 use tonic::{Code, Status};
 
 use super::HostServices;
+use super::caller::ALL_KEYS_OF_HOST;
 use super::permissions::{CallerHash, PermittedKeys, Recent};
 use crate::admission::TOKEN;
 use crate::errors;
@@ -36,10 +39,11 @@ const NO_ROLE: &str = "clients without a token have no permissions on this host;
 /// The token for each `USER:PASSWORD`, so that not every request costs a password hash.
 pub(super) type Logins = Recent<HeaderValue>;
 
-/// On a member, the keys that `--service-role` may read under a version of the users and roles.
+/// A member's cache of the keys that `--service-role` may read, with the version of the users and roles from which they
+/// were computed. The outer `None` is an empty cache, and the inner one means that the role grants nothing.
 pub(super) type RoleKeys = Mutex<Option<(Arc<Auth>, Option<Arc<KeyRanges>>)>>;
 
-/// Admits the clients of one connection, or of the socket for UDP.
+/// The authenticator for one connection, or for a whole port. All its clients without a token share one [`Stranger`].
 pub(super) struct Port(Arc<Stranger>);
 
 impl Port {
@@ -74,6 +78,7 @@ impl Visitors for Port {
             let secret = match token {
                 Some(secret) if host.role.is_auth_enabled() == Some(true) => secret,
                 _ => {
+                    // This fails if strangers have no rights here.
                     stranger.acting_peer()?;
                     return Ok(stranger.clone() as Arc<dyn Caller>);
                 }
@@ -91,6 +96,7 @@ impl Visitors for Port {
         })
     }
 
+    /// Returns the store's present revision if this process is its only member, and otherwise `None`.
     fn applied_revision(&self) -> Option<i64> {
         match &self.0.host.role {
             // Without a peer URL, no other member can reach this one. It has applied its whole log at the start.
@@ -115,7 +121,7 @@ fn check_open(host: &HostServices) -> Result<(), Status> {
 struct Stranger {
     host: Arc<HostServices>,
     peer: Arc<Peer>,
-    /// The same peer with all rights of the host.
+    /// The same peer with all rights of the host, as if it were root on the host's socket.
     as_owner: Arc<Peer>,
     /// The same peer with the rights of `--service-role`, if that is set.
     with_role: Option<Arc<Peer>>,
@@ -128,11 +134,15 @@ impl Stranger {
         if self.is_unrestricted() {
             return Ok(&self.as_owner);
         }
+        // An agent knows whether authentication is on only after a member has answered it.
         if self.host.role.is_auth_enabled().is_none() {
             return Err(Status::unavailable("no member has responded yet"));
         }
-        if matches!(&self.host.role, Role::Agent(agent) if agent.rights().is_some_and(|rights| rights.is_etcd))
-        {
+        let is_agent_of_etcd = match &self.host.role {
+            Role::Agent(agent) => agent.rights().is_some_and(|rights| rights.is_etcd),
+            Role::Member(_) => false,
+        };
+        if is_agent_of_etcd {
             return Err(Status::permission_denied(
                 "etcd cannot limit a call to a role, so an agent with a login, a certificate or rules serves no anonymous clients",
             ));
@@ -142,8 +152,8 @@ impl Stranger {
             .ok_or_else(|| Status::permission_denied(NO_ROLE))
     }
 
-    /// Returns the keys that `--service-role` may read. This asks no member, so that DNS also works after a restart
-    /// during an outage.
+    /// Returns the keys that `--service-role` may read, or `None` if that role is not set or cannot be used. This asks
+    /// no member, so that DNS also works after a restart during an outage.
     fn keys_of_role(&self) -> Option<Arc<KeyRanges>> {
         let role = self.host.role.config().services.role.as_ref()?;
         let ctx = match &self.host.role {
@@ -153,9 +163,9 @@ impl Stranger {
 
         // The keys are computed again only if the users or roles have changed.
         let auth = ctx.member.state().auth().clone();
-        let mut known = self.host.role_keys.lock().ignore_poison();
-        known.take_if(|(version, _)| !Arc::ptr_eq(version, &auth));
-        let (_, keys) = known.get_or_insert_with(|| (auth.clone(), keys_of_role(&auth, role).map(Arc::new)));
+        let mut cached = self.host.role_keys.lock().ignore_poison();
+        cached.take_if(|(version, _)| !Arc::ptr_eq(version, &auth));
+        let (_, keys) = cached.get_or_insert_with(|| (auth.clone(), keys_of_role(&auth, role).map(Arc::new)));
         keys.clone()
     }
 }
@@ -173,7 +183,7 @@ impl Caller for Stranger {
     fn readable(&self) -> BoxFuture<'_, Allowed> {
         Box::pin(async move {
             if Arc::ptr_eq(self.acting_peer()?, &self.as_owner) {
-                return Ok(None);
+                return ALL_KEYS_OF_HOST;
             }
             let unusable =
                 "the --service-role grants nothing: it must exist, and an agent's user must have it";
@@ -187,7 +197,7 @@ impl Caller for Stranger {
         Box::pin(async move {
             let peer = self.acting_peer()?;
             if Arc::ptr_eq(peer, &self.as_owner) {
-                return Ok(None);
+                return ALL_KEYS_OF_HOST;
             }
             let hash = CallerHash::of(&peer.local, &HeaderMap::new());
             Ok(Some(self.host.permissions.of(hash, self).await?.writable.clone()))
@@ -204,12 +214,13 @@ impl Caller for Stranger {
 struct Guest {
     host: Arc<HostServices>,
     peer: Arc<Peer>,
-    /// `USER:PASSWORD`, or the result of a login.
+    /// The token that the client has sent. It is `USER:PASSWORD`, or a token from an earlier login.
     secret: String,
     hash: CallerHash,
 }
 
 impl Guest {
+    /// Returns the keys that the guest may read and write, from the cache or else from the members.
     async fn keys(&self) -> Result<Arc<PermittedKeys>, Status> {
         // Without this check, the remembered rights would outlast `auth disable`.
         check_open(&self.host)?;
@@ -246,6 +257,7 @@ impl Guest {
         Ok(token)
     }
 
+    /// Makes one call with the guest's token.
     async fn attempt(&self, path: &'static str, request: &[u8]) -> Result<Bytes, Status> {
         // Without authentication, a member would ignore the token, and the guest would avoid the rules for strangers.
         if self.host.role.is_auth_enabled() != Some(true) {
@@ -261,14 +273,14 @@ impl Guest {
 impl Caller for Guest {
     fn call(&self, path: &'static str, request: Bytes) -> BoxFuture<'_, Result<Bytes, Status>> {
         Box::pin(async move {
-            let has_old_login = self.host.logins.get(self.hash).is_some();
+            let has_cached_login = self.host.logins.get(self.hash).is_some();
             let is_expired = |status: &Status| {
                 status.code() == Code::Unauthenticated
                     || status.message() == errors::of_auth(cfgstore_store::AuthError::OldRevision).message()
             };
             // A remembered login may have expired, so the guest logs in again once.
             match self.attempt(path, &request).await {
-                Err(status) if has_old_login && is_expired(&status) => {
+                Err(status) if has_cached_login && is_expired(&status) => {
                     self.host.logins.forget(self.hash);
                     self.attempt(path, &request).await
                 }
