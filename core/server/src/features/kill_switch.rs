@@ -1,9 +1,11 @@
 //! `ChangeSets/KillFlag`, which turns a protected feature flag off in an emergency, without the review that it usually
 //! needs.
 //!
-//! The caller sends no value, so nothing else can change this way. One command writes the flag, stores a published
-//! change set as the record, and withdraws a gradual release whose *candidate*, the value that it tries on a part of
-//! the requests, would keep the flag on for those.
+//! A protected key is normally written only by publishing a *change set*, a proposal that others have approved. Here
+//! the caller sends no value, so nothing else can change this way. One command does three things. It writes the flag.
+//! It stores a published change set as the record, which also keeps earlier change sets from turning the flag on later.
+//! And it withdraws a gradual release whose *candidate*, the value that it tries on a part of the requests, would keep
+//! the flag on for those.
 
 use std::sync::Arc;
 
@@ -143,6 +145,7 @@ impl KillSwitch {
         Ok(PlannedStep {
             comment: Some(history_comment(set.id, reason)),
             command: Some(emergency_command(txn)),
+            // The quota must not stop a kill switch.
             cost_bytes: 0,
             set: pb::ChangeSet {
                 warnings: effects,
@@ -240,7 +243,8 @@ fn check_caller(state: &State, caller: &Caller, key: &[u8]) -> Result<(), Status
     Err(errors::refusal(Code::PermissionDenied, refusal))
 }
 
-/// Returns the stored flag, turned off. Returns `None` for a flag that exists only as the candidate of a release.
+/// Returns the stored flag, turned off. Returns `None` for a flag that exists only as the `candidate` of a release,
+/// whose key then stays missing.
 fn off_value(state: &State, key: &[u8], candidate: Option<&[u8]>) -> Result<Option<Bytes>, Status> {
     let stored = state.get(key).map(Record::value);
     let shown = auth::keys_text(KeyRange::Single(key));
@@ -256,7 +260,8 @@ fn off_value(state: &State, key: &[u8], candidate: Option<&[u8]>) -> Result<Opti
     Ok(if stored.is_some() { Some(off.into()) } else { None })
 }
 
-/// Returns the newest change sets whose publication or end could still leave the flag on.
+/// Returns the ids of the newest change sets that could still turn the flag on: by their publication, or if they are
+/// temporary, by the end that restores the earlier value. Those that an earlier kill switch has stopped are left out.
 fn could_turn_on(forecast: &Forecast<'_>, key: &[u8]) -> Vec<i64> {
     // Without a stored flag, the kill switch makes no write with which they would conflict.
     if forecast.state.get(key).is_none() {
@@ -268,7 +273,8 @@ fn could_turn_on(forecast: &Forecast<'_>, key: &[u8]) -> Vec<i64> {
             // The end restores the base.
             return !is_off(key, &change.base);
         }
-        // A change set without a period does not merge, and so fails anyway if the flag has changed.
+        // Only a change set with a period is merged with the key's present value. Any other fails anyway if the flag
+        // has changed since its proposal.
         let can_be_published = set.period.is_some() || !forecast.has_changed(change);
         can_be_published && !is_off(key, &change.proposed)
     };

@@ -1,5 +1,8 @@
 //! Plans an *amendment*: a new change set that replaces a running temporary one, with other values or another end.
 //!
+//! A change set is a reviewed proposal to change several keys. A *temporary* one has an *end*, the time at which the
+//! leader restores the earlier values, and is *running* from its publication until then.
+//!
 //! The amendment has reviews of its own, so the record of the first change set keeps what was approved. Publishing the
 //! amendment ends the first without restoring anything. The amendment's own end restores the values from before both.
 
@@ -17,7 +20,8 @@ use super::{PlannedStep, period, records, revert, steps};
 
 const MAX_AHEAD_MS: i64 = 366 * 24 * 3_600_000;
 
-/// Plans the amendment of the change set in `view`.
+/// Plans the amendment of the change set in `view`. In the request, `values_from` is the id of an open change set that
+/// supplies new values, and `end_unix_ms` is the new end. Each is 0 if it is not given.
 pub fn plan(
     view: &ChangeSetView<'_>,
     request: &pb::AmendChangeSetRequest,
@@ -53,6 +57,7 @@ pub fn plan(
     }
     description.retain(|line| !line.is_empty());
 
+    // Draft the new change set, and check that no other scheduled one sets the same fields during its period.
     let differences = values
         .into_iter()
         .map(|(key, value)| forecast.difference(&key, value))
@@ -108,6 +113,7 @@ fn find_source<'a>(view: &ChangeSetView<'a>, id: i64) -> Result<ChangeSetView<'a
     source.check_writer()?;
     source.check_discarder()?;
     steps::check_open(&source.set)?;
+    // This fails if one of its keys has changed since it was proposed.
     steps::bases(&source, "nothing was amended")?;
     Ok(source)
 }
@@ -115,6 +121,7 @@ fn find_source<'a>(view: &ChangeSetView<'a>, id: i64) -> Result<ChangeSetView<'a
 /// Makes the command that stores the amendment also discard the change set whose values it takes.
 fn discard_source(view: &ChangeSetView<'_>, mut source: pb::ChangeSet, amendment: &mut ChangeSetDraft) {
     source.set_state(pb::change_set::State::Discarded);
+    // A discarded change set must not be published at its scheduled time.
     source.schedule = None;
     source.scheduler = None;
     let comment = steps::replaced_by(amendment.set.id);
@@ -124,8 +131,8 @@ fn discard_source(view: &ChangeSetView<'_>, mut source: pb::ChangeSet, amendment
     records::add_to(&mut amendment.txn, records::rewrite(source));
 }
 
-/// Marks the command that only stores the proposal as an amendment, which needs a feature level. The command of a
-/// publication has that mark already.
+/// Flags a command that only stores the proposal as an amendment. The flag raises the cluster's feature level, the
+/// version of the stored data that all members must understand. The command of a publication has the flag already.
 fn mark_as_amendment(command: Command) -> Command {
     match command {
         Command::ServerTxn(txn) => Command::Publish(Publication {

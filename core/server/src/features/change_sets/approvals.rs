@@ -1,4 +1,7 @@
 //! Keeps a new user from inheriting the approvals of a deleted one with the same name.
+//!
+//! A change set, a proposal to change several keys, records each approval under the name of its user. Before a user is
+//! added, the approvals under its name are therefore *voided*: they stay in the record, but no longer count.
 
 use cfgstore_proto::cfgstore::v1::change_set_step::Kind;
 use cfgstore_store::{AuthCommand, Caller, Command, State};
@@ -37,6 +40,7 @@ pub(crate) async fn void_approvals(
 /// and loses the `user` by which it counts.
 fn plan(state: &State, name: &str) -> Vec<Command> {
     let mut commands = Vec::new();
+    // The store will refuse to add such a user, and the approvals of an existing one must stay.
     if name.is_empty() || state.auth().user(name).is_some() {
         return commands;
     }

@@ -1,8 +1,9 @@
 //! Keeps a role from reading a key's values in a stored change set, if it may not read the key itself.
 //!
-//! A change set stores old and new values in keys below `/_cfgstore/change/`. A gradual release stores each new value,
-//! its *candidate*, below `/_cfgstore/canary/`. A permission on `/` covers both places. So a proposal, the start of a
-//! release and a change of a role are each refused if they would expose a value that way.
+//! A change set, a proposal to change several keys, stores their old and new values in *records* below
+//! `/_cfgstore/change/`. A gradual release stores each new value, its *candidate*, below `/_cfgstore/canary/`. A
+//! permission on `/` covers both places. A value is *exposed* to a role that may read such a copy, but not the key
+//! itself. A proposal, the start of a release and a change of a role are each refused if they would expose a value.
 
 use bytes::Bytes;
 use cfgstore_client::cause;
@@ -19,8 +20,8 @@ use crate::{auth, errors};
 /// Fails if a role could read the records of the new change set `id`, but not all of its keys.
 pub fn check_proposal(state: &State, id: i64, differences: &[pb::Difference]) -> Result<(), Status> {
     for (role, _) in state.auth().roles() {
-        let narrowed = with_only(role);
-        let access = state.auth().access(&narrowed).map_err(errors::of_auth)?;
+        let role_caller = caller_with_only(role);
+        let access = state.auth().access(&role_caller).map_err(errors::of_auth)?;
         let may_read = |key: &Bytes| access.may_read(KeyRange::Single(key));
         if records::keys(id).iter().any(may_read)
             && let Some(hidden) = first_hidden(differences, may_read)
@@ -39,8 +40,8 @@ pub fn check_proposal(state: &State, id: i64, differences: &[pb::Difference]) ->
 /// Fails if a role could read the candidate of a key, but not the key.
 pub fn check_candidates(state: &State, differences: &[pb::Difference]) -> Result<(), Status> {
     for (role, _) in state.auth().roles() {
-        let narrowed = with_only(role);
-        let access = state.auth().access(&narrowed).map_err(errors::of_auth)?;
+        let role_caller = caller_with_only(role);
+        let access = state.auth().access(&role_caller).map_err(errors::of_auth)?;
         let may_read = |key: &[u8]| access.may_read(KeyRange::Single(key));
         let is_safe = |key: &Bytes| may_read(key) || !may_read(&canary_key(key));
         if let Some(hidden) = first_hidden(differences, is_safe) {
@@ -64,7 +65,8 @@ pub(crate) async fn change_auth(ctx: &Context, caller: Caller, command: AuthComm
         return ctx.propose(caller, Command::Auth(command)).await;
     };
 
-    // Only root, with a majority in reach, may wait for the turn.
+    // The check and the change must not overlap with a proposal, so they run under the cluster-wide lock of `turn`.
+    // This read keeps others than root from waiting for that lock, and fails at once if there is no quorum.
     ctx.read_as_root(&caller).await?;
     let change = async {
         check_role_change(ctx, &caller, role, &command).await?;
@@ -81,12 +83,12 @@ async fn check_role_change(
     command: &AuthCommand,
 ) -> Result<(), Status> {
     let state = ctx.read_as_root(caller).await?;
-    let narrowed = with_only(role);
+    let role_caller = caller_with_only(role);
     let command = command.clone();
     let check = move || {
         // An invalid command passes here, so that the store refuses it with etcd's message.
         if let Ok(changed) = state.auth().after(&command)
-            && let (Ok(before), Ok(after)) = (state.auth().access(&narrowed), changed.access(&narrowed))
+            && let (Ok(before), Ok(after)) = (state.auth().access(&role_caller), changed.access(&role_caller))
         {
             return check_retained(&state, before, after);
         }
@@ -96,8 +98,8 @@ async fn check_role_change(
     ctx.short_work.run_when_free(check).await?
 }
 
-/// Fails if a role's access `after` a change exposes a value that its access `before` did not. What is exposed already
-/// must not block the changes that mend it.
+/// Fails if a role's access `after` a change exposes a stored value that its access `before` did not. Values that are
+/// exposed already are ignored, because they must not block the changes that fix the exposure.
 fn check_retained(state: &State, before: Access<'_>, after: Access<'_>) -> Result<(), Status> {
     let may_read = |access: Access<'_>, key: &[u8]| access.may_read(KeyRange::Single(key));
     let becomes_exposed = |record_key: &[u8], key: &[u8]| {
@@ -105,6 +107,7 @@ fn check_retained(state: &State, before: Access<'_>, after: Access<'_>) -> Resul
         !is_exposed(before) && is_exposed(after)
     };
 
+    // Check the candidates of releases.
     for record in retained_records(state, after, CANARY_PREFIX) {
         let key = &record.key()[CANARY_PREFIX.len()..];
         if let Some(candidate) = Candidate::decode(record.value())
@@ -119,6 +122,7 @@ fn check_retained(state: &State, before: Access<'_>, after: Access<'_>) -> Resul
         }
     }
 
+    // Check the change sets. Each has two records, and the right to read either counts as reading its values.
     for record in retained_records(state, after, CHANGE_PREFIX) {
         let Some(id) = records::id_of_entries(record.key()) else {
             continue;
@@ -179,7 +183,7 @@ fn refuse_role_change(state: &State, place: &str, key: &[u8], id: i64) -> Status
 }
 
 /// Returns a caller that has exactly the rights of one role.
-fn with_only(role: &str) -> Caller {
+fn caller_with_only(role: &str) -> Caller {
     Caller {
         roles: Some(vec![role.to_owned()]),
         ..Caller::internal()

@@ -1,8 +1,14 @@
 //! Computes the values that keys get when a change set starts or ends, without I/O and without a clock.
 //!
-//! A change set with a *period* starts at a set time, and may have an end that restores the earlier values. Its keys
-//! can change while it waits or runs, so both steps merge JSON values field by field instead of overwriting them.
-//! Neither may turn on a feature flag that a *kill switch*, an emergency write, has turned off meanwhile.
+//! A change set is a proposal to change several keys. It has one *difference* for each key: the old value (the *base*)
+//! and the *proposed* one. A change set with a *period* is published at a set time, its *start*. If it is *temporary*,
+//! it also has an *end* that restores the earlier values, and is *running* in between. Its keys can change while it
+//! waits or runs, so both steps merge JSON values field by field instead of overwriting them. Neither may turn on a
+//! feature flag that a *kill switch*, an emergency write, has turned off meanwhile.
+//!
+//! A published change set can be undone by a *revert*, and a running one replaced by an *amendment*. Both are change
+//! sets too, whose fields `reverts` and `amends` have the other's id, or else 0. Everywhere, the value `None` is a
+//! missing key.
 //!
 //! The leader takes one step from the present state, and a [timeline](super::timeline) takes all that are pending. Both
 //! get their values here, so a preview cannot differ from what is published.
@@ -27,6 +33,11 @@ const MAX_EARLIER_STEPS: usize = 16;
 /// The search for a kill switch looks at no more writes of a flag.
 const MAX_EXAMINED_WRITES: usize = 100;
 
+/// The two values of the last argument of [`replay`], which makes a change in a value field by field. They say who
+/// wins if the change and a later edit have set the same field.
+const CHANGE_WINS: bool = true;
+const EDIT_WINS: bool = false;
+
 /// A key's value with the revision that wrote it. A missing key has no value, and the revision 0.
 #[derive(Clone, Default)]
 pub struct KeyVersion {
@@ -43,7 +54,7 @@ impl KeyVersion {
     }
 }
 
-/// What the end or the revert of a change set makes of one key.
+/// The result of undoing a change set, by its end or by a revert, for one key.
 pub struct UndoneKey {
     pub value: Option<Bytes>,
     /// The paths of the fields that keep a later edit.
@@ -57,7 +68,8 @@ struct AssumedSet {
     differences: Vec<pb::Difference>,
 }
 
-/// The end of a change set at one revision, as far as it concerns one environment.
+/// The key of the cache `last_held`: the end of the change set `id`, at one revision, in one environment. An
+/// *environment* is a folder of variables whose values can refer to each other.
 #[derive(PartialEq)]
 struct EndInEnvironment {
     id: i64,
@@ -91,13 +103,13 @@ pub struct Forecast<'a> {
     assumed: HashMap<i64, AssumedSet>,
     /// The assumed writes of each key, oldest first.
     written: HashMap<Bytes, Vec<KeyVersion>>,
-    /// The keys that each published change set leaves on, so that it is decoded once for all killed flags.
+    /// The cache of `leaves_on`, by the id of a change set, so that each is decoded once for all killed flags.
     left_on: RefCell<HashMap<i64, HashSet<Bytes>>>,
     /// The last result of `held_by_references`, so that an environment is parsed once for all variables of an end.
     last_held: RefCell<Option<(EndInEnvironment, HashSet<Bytes>)>>,
 }
 
-/// Returns whether two change sets may have a common key.
+/// Returns whether two change sets may have a common key. It only compares the common prefixes of their keys.
 pub fn are_neighbours(one: &pb::ChangeSet, other: &pb::ChangeSet) -> bool {
     one.id != other.id && (one.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&one.prefix))
 }
@@ -129,10 +141,11 @@ pub fn have_same_author(sets: [&pb::ChangeSet; 2]) -> bool {
     one == other
 }
 
-/// Returns what a change set with a period leaves of a value, once its end, if any, has come too.
+/// Returns the value that remains of `value` once a change set with a period is over. A permanent one has then made its
+/// `change`, and a temporary one has undone it.
 pub fn left_by(set: &pb::ChangeSet, change: &pb::Difference, value: &Option<Bytes>) -> Option<Bytes> {
     match records::end_unix_ms(set) {
-        0 => replay(&change.key, before_and_after(change), value, true).value,
+        0 => replay(&change.key, before_and_after(change), value, CHANGE_WINS).value,
         _ => undo(&change.key, before_and_after(change), value).value,
     }
 }
@@ -265,7 +278,8 @@ impl<'a> Forecast<'a> {
             .find(|id| shares_field(&held, &self.common(&held, *id)))
     }
 
-    /// Restates differences against the values that their keys would have without the change set `id`, if that runs.
+    /// Returns `differences` with the bases that their keys would have without the change set `id`. They stay as they
+    /// are unless that is running, so the id 0 changes nothing.
     pub fn without(&self, id: i64, differences: &[pb::Difference]) -> Vec<pb::Difference> {
         let mut restated = differences.to_vec();
         if let Some(running) = self.running(id) {
@@ -282,6 +296,7 @@ impl Forecast<'_> {
     /// Assumes a revision with these writes.
     pub fn write<'w>(&mut self, writes: impl Iterator<Item = &'w pb::Difference>) {
         self.revision += 1;
+        // A deleted key gets the revision 0, like one that never existed.
         for pb::Difference { key, proposed, .. } in writes {
             let version = KeyVersion {
                 value: proposed.clone(),
@@ -310,6 +325,7 @@ impl Forecast<'_> {
         self.close(set.reverts);
 
         set.set_state(Published);
+        // Missing approvals are assumed to come, and they will record which merged values their reviewers have seen.
         set.records_seen |= !records::is_approved(self.state, &set, merged);
         set.schedule = None;
         set.awaits_end = records::end_unix_ms(&set) != 0;
@@ -332,8 +348,8 @@ impl Forecast<'_> {
 
 /// The start of a change set.
 impl Forecast<'_> {
-    /// Restates the differences of an open change set with a period against the keys' present values. Returns roughly
-    /// how many bytes it has examined.
+    /// Merges the differences of an open change set with a period into the keys' present values, which become their new
+    /// bases. Returns roughly how many bytes it has examined.
     ///
     /// A difference that cannot be merged keeps its old base, so the publication refuses it. It is also marked as a
     /// conflict, unless a pending end will resolve that in time.
@@ -421,7 +437,8 @@ impl Forecast<'_> {
         mine.conflict = self.merge_values(id, mine, &expected, &current).is_none();
     }
 
-    /// Makes the change `mine` in `current`. Returns `None` if that would lose an edit, or undo a kill switch.
+    /// Makes the change `mine` of the change set `id` in the value `current`. `expected` is the value that the key
+    /// would have without unscheduled edits. Returns `None` if the merge would lose an edit, or undo a kill switch.
     fn merge_values(
         &self,
         id: i64,
@@ -431,12 +448,14 @@ impl Forecast<'_> {
     ) -> Option<MergedValues> {
         let key = &mine.key;
         let change = before_and_after(mine);
-        let wanted = replay(key, change, expected, true).value;
-        let merged = replay(key, [expected, &wanted], current, false);
+        // This is a three-way merge: first compute the value that the author wants, and then carry the fields in which
+        // it differs from `expected` over to `current`.
+        let wanted = replay(key, change, expected, CHANGE_WINS).value;
+        let merged = replay(key, [expected, &wanted], current, EDIT_WINS);
 
         // The end also restores a field to which somebody has given the new value ahead of the start, unless that was
         // a kill switch.
-        let without_change = replay(key, [&wanted, expected], current, false).value;
+        let without_change = replay(key, [&wanted, expected], current, EDIT_WINS).value;
         let base = keep_off(key, current, without_change);
 
         let undoes_kill_switch =
@@ -453,6 +472,8 @@ impl Forecast<'_> {
     /// Returns whether a kill switch has turned a flag off after the proposal `id`, and no later change set has turned
     /// it on again.
     pub fn is_killed_since(&self, key: &[u8], id: i64) -> bool {
+        // The change sets are ordered newest first. That of a kill switch has only the flag's key, which is thus its
+        // prefix.
         let published_after = |id: i64| {
             let later = self.sets().take_while(move |set| set.id > id);
             later.filter(move |set| set.state() == Published && key.starts_with(&set.prefix))
@@ -464,7 +485,7 @@ impl Forecast<'_> {
         !published_after(kill_switch.id).any(|set| self.leaves_on(set.id, key))
     }
 
-    /// Returns whether the change set `id` writes anything but a flag that is off to a key.
+    /// Returns whether the change set `id` writes a key, and its new value is not a flag that is off.
     fn leaves_on(&self, id: i64, key: &[u8]) -> bool {
         let mut left_on = self.left_on.borrow_mut();
         let keys = left_on.entry(id).or_insert_with(|| {
@@ -480,7 +501,7 @@ impl Forecast<'_> {
 
 /// The end or the revert of a change set.
 impl Forecast<'_> {
-    /// Returns what the end or the revert of a published change set makes of one of its keys.
+    /// Returns the value that one key gets when a published change set is undone, by its end or by a revert.
     ///
     /// The variables of an environment can refer to each other, and a broken reference would block the whole end. So a
     /// variable stays, like an edited one, if another has come to refer to it, or if its earlier value refers to a
@@ -492,6 +513,7 @@ impl Forecast<'_> {
         };
 
         let may_break_reference = match &undone.value {
+            // The variable would be deleted, and another may refer to it.
             None => true,
             Some(value) => !referenced_keys(environment, value).is_empty(),
         };
@@ -607,8 +629,9 @@ impl Forecast<'_> {
         }
     }
 
-    /// Returns whether somebody has turned a flag off after a revision. If it was off already, the only trace is a write
-    /// that changes nothing. Where the history no longer tells, leaving the flag off does less harm.
+    /// Returns whether somebody has turned a flag off after the revision `after`. If the flag was off already, the only
+    /// trace of that is a write that changes nothing. If the history is too short to tell, this returns true, because
+    /// leaving the flag off does less harm.
     fn was_turned_off(&self, key: &[u8], after: i64) -> bool {
         // The search goes from the newest version back, and returns `None` if the versions end too early to tell.
         let search = |stored: &mut dyn Iterator<Item = &Record>| {

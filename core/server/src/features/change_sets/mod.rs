@@ -1,9 +1,13 @@
 //! The `cfgstore.v1.ChangeSets` service. A change set is a stored proposal to change several keys, which others review,
 //! and whose publication writes all the keys in one revision.
 //!
-//! Each method *plans* a step against the present state, and proposes it to Raft as one command. So a member can fail
-//! at any moment without leaving a step half done. The command only applies if the state that its plan has seen still
-//! holds, and the step is planned again otherwise.
+//! A *step* is an event in the life of a change set, such as its proposal, an approval or its publication. Each method
+//! *plans* a step against the present state, and proposes it to Raft as one command. So a member can fail at any moment
+//! without leaving a step half done. The command only applies if the state that its plan has seen still holds, and the
+//! step is planned again otherwise.
+//!
+//! A change set can be scheduled. If it is *temporary*, it also has an *end*, at which the leader restores the earlier
+//! values. Planning can be costly, so it runs on a *worker*, a thread of the pool `short_work`.
 
 pub(super) mod amend;
 mod approvals;
@@ -42,11 +46,15 @@ use view::ChangeSetView;
 
 type Reply = Result<Response<pb::ChangeSetResponse>, Status>;
 
+/// Tells [`bounded`] that a response belongs to a read, which may be refused if it is large and memory is short.
+const IS_READ: bool = true;
+
 pub(crate) struct ChangeSets {
     ctx: Arc<Context>,
+    /// This host's copy of the store in shared memory, from which local programs read.
     mirror: Mirror,
-    /// Proposals compete for the next id, so those of one member take turns. That also keeps all but one of them out of
-    /// the queue in which a change of a role waits.
+    /// Serializes the proposals of this member, which compete for the next id. So at most one of them waits for the
+    /// lock of [`turn`], and a change of a role does not have to queue behind many.
     proposing: Mutex<()>,
 }
 
@@ -73,7 +81,7 @@ pub(super) struct PlannedStep {
     pub set: pb::ChangeSet,
     /// `None` if the step has been taken already.
     pub command: Option<Command>,
-    /// What the step adds to the store. It is 0 for a step that the quota must not stop.
+    /// The size that the step adds to the store. It is 0 for a step that the quota must not stop.
     pub cost_bytes: usize,
     /// Replaces the caller's comment in the history.
     pub comment: Option<String>,
@@ -106,7 +114,8 @@ impl PlannedStep {
         Ok(())
     }
 
-    /// Proposes a decision of the leader in the term of `mandate`. Returns the step, unless another one came first.
+    /// Proposes a step that the leader has decided on its own. `mandate` binds it to the Raft term of that decision.
+    /// Returns the step, or `None` if it was taken already or another one came first.
     pub async fn enact(
         mut self,
         ctx: &Context,
@@ -152,7 +161,7 @@ impl ChangeSets {
     ) -> Result<Response<pb::ListChangeSetsResponse>, Status> {
         self.ctx.linearizable().await?;
         let state = self.ctx.member.state();
-        let list = move || bounded(view::list(&state, &request.caller(), request.get_ref())?, true);
+        let list = move || bounded(view::list(&state, &request.caller(), request.get_ref())?, IS_READ);
         self.ctx.short_work.run(list).await?
     }
 
@@ -164,6 +173,7 @@ impl ChangeSets {
                 self.step(&request, review.id, Kind::Rejected, &review.comment)
                     .await
             }
+            // The plan refuses this with the error for a missing verdict.
             Verdict::Unspecified => self.step(&request, review.id, Kind::Unspecified, "").await,
             Verdict::Approve => {
                 request.describe(|_| format!("change set {}, step approved", review.id));
@@ -186,7 +196,7 @@ impl ChangeSets {
         let caller = request.caller();
         let preview = move || {
             let access = state.auth().access(&caller).map_err(crate::errors::of_auth)?;
-            bounded(timeline::of_writes(&state, access, request.get_ref()), true)
+            bounded(timeline::of_writes(&state, access, request.get_ref()), IS_READ)
         };
         self.ctx.short_work.run(preview).await?
     }
@@ -290,15 +300,16 @@ impl ChangeSets {
             let view = revert::view_of(&draft, &reverted);
 
             let mut set = describe(&ctx, view, pb::GetChangeSetRequest::default(), Occasion::Read);
+            // The preview is not stored, so it has no id.
             set.id = 0;
             set.warnings.extend(note_on_kept);
-            bounded(response(&ctx, &state, set), true)
+            bounded(response(&ctx, &state, set), IS_READ)
         };
         self.ctx.short_work.run(preview).await?
     }
 
-    /// A caller on the unix socket reads from this host's mirror, and must find its own write there. So its response
-    /// waits until the mirror has the write.
+    /// Delays the response to a caller on the unix socket until this host's mirror has its write. Such a caller reads
+    /// from the mirror, and must find its own write there.
     async fn wait_for_mirror<T>(
         &self,
         request: &Request<T>,
@@ -358,7 +369,9 @@ impl ChangeSets {
             };
             plan.check_quota(&self.ctx).await?;
 
-            // The store asks for the permission to write the keys, which a reviewer who withdraws a release may lack.
+            // The withdrawal of a gradual release is proposed with the server's own rights. The store would otherwise
+            // ask for the permission to write the keys, which a reviewer may lack. The plan has checked that the caller
+            // may withdraw. A caller with `roles` is limited to those, and is not raised.
             let is_withdrawal = plan.set.state() == pb::change_set::State::Withdrawn;
             let is_user_with_all_roles = caller.user.is_some() && caller.roles.is_none();
             let caller = Caller {
@@ -387,6 +400,8 @@ impl ChangeSets {
         caller: Caller,
         mut stored: pb::ChangeSet,
     ) -> Response<pb::ChangeSetResponse> {
+        // The digests of the values that reviewers have seen are only for the server, like the two fields cleared
+        // below.
         stored.steps.iter_mut().for_each(|step| step.seen.clear());
         let request = pb::GetChangeSetRequest {
             id: stored.id,
@@ -426,7 +441,8 @@ impl ChangeSets {
     }
 }
 
-/// Returns the whole message of a change set, with its timelines, warnings and violations. This must run on a worker.
+/// Returns the whole message of a change set, with its warnings, its violations of schemas, and its *timelines*, which
+/// preview the values of its keys over time. This must run on a worker.
 fn describe(
     ctx: &Context,
     view: ChangeSetView<'_>,
@@ -448,7 +464,7 @@ fn describe(
         };
     }
 
-    // An open change set also says what its publication would run into.
+    // An open change set also says what its publication would run into. The time 0 means as scheduled, or else now.
     let at_unix_ms = match request.at_unix_ms {
         0 => view
             .set

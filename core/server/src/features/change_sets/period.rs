@@ -1,9 +1,12 @@
 //! Checks a change set against those that are scheduled for the same keys.
 //!
-//! A change set with a *period* starts at a set time, may have an end that restores the earlier values, and is *merged*
-//! field by field with what its keys hold by then. One without a period fails if any of its keys has changed. This
-//! module refuses the overlaps that would leave a temporary value in place for good, and finds those that deserve a
-//! warning.
+//! A change set is a proposal to change several keys, with one *difference* (an old and a new value) for each. One with
+//! a *period* starts at a set time, may have an *end* that restores the earlier values, and is *merged* field by field
+//! with what its keys hold by then. One without a period fails if any of its keys has changed. This module refuses the
+//! overlaps that would leave a temporary value in place for good, and finds those that deserve a warning.
+//!
+//! Two kinds of change sets refer to another: a *revert* undoes one, and an *amendment* replaces a running temporary
+//! one. Their fields `reverts` and `amends` have the other's id, or else 0.
 
 use bytes::Bytes;
 use cfgstore_notify::rfc3339;
@@ -18,7 +21,7 @@ use super::{records, seen, wording};
 
 const MAX_WARNINGS: usize = 10;
 
-/// What happens if both a change set and a scheduled other one go ahead.
+/// The consequence if both a change set and a scheduled other one go ahead.
 pub enum Collision {
     /// Both merge, and set the same field.
     SameField(FateOfLater),
@@ -28,8 +31,9 @@ pub enum Collision {
     ThisFails,
 }
 
-/// What becomes of the later of two change sets that set the same field.
+/// The fate of the later of two change sets that set the same field.
 pub enum FateOfLater {
+    /// It replaces the value of the earlier one, which has the same author.
     Replaces,
     /// It fails, unless the earlier one still gets an end that comes in time.
     FailsUnlessEnded,
@@ -85,7 +89,8 @@ pub fn undo(view: &ChangeSetView<'_>) -> (Vec<pb::Difference>, Option<String>) {
         let key = &published.key;
         let undone = forecast.undo(&view.set, published);
 
-        // A value that stays although nobody has edited it is held by a reference between variables.
+        // The variables of an environment can refer to each other. A value that stays although nobody has edited it is
+        // kept so that no such reference breaks.
         if undone.outcome == pb::timeline_step::Outcome::KeepsEdit && undone.conflicts.is_empty() {
             let whole_value = KeptField {
                 key,
@@ -155,11 +160,15 @@ pub fn check_releasable(view: &ChangeSetView<'_>) -> Result<(), Status> {
 pub fn check_start(view: &ChangeSetView<'_>, period: pb::Period, emergency: bool) -> Result<(), Status> {
     let id = view.set.id;
     let now = view.now_unix_ms;
-    if (1..=now).contains(&period.end_unix_ms) {
+    // The time 0 means that the period has no end.
+    let has_end_passed = (1..=now).contains(&period.end_unix_ms);
+    if has_end_passed {
         return Err(Status::failed_precondition(format!(
             "cfgstore: the end of change set {id} has passed; schedule it again, or discard it"
         )));
     }
+    // Reviewers have approved the period too, so the change must not start earlier. An amendment starts whenever it is
+    // published.
     if now < period.start_unix_ms && view.needs_approval() && !emergency && view.set.amends == 0 {
         return Err(Status::failed_precondition(format!(
             "cfgstore: approvals of change set {id} hold from {} on; to start earlier, schedule it again and get new approvals",
@@ -167,11 +176,14 @@ pub fn check_start(view: &ChangeSetView<'_>, period: pb::Period, emergency: bool
         )));
     }
 
+    // No running temporary change may have set the same field. An amendment has not been through scheduling, so it is
+    // also checked against the starts that are scheduled during its period.
     check_alone(view, &as_proposed(view), |other| {
         other.awaits_end || (view.set.amends != 0 && is_during(period, other))
     })?;
 
-    // Missing approvals have an error of their own, so only an approved change set is checked for unseen values.
+    // Reviewers must have seen the merged values. Missing approvals have an error of their own, so only an approved
+    // change set is checked for that.
     if !emergency && records::is_approved(view.state, &view.set, &view.differences) {
         seen::check(view)?;
     }
@@ -199,11 +211,13 @@ pub fn warnings(view: &ChangeSetView<'_>, at_unix_ms: i64, merges: bool) -> Vec<
     collisions.chain(revived_flags).take(MAX_WARNINGS).collect()
 }
 
+/// Returns whether a difference turns on a feature flag that a kill switch, an emergency write, has turned off.
 fn revives_killed_flag(forecast: &Forecast<'_>, difference: &pb::Difference) -> bool {
     let key = &difference.key;
     is_off(key, &difference.base)
         && difference.proposed.is_some()
         && !is_off(key, &difference.proposed)
+        // The ids begin at 1, so this finds a kill switch of any age.
         && forecast.is_killed_since(key, 0)
 }
 
@@ -241,6 +255,7 @@ fn find_collision(
     if second_merges && !shares_field(proposed, &common) {
         return None;
     }
+    // Unless both merge, the second one fails on the write of the first.
     if !(merges && other_merges) {
         return Some(if this_goes_first {
             Collision::OtherFails
@@ -262,6 +277,7 @@ fn find_collision(
         let left_by_first = left_by(first, earlier, &later.base);
         loses_edit(&later.key, before_and_after(later), &left_by_first)
     });
+    // A temporary first change that costs the second no edit is no collision.
     if !second_loses_edit && !first_is_permanent {
         return None;
     }

@@ -1,7 +1,8 @@
-//! Plans the first step of a change set, its proposal.
+//! Plans the proposal of a change set, which stores a change of several keys for review.
 //!
-//! A request names puts, rollbacks and deletions. They become one *difference* for each key, with its present and its
-//! proposed value. A [`ChangeSetDraft`] checks those, takes the next id, and has the transaction that stores them.
+//! A request names puts (in an `apply`), rollbacks to earlier revisions, and deletions. They become one *difference*
+//! for each key, with its present and its proposed value. A [`ChangeSetDraft`] checks those, takes the next id, and has
+//! the transaction that stores them.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -30,12 +31,13 @@ fn invalid(text: impl std::fmt::Display) -> Status {
     Status::invalid_argument(format!("cfgstore: {text}"))
 }
 
-/// The checks of a proposal that depend on the member.
+/// The checks of a proposal that need the member's configuration or keys, and not only the state of the store.
 pub trait Checks {
     /// Returns the limit on the size of the keys with their old and new values.
     fn max_bytes(&self) -> usize;
 
-    /// Checks the differences whose keys are variables of an environment.
+    /// Checks the differences whose keys are variables of an *environment*, a folder of an application's settings.
+    /// `intent` says whether the caller may delete variables.
     fn variables(
         &self,
         state: &State,
@@ -61,6 +63,7 @@ impl Checks for Context {
             .iter()
             .map(|difference| (&difference.key[..], difference.proposed.as_deref()));
         self.check_variables(state, caller, writes.clone(), intent)?;
+        // An ordinary proposal must not give a known secret a first value in plain text either.
         if intent == Intent::Ordinary {
             for (environment, writes) in state.by_environment(writes) {
                 self.writer(state, caller, environment)
@@ -95,8 +98,10 @@ pub fn plan(
 pub struct ChangeSetDraft {
     pub set: pb::ChangeSet,
     pub differences: Vec<pb::Difference>,
-    /// The transaction takes the id, makes room and stores the differences. It does not store `set` yet.
+    /// The transaction that claims the id, deletes old finished change sets to make room, and stores the differences.
+    /// It does not store `set` yet.
     pub txn: Txn,
+    /// The size that counts towards the store's quota.
     pub cost_bytes: usize,
 }
 
@@ -135,7 +140,9 @@ impl ChangeSetDraft {
             description: description.to_owned(),
             steps: vec![steps::step(Kind::Proposed, caller, "")],
             keys: differences.len() as u64,
+            // The keys are sorted, so all of them have the common prefix of the first and the last.
             prefix: common_prefix(&first.key, &last.key),
+            // The approvals of this change set will record which merged values their reviewers have seen.
             records_seen: true,
             ..pb::ChangeSet::default()
         };
@@ -144,6 +151,7 @@ impl ChangeSetDraft {
         checks.variables(state, caller, &differences, intent)?;
         confidential::check_proposal(state, id, &differences)?;
 
+        // Nothing has been merged yet, so there are no earlier differences to keep.
         let entries = records::encode_entries(&differences, &[]);
         let max_bytes = checks.max_bytes();
         if entries.len() > max_bytes {
@@ -189,8 +197,9 @@ fn author_of<'a>(state: &State, caller: &'a Caller) -> Result<Author<'a>, Status
             let is_root = auth::check(state, caller, |access| Ok(access.is_root()))?;
             Ok(if is_root { Author::Root } else { Author::User(name) })
         }
-        // A local access rule has roles, but no user.
+        // A local process under an access rule has roles, but no user.
         None if caller.roles.is_some() => Ok(Author::Anybody),
+        // With authentication, a caller without a user or roles has the server's own rights.
         None => Ok(Author::Root),
     }
 }
@@ -291,7 +300,9 @@ fn differences(state: &State, request: &pb::ProposeChangeSetRequest) -> Result<V
         .map(|(key, value)| forecast.difference(&key, value))
         .collect();
 
-    // A value that is only temporary can be proposed again, to keep a flag off or for the next sale.
+    // A request that only repeats present values proposes nothing. The exception is a key whose value is temporary,
+    // because a running change set will restore it at its end. Proposing that value again keeps it, such as a flag that
+    // is to stay off.
     let restores_a_key =
         |set: &pb::ChangeSet| set.awaits_end && !forecast.common(&differences, set.id).is_empty();
     if differences.len() == unchanged_keys && !forecast.sets().any(restores_a_key) {
@@ -323,9 +334,10 @@ impl ProposedValues {
         Ok(())
     }
 
-    /// Adds what the request's apply and rollback would change.
+    /// Adds the changes that the request's apply and rollback would make.
     fn add_edits(&mut self, state: &State, request: &pb::ProposeChangeSetRequest) -> Result<(), Status> {
         let applies = request.apply.iter().map(|apply| edit::apply(state, apply));
+        // The size limit 0 keeps a rollback from being turned into an apply. Only its changes are needed here.
         let rollbacks = request
             .rollback
             .iter()

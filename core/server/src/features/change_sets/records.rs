@@ -7,6 +7,9 @@
 //! - `/_cfgstore/change/ID/state` has the other stored fields, and each step rewrites it.
 //!
 //! ID has 19 digits, so that the keys are in the order of the proposals.
+//!
+//! A change set lists its *steps*, such as the proposal, which is always the first, approvals and the publication. A
+//! *temporary* change set has an *end*, at which the leader restores the earlier values.
 
 use std::ops::ControlFlow;
 
@@ -37,6 +40,7 @@ pub fn id_of_entries(key: &[u8]) -> Option<i64> {
     name.strip_suffix("/entries")?.parse().ok()
 }
 
+/// Returns both keys of a change set.
 pub fn keys(id: i64) -> [Bytes; 2] {
     [entries_key(id), state_key(id)]
 }
@@ -44,13 +48,14 @@ pub fn keys(id: i64) -> [Bytes; 2] {
 /// Decodes a change set without its differences, if the record is the state of one.
 pub fn decode(state: &State, record: &Record) -> Option<pb::ChangeSet> {
     let key = record.key();
+    // A key that is not reserved for the server yet could have been forged by a client.
     if !(key.starts_with(PREFIX.as_bytes()) && key.ends_with(b"/state") && state.is_server_key(key)) {
         return None;
     }
 
     let mut set = pb::ChangeSet::decode(record.value_bytes()).ok()?;
     set.revision = record.mod_revision();
-    // A record lacks the revision of its publication until the next step, which stores what is filled in here.
+    // The publication cannot store its own revision. So that is filled in here, and the next step stores it.
     if set.state() == pb::change_set::State::Published {
         set.published_revision = published_revision(&set);
     }
@@ -80,6 +85,7 @@ pub fn is_finished(set: &pb::ChangeSet) -> bool {
 pub fn was_running(set: &pb::ChangeSet, revision: i64) -> bool {
     end_unix_ms(set) != 0
         && (1..=revision).contains(&set.published_revision)
+        // The end is the last step, so `set.revision` is its revision.
         && (set.awaits_end || revision < set.revision)
 }
 
@@ -105,7 +111,8 @@ pub fn published_revision(set: &pb::ChangeSet) -> i64 {
     }
 }
 
-/// Returns the author, and the users of the approvals for which `counts` holds.
+/// Returns the names by which the store checks the approvals: the author, and the users of those approvals for which
+/// `counts` holds.
 pub fn consent(set: &pb::ChangeSet, counts: impl Fn(&pb::ChangeSetStep) -> bool) -> Consent {
     let approvals = set
         .steps
@@ -130,10 +137,12 @@ pub fn is_approved(state: &State, set: &pb::ChangeSet, differences: &[pb::Differ
         .all(|difference| state.check_approved(&difference.key, &consent).is_ok())
 }
 
+/// Returns a change set without its differences.
 pub fn get(state: &State, id: i64) -> Option<pb::ChangeSet> {
     decode(state, state.get(&state_key(id))?)
 }
 
+/// Returns the stored keys of all change sets, in the order of their ids.
 fn all(state: &State) -> Vec<&Record> {
     let mut records = Vec::new();
     state.each_key(KeyRange::new(PREFIX.as_bytes(), END.as_bytes()), |record| {
@@ -152,6 +161,7 @@ pub fn last_revision(state: &State) -> i64 {
         .unwrap_or(0)
 }
 
+/// Returns all change sets without their differences, by descending id.
 pub fn newest_first(state: &State) -> impl Iterator<Item = pb::ChangeSet> {
     all(state)
         .into_iter()
@@ -159,6 +169,7 @@ pub fn newest_first(state: &State) -> impl Iterator<Item = pb::ChangeSet> {
         .filter_map(|record| decode(state, record))
 }
 
+/// Returns the differences of a change set, ordered by key, or `None` if it is unknown or erased.
 pub fn differences(state: &State, id: i64) -> Option<Vec<pb::Difference>> {
     decode_entries(state.get(&entries_key(id))?)
 }
@@ -195,7 +206,7 @@ pub fn cost_bytes(set: &pb::ChangeSet, entries: &[u8]) -> usize {
     set.encoded_len() + entries.len() + set.keys as usize * PUT_COST_BYTES
 }
 
-/// Puts a key, or deletes it.
+/// Returns the operation that puts a key, or with `None`, deletes it.
 pub fn write(key: Bytes, value: Option<Bytes>) -> TxnOp {
     match value {
         Some(value) => TxnOp::Put(Put::new(key, value)),
@@ -205,11 +216,12 @@ pub fn write(key: Bytes, value: Option<Bytes>) -> TxnOp {
 
 /// Returns the put of a change set's state key. `set` must be without its differences.
 pub fn put_state(set: pb::ChangeSet) -> TxnOp {
+    // The revision is not stored, because `decode` takes it from the key.
     let stored = pb::ChangeSet { revision: 0, ..set };
     write(state_key(stored.id), Some(stored.encode_to_vec().into()))
 }
 
-/// Stores a change set again, unless another step has come since its `revision`.
+/// Returns the transaction that stores a change set again, unless another step has come since its `revision`.
 pub fn rewrite(set: pb::ChangeSet) -> Txn {
     Txn {
         compare: vec![unchanged(state_key(set.id), set.revision)],
@@ -224,12 +236,12 @@ pub fn add_to(txn: &mut Txn, other: Txn) {
     txn.success.extend(other.success);
 }
 
-/// Requires a key's revision, where 0 means that the key does not exist.
+/// Returns the comparison that requires a key's revision, where 0 means that the key does not exist.
 pub fn unchanged(key: Bytes, mod_revision: i64) -> Compare {
     Compare::equal(key, CompareTarget::Mod(mod_revision))
 }
 
-/// Requires that no change set has this id or a higher one.
+/// Returns the comparison that requires that no change set has this id or a higher one.
 pub fn unused_from(id: i64) -> Compare {
     Compare {
         range_end: END.into(),

@@ -1,4 +1,8 @@
 //! Plans a revert: a new change set that undoes a published one, and keeps what others have edited since.
+//!
+//! A change set is a reviewed proposal to change several keys. A *temporary* one has an *end*, at which the leader
+//! restores the earlier values, and an *amendment* is a change set that has replaced a temporary one. A
+//! [`ChangeSetView`] is a change set as one caller finds it.
 
 use cfgstore_client::cause;
 use cfgstore_notify::one_line;
@@ -55,7 +59,7 @@ pub fn draft(
     Ok((draft, note_on_kept))
 }
 
-/// Fails unless the view's change set is published, and undoing it would bring back values that are fit to return.
+/// Fails unless the view's change set is published, and can be undone.
 fn check_revertible(view: &ChangeSetView<'_>) -> Result<(), Status> {
     let id = view.set.id;
     if view.set.state() != pb::change_set::State::Published {
@@ -64,6 +68,7 @@ fn check_revertible(view: &ChangeSetView<'_>) -> Result<(), Status> {
         )));
     }
 
+    // Undoing the revert of a temporary change would make its values permanent.
     if let Some(reverted) = records::get(view.state, view.set.reverts)
         && records::end_unix_ms(&reverted) != 0
     {
@@ -82,6 +87,7 @@ fn check_revertible(view: &ChangeSetView<'_>) -> Result<(), Status> {
         )));
     }
 
+    // A redaction has replaced old values with placeholders, which must not be written to a key.
     for difference in &view.differences {
         for value in difference.base.iter().chain(&difference.proposed) {
             view.state
@@ -126,8 +132,8 @@ pub fn plan(
     publish_or_propose(draft, view, request.propose)
 }
 
-/// Plans one command that both stores and publishes a draft. If a rule of protection covers one of its keys, or if the
-/// caller asks for a proposal, the command only stores it for review.
+/// Plans one command that both stores and publishes a draft. If one of its keys is protected, or if the caller asks for
+/// a proposal with `proposes`, the command only stores it for review.
 pub fn publish_or_propose(
     mut draft: ChangeSetDraft,
     original: &ChangeSetView<'_>,
@@ -145,6 +151,7 @@ pub fn publish_or_propose(
         let puts_entries = |operation: &TxnOp| matches!(operation, TxnOp::Put(put) if put.key == entries_key);
         draft.txn.success.retain(|operation| !puts_entries(operation));
     }
+    // Join the writes that store the draft with those that publish it.
     if let Some(Command::Publish(publication)) = &mut plan.command {
         records::add_to(&mut publication.txn, draft.txn);
     }

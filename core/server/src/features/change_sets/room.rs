@@ -1,7 +1,8 @@
-//! Limits the number and the size of the stored change sets.
+//! Limits the number and the size of the stored change sets, which are proposals to change several keys.
 //!
-//! Open change sets are never deleted, so too many of them make a new proposal fail. Finished ones are only a record,
-//! so each proposal deletes the oldest of them that exceed their limits.
+//! A change set is *finished* once nothing more can happen to it, and counts as *open* here until then. Open change
+//! sets are never deleted, so too many of them make a new proposal fail. Finished ones are only a record, so each
+//! proposal deletes the oldest of them that exceed their limits.
 
 use std::cmp::Reverse;
 
@@ -25,7 +26,8 @@ pub enum Author<'a> {
     User(&'a str),
     /// A caller without a name has only the common limits.
     Anybody,
-    /// The change set of a kill switch is published at once, so the limits do not apply.
+    /// A kill switch turns a feature flag off in an emergency. Its change set is published at once, so the limits do
+    /// not apply.
     KillSwitch,
 }
 
@@ -40,7 +42,8 @@ pub fn make(
     let (open, mut finished): (Vec<_>, Vec<_>) = existing.iter().partition(|set| !records::is_finished(set));
     check_open_limits(state, open, new_bytes, author)?;
 
-    // The needed records are kept first, and then those that were closed last.
+    // Sort the change sets by their claim to stay: first the kill switches that are still needed, then those that were
+    // closed last.
     finished.sort_by_cached_key(|set| Reverse((is_needed_kill_switch(set, &existing), set.revision)));
     let mut kept = 0;
     let mut kept_bytes = 0;
@@ -56,6 +59,7 @@ pub fn make(
     Ok(deleted_keys.map(|key| records::write(key, None)).collect())
 }
 
+/// Fails if a further change set of `new_bytes` would exceed the limits on the `open` ones.
 fn check_open_limits(
     state: &State,
     mut open: Vec<&pb::ChangeSet>,
@@ -79,6 +83,7 @@ fn check_open_limits(
         )));
     }
 
+    // A user's own change sets may use one quarter. The first step of a change set is its proposal.
     if let Author::User(name) = author {
         open.retain(|set| set.steps[0].user == name);
         if !open.is_empty() && exceeds(&open, 1) {
@@ -97,8 +102,8 @@ fn stored_cost(state: &State, set: &pb::ChangeSet) -> usize {
     records::cost_bytes(set, entries.map_or(&[], Record::value))
 }
 
-/// Returns whether `set` records a kill switch that must not be forgotten yet. That record is what keeps an earlier
-/// change set with a period from turning the flag on when it starts.
+/// Returns whether `set` records a kill switch that must not be forgotten yet. That record keeps an earlier change set
+/// with a period (a scheduled start) from turning the flag on when it starts.
 fn is_needed_kill_switch(set: &pb::ChangeSet, existing: &[pb::ChangeSet]) -> bool {
     let may_turn_flag_on = |other: &pb::ChangeSet| {
         other.id < set.id

@@ -1,12 +1,14 @@
 //! Makes sure that a scheduled change set only writes values that reviewers have seen.
 //!
-//! When a change set with a period starts, its values are merged with what its keys hold by then, so a result may
-//! differ from the proposed value. A reviewer is shown those results in [timelines](super::timeline), also for the
-//! starts of other change sets. The approval stores a digest of each, and a start waits until its results have enough
-//! approvals.
+//! A change set is a reviewed proposal to change several keys. One with a *period* is published at a set time, its
+//! *start*, and may have an *end* that restores the earlier values. At the start, its values are merged with what its
+//! keys hold by then, so a *result* may differ from the proposed value. A reviewer is shown those results in
+//! [timelines](super::timeline), also for the starts of other change sets. The approval stores a digest of each in its
+//! field `seen`, and a start waits until its results have enough approvals.
 //!
-//! A member of an older version drops the digests when it rewrites the record, and the change set then counts as one
-//! that was approved under that version. So the digests need no feature level.
+//! A member of an older version drops the digests, and the flag `records_seen`, when it rewrites the record. The change
+//! set then counts as one that was approved under that version. So the digests work while the members run different
+//! versions.
 
 use std::collections::BTreeSet;
 
@@ -58,8 +60,10 @@ pub fn digest<'a>(ids: &[i64], values: impl IntoIterator<Item = (&'a Bytes, &'a 
 
 /// Returns the ids for the digests of a change set's results. The first is its own.
 ///
-/// The others belong to running change sets with a common key, whose ends an amendment may have put in another order
-/// than the reviewers saw. That matters because a key has a mixture of both changes between two ends.
+/// The others belong to running temporary change sets with a common key, if one of the two is an *amendment*: the
+/// replacement of a running change set, which can move its end. The two ends may then come in another order than the
+/// reviewers saw. That matters because a key has a mixture of both changes between two ends. Including the ids changes
+/// the digests, so that only an approval which saw both change sets counts.
 pub fn ids_for_digests(forecast: &Forecast<'_>, set: &pb::ChangeSet, merged: &[pb::Difference]) -> Vec<i64> {
     let reordered = forecast.sets().filter(|other| {
         let involves_amendment = set.amends != 0 || other.amends != 0;
@@ -98,7 +102,8 @@ pub fn unseen(forecast: &Forecast<'_>, set: &pb::ChangeSet, merged: &[pb::Differ
         .filter(|other| other.state() == Published && are_neighbours(set, other))
         .collect();
 
-    // An upgrade must not stop a start if an older version has approved both it and all changes of its keys.
+    // Approvals from an older version have no digests, and an upgrade must not stop their start. So they are enough if
+    // all other changes of the same keys were approved under such a version too.
     let changed_a_key_since_upgrade =
         |other: &&pb::ChangeSet| other.records_seen && !forecast.common(merged, other.id).is_empty();
     if !set.records_seen
@@ -143,8 +148,8 @@ pub fn unseen(forecast: &Forecast<'_>, set: &pb::ChangeSet, merged: &[pb::Differ
     unseen
 }
 
-/// Returns whether a merged value is a flag that is on, and whose state or rule is not the proposed one. Such a flag
-/// reaches other users than its proposal named.
+/// Returns whether a merged value is a feature flag that is on, and whose state or rule is not the proposed one. Such a
+/// flag has another *audience*: it reaches other users than its proposal named.
 pub fn has_other_audience(merged: &pb::Difference, original: &pb::Difference) -> bool {
     let is_a_flag = merged
         .proposed

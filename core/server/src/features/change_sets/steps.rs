@@ -2,6 +2,10 @@
 //!
 //! Nothing here writes. Each plan has one command, which only applies if the state that the plan has seen still holds.
 //! Releases, schedules and kill switches plan their own steps with the parts that are public here.
+//!
+//! A change set is a proposal to change several keys, with one *difference* for each: its old value (the *base*) and
+//! its proposed one. A change set with a *period* is published at a set time, its *start*, is merged with what its keys
+//! hold by then, and may have an *end* that restores them. A *worker* is a thread for costly work.
 
 use bytes::Bytes;
 use cfgstore_client::cause;
@@ -112,6 +116,7 @@ pub fn check_comment(comment: &str) -> Result<(), Status> {
     Ok(())
 }
 
+/// Fails unless a change set is open, which means undecided and not being released.
 pub fn check_open(set: &pb::ChangeSet) -> Result<(), Status> {
     let id = set.id;
     let state = set.state().as_str_name().to_lowercase();
@@ -124,7 +129,7 @@ pub fn check_open(set: &pb::ChangeSet) -> Result<(), Status> {
     }))
 }
 
-/// Fails for a change set with a period, because `step` would ignore that.
+/// Fails for a change set with a period. `step` names the action that would ignore the period, for the message.
 pub fn check_no_period(set: &pb::ChangeSet, step: &str) -> Result<(), Status> {
     match set.period {
         None => Ok(()),
@@ -135,7 +140,7 @@ pub fn check_no_period(set: &pb::ChangeSet, step: &str) -> Result<(), Status> {
     }
 }
 
-/// Returns the comparisons which require that no key has changed since the proposal.
+/// Fails if a key has changed since the proposal, and otherwise returns the comparisons which require that none does.
 pub fn bases(view: &ChangeSetView<'_>, effect_of_conflict: &str) -> Result<Vec<Compare>, Status> {
     let require_base = |difference: &pb::Difference| {
         if ChangeSetView::has_changed(view.state, difference) {
@@ -160,22 +165,29 @@ pub fn amendable(forecast: &Forecast<'_>, id: i64) -> Result<pb::ChangeSet, Stat
     )))
 }
 
+/// Returns the comment for the last step of a change set that the amendment `id` replaces.
 pub fn replaced_by(id: i64) -> String {
     format!("Change set {id} replaces it.")
 }
 
 /// Plans an approval of the times and values that the reviewer has seen.
+///
+/// A reviewer sees *timelines*, which preview the merged values, and sends their digest back. The approval stores a
+/// digest of each merged value that it covers.
 pub fn approve(view: &ChangeSetView<'_>, review: &pb::ReviewChangeSetRequest) -> Result<PlannedStep, Status> {
     let id = view.set.id;
-    let names_timelines = !review.timelines_digest.is_empty() && !records::is_closed(&view.set);
-    let timelines = timeline::of_change_set(view, 0);
+    let has_timelines_digest = !review.timelines_digest.is_empty() && !records::is_closed(&view.set);
+    let as_scheduled = 0;
+    let timelines = timeline::of_change_set(view, as_scheduled);
 
-    // Released clients and scripts send no digest of the timelines, and their schedules must still run. But only a
-    // reviewer who sends one, or who answers the report of a held start, can approve another audience of a flag.
+    // Older clients and scripts send no digest of the timelines, and their schedules must still run. So their approval
+    // covers the merged values too, except one that turns a feature flag on for other users than were proposed (another
+    // *audience*). That is only covered if the reviewer sends the digest, or approves a second time after the leader
+    // has reported that this start is held back.
     let answers_held_start =
         |start_id: &i64| *start_id == id && records::was_held(&view.set) && view.has_approved(&[]);
     let is_covered = |digest: &&Bytes| {
-        names_timelines
+        has_timelines_digest
             || timelines
                 .other_audiences
                 .get(*digest)
@@ -189,7 +201,7 @@ pub fn approve(view: &ChangeSetView<'_>, review: &pb::ReviewChangeSetRequest) ->
             "cfgstore: the start or end of change set {id} is not the one that you saw; review it again, in the console or with a current cfgctl"
         )));
     }
-    if names_timelines && timelines.digest() != review.timelines_digest {
+    if has_timelines_digest && timelines.digest() != review.timelines_digest {
         return Err(Status::failed_precondition(format!(
             "cfgstore: the values over time of change set {id} are not those that you saw; review it again"
         )));
@@ -239,6 +251,7 @@ fn plan_with(
 
     // Record the step.
     plan.set.set_state(next);
+    // A change set from an older version begins to record digests if it still needs approvals.
     plan.set.records_seen |= !records::is_approved(view.state, set, &view.differences);
     if next != State::Open {
         plan.set.schedule = None;
@@ -290,6 +303,7 @@ fn append_step(set: &mut pb::ChangeSet, mut step: pb::ChangeSetStep) {
             .iter_mut()
             .filter(|earlier| earlier.kind() == Kind::Approved);
         if let Some(earlier) = approvals.find(|earlier| earlier.user == step.user) {
+            // An approval without a user stays in the record, but no longer counts.
             earlier.user.clear();
             step.seen.append(&mut earlier.seen);
             step.seen.truncate(MAX_DIGESTS);
@@ -331,13 +345,13 @@ fn add_start(
     Ok(entries_bytes)
 }
 
-/// Returns a command for a write of a change set's state that must work in a full store. During an alarm, it has the form
-/// of a withdrawal, which is the only put that members of every version then apply.
+/// Returns a command for a write of a change set's state that must work in a full store. During an alarm, it is made to
+/// look like the withdrawal of a release, which is the only put that members of every version then apply.
 pub fn even_if_full(state: &Store, mut txn: Txn) -> Command {
     if state.alarms().is_empty() {
         return Command::ServerTxn(txn);
     }
-    // No release has the id 0, so this deletes nothing.
+    // A withdrawal deletes the key of its release. No release has the id 0, so this deletes nothing.
     txn.success.push(records::write(release_key(0).into(), None));
     Command::Release(Publication {
         txn,

@@ -1,5 +1,9 @@
 //! Previews the values of keys over time: now, after a write or a publication, and after each pending start and end.
 //!
+//! A change set is a reviewed proposal to change several keys. A scheduled one is published at its *start*, and a
+//! temporary one is undone at its *end*. One with a *period* is merged field by field with what its keys hold at the
+//! start. The *timeline* of a key lists the values that these steps will give it.
+//!
 //! Scheduled change sets may touch the same keys as the change that somebody is about to make or to approve. This
 //! module plays all those steps through in a [`Forecast`], in the leader's order. It also collects the digests of the
 //! merged values that the preview shows, which an approval then stores (see [`seen`]).
@@ -29,8 +33,8 @@ pub struct Timelines {
     pub keys: Vec<pb::Timeline>,
     /// The digests of the shown results that still need an approval.
     pub unseen: Vec<Bytes>,
-    /// The digests of the results that give a flag an audience which its proposal did not name. Each has the id of the
-    /// change set whose start has that result.
+    /// The digests of the results that turn a feature flag on for other users than its proposal named. Each has the id
+    /// of the change set whose start has that result.
     pub other_audiences: BTreeMap<Bytes, i64>,
 }
 
@@ -42,6 +46,7 @@ impl Timelines {
             .keys
             .iter()
             .flat_map(|timeline| timeline.steps.iter().map(|step| (&timeline.key, &step.value)));
+        // No change set has the id 0, so this digest differs from those that approvals store.
         seen::digest(&[0], steps)
             .iter()
             .map(|byte| format!("{byte:02x}"))
@@ -151,6 +156,7 @@ pub fn of_writes(state: &State, access: Access<'_>, request: &pb::TimelinesReque
     }
     writes.sort_by(|one, other| one.key.cmp(&other.key));
 
+    // A write that has been made already is in the state, and needs no step. The time 0 puts a write before all steps.
     if !request.is_written {
         steps.push(PendingStep::new(
             Kind::Write,
@@ -159,7 +165,8 @@ pub fn of_writes(state: &State, access: Access<'_>, request: &pb::TimelinesReque
             &writes,
         ));
     }
-    response.timelines = simulate(forecast, steps, &writes, None).keys;
+    let reviewed = None;
+    response.timelines = simulate(forecast, steps, &writes, reviewed).keys;
     response
 }
 
@@ -178,7 +185,8 @@ pub fn of_change_set(view: &ChangeSetView<'_>, at_unix_ms: i64) -> Timelines {
         own_steps.extend(PendingStep::end_of(set, &differences));
     }
 
-    // A key needs a timeline only if something else than this change set has a say in its values.
+    // A key needs a timeline only if more than this change set decides its values: another scheduled step, the running
+    // change set that this one replaces (amends), or an edit that will be merged.
     let keys_of_others = keys_of(&steps);
     let is_pending_amendment = set.amends != 0 && !records::is_finished(set);
     let is_edited = |difference: &pb::Difference| {
@@ -264,7 +272,7 @@ fn relevant_steps<'a>(steps: &'a [PendingStep], shown: &[pb::Difference]) -> Vec
     relevant
 }
 
-/// What [`simulate`] has found so far.
+/// The state of [`simulate`] between two steps.
 struct Simulation<'a> {
     forecast: Forecast<'a>,
     /// The change set that a reviewer is looking at, if any.
@@ -275,6 +283,7 @@ struct Simulation<'a> {
     unseen: Vec<Bytes>,
     /// See [`Timelines::other_audiences`].
     other_audiences: BTreeMap<Bytes, i64>,
+    /// The work so far, which `MAX_EXAMINED_BYTES` limits.
     examined_bytes: usize,
 }
 
@@ -306,6 +315,7 @@ impl<'a> Simulation<'a> {
         }
     }
 
+    /// Marks all timelines as incomplete, because a limit was reached.
     fn mark_as_cut(&mut self) {
         for timeline in self.timelines.values_mut() {
             timeline.is_cut = true;
@@ -324,6 +334,7 @@ impl<'a> Simulation<'a> {
         let is_reviewed = self.reviewed == Some(step.set.id);
         if is_reviewed {
             if !unseen.is_empty() {
+                // This digest goes first, so that it survives the limit on their number.
                 self.unseen.insert(0, seen::digest_of_all(&ids, &merged));
             }
         } else if self.reviewed.is_some() {
@@ -331,6 +342,7 @@ impl<'a> Simulation<'a> {
             self.unseen.extend(shown.map(|result| result.digest));
         }
 
+        // Another change set is assumed to go ahead if no approval is missing, apart from the one of this reviewer.
         let will_be_approved = is_reviewed || (outcome != Outcome::NeedsApproval && unseen.is_empty());
         if outcome == Outcome::Conflict {
             // The step fails, so each key keeps its value.
@@ -374,7 +386,7 @@ impl<'a> Simulation<'a> {
         }
     }
 
-    /// Notes where a write changes a field that a running change set has set.
+    /// Notes in a key's timeline if a write changes a field that a running temporary change set has set.
     fn mark_edits_of_temporary_fields(&mut self, write: &PendingStep) {
         let keeps_running =
             |set: &&pb::ChangeSet| set.awaits_end && ![write.set.amends, write.set.reverts].contains(&set.id);
@@ -453,6 +465,7 @@ fn outcome_of_start(
     }
 
     let unseen = seen::unseen(forecast, set, merged);
+    // A running gradual release freezes its keys, so that nobody else can write them.
     let is_frozen =
         |difference: &pb::Difference| state.check_not_frozen(KeyRange::Single(&difference.key)).is_err();
     let outcome = if !records::is_approved(state, set, merged) {

@@ -1,8 +1,9 @@
-//! Makes proposals, starts of releases and changes of roles take turns across the cluster.
+//! A cluster-wide lock, the *turn*, which serializes proposals of change sets, starts of releases and changes of roles.
 //!
 //! [`confidential`](super::confidential) checks that none of these steps lets a role read a value that it should not.
-//! Each step is checked before it is proposed, so two that overlap could together expose a value. The members of a
-//! cluster exclude each other with one lease of a fixed id, which changes no revision and needs no feature level.
+//! Each step is checked before it is proposed, so two that overlap could together expose a value. The lock is a lease
+//! with a fixed id: granting it fails while another member holds it. Unlike a key, a lease changes no revision, and
+//! members of all versions understand it.
 //!
 //! If a step stalls for longer than `MAX_WAIT`, or the store is full, two steps at different members can still both
 //! succeed. The leader then withdraws an exposed release, and the role can read the proposed values until root erases
@@ -22,10 +23,11 @@ const TTL_SECS: i64 = 10;
 const MAX_WAIT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Runs `step` in its turn, so `step` must read the state itself. The caller should have reached a majority just now.
-/// Without one, the waiting callers would each fail in their turn, instead of all at once.
+/// Runs `step` under the lock, so `step` must read the state itself. The caller should have reached a majority just
+/// now. Without one, the waiting callers would fail one after the other, instead of all at once.
 pub async fn take<T>(ctx: &Context, step: impl Future<Output = T>) -> T {
-    let _local_turn = ctx.role_checks.lock().await;
+    let _local_guard = ctx.role_checks.lock().await;
+    // Without authentication there is nothing to expose, and a single member needs only its local lock.
     let needs_lease = ctx.member.state().auth().is_enabled() && ctx.member.members().len() > 1;
     let is_leased = needs_lease && acquire(ctx).await;
 
@@ -50,6 +52,7 @@ async fn acquire(ctx: &Context) -> bool {
     loop {
         match ctx.try_propose(ctx.limits(), &Caller::internal(), &grant).await {
             Ok(Ok(_)) => return true,
+            // The holder has taken too long. This step goes ahead, and revokes the holder's lease afterwards.
             Ok(Err(CommandError::LeaseExists { .. })) if Instant::now() >= deadline => return true,
             Ok(Err(CommandError::LeaseExists { .. })) => {
                 // Each attempt is a log entry, so the next one waits for the lease's end.
@@ -57,6 +60,7 @@ async fn acquire(ctx: &Context) -> bool {
                     sleep(POLL_INTERVAL).await;
                 }
             }
+            // The store is full, or the proposal has failed.
             _ => return false,
         }
     }

@@ -1,6 +1,11 @@
 //! Shows a stored change set to one caller, and decides which steps that caller may take.
 //!
-//! A change set is only visible to a caller who may read all its keys. Every step is planned from such a [`ChangeSetView`].
+//! A change set is a reviewed proposal to change several keys. It is only visible to a caller who may read all those
+//! keys. Every *step*, such as an approval or the publication, is planned from such a [`ChangeSetView`]. The first step
+//! is always the proposal.
+//!
+//! A change set with a *period* starts at a set time, and is merged field by field with what its keys hold by then. A
+//! *rule of protection* says how many approvals the keys below a prefix need, and from which role.
 
 use std::collections::BTreeSet;
 
@@ -29,6 +34,7 @@ pub struct ChangeSetView<'a> {
     pub access: Access<'a>,
     /// The stored state, without the differences.
     pub set: pb::ChangeSet,
+    /// The old value (the base) and the proposed value of each key, ordered by key.
     pub differences: Vec<pb::Difference>,
     pub now_unix_ms: i64,
 }
@@ -106,13 +112,15 @@ impl<'a> ChangeSetView<'a> {
         self.caller.user.as_ref()
     }
 
-    /// Returns whether the caller has given an approval that covers the merged values with these digests.
+    /// Returns whether the caller has given an approval that covers the merged values with these digests. Without
+    /// digests, any approval of the caller counts.
     pub fn has_approved(&self, digests: &[Bytes]) -> bool {
         let covers_all = |step: &pb::ChangeSetStep| digests.iter().all(|digest| step.seen.contains(digest));
         let consent = records::consent(&self.set, covers_all);
         self.user().is_some_and(|user| consent.approvers.contains(user))
     }
 
+    /// Fails unless the caller may write all keys.
     pub fn check_writer(&self) -> Result<(), Status> {
         let is_refused = |keys: &KeyRange<'_>| self.access.check_write(*keys).is_err();
         match self.keys().map(KeyRange::Single).find(is_refused) {
@@ -127,6 +135,7 @@ impl<'a> ChangeSetView<'a> {
         }
     }
 
+    /// Fails unless the caller may approve: a logged-in user other than the author, with a reviewer's role.
     pub fn check_approver(&self) -> Result<(), Status> {
         let Some(name) = self.user() else {
             let advice = if self.state.auth().is_enabled() {
@@ -141,7 +150,8 @@ impl<'a> ChangeSetView<'a> {
         if *name == self.set.steps[0].user {
             return denied("the author of a change set cannot review it; ask another user, or discard it");
         }
-        // An approval counts for every role of its user, but an agent lends a process only some of them.
+        // A caller with `roles` is a local process that an access rule limits to some roles of its host's user. An
+        // approval would count for all of them.
         if self.caller.roles.is_some() {
             return denied(
                 "a review needs a user with all its roles, not a local access rule; log in as the reviewer",
@@ -166,6 +176,7 @@ impl<'a> ChangeSetView<'a> {
         ))
     }
 
+    /// Fails unless the caller is root, or may approve.
     pub fn check_rejecter(&self) -> Result<(), Status> {
         if self.access.is_root() {
             Ok(())
@@ -179,6 +190,7 @@ impl<'a> ChangeSetView<'a> {
         self.check_rejecter().or_else(|_| self.check_writer())
     }
 
+    /// Fails unless the caller may publish without approvals.
     pub fn check_emergency(&self) -> Result<(), Status> {
         if self.access.is_root() {
             return Ok(());
@@ -186,6 +198,7 @@ impl<'a> ChangeSetView<'a> {
         denied("only root can publish in an emergency; get the approvals, or ask an administrator")
     }
 
+    /// Fails unless the caller is the author or root.
     pub fn check_discarder(&self) -> Result<(), Status> {
         let proposal = &self.set.steps[0];
         let author = proposal.author.as_ref().map(|author| author.user.as_str());
@@ -203,7 +216,8 @@ impl<'a> ChangeSetView<'a> {
 
     /// Returns the message for the caller, without the violations.
     pub fn into_message(mut self) -> pb::ChangeSet {
-        // Some stored fields are only for the server.
+        // Clients get the revision of the publication in `revision`. The fields that are only for the server are
+        // cleared.
         let mut set = self.set.clone();
         set.revision = records::published_revision(&set);
         set.published_revision = 0;
@@ -303,8 +317,8 @@ pub fn list(
         .filter_map(|set| ChangeSetView::of(state, caller, access, set))
         .filter(|view| request.key.is_empty() || view.keys().any(|key| keys.contains(key)));
 
-    // Writers and the console's open key pages ask for all scheduled change sets again and again, and need no
-    // conflicts.
+    // A request for all scheduled change sets merges none. Writers and the console's open key pages send it again and
+    // again, and need no conflicts.
     let is_lookup = request.scheduled && request.limit == 0;
     let mut budget = if is_lookup { 0 } else { LISTING_BUDGET_BYTES };
     let summary = |mut view: ChangeSetView<'_>| {

@@ -1,4 +1,7 @@
 //! Puts the findings of [`period`](super::period) into sentences for the author and the reviewers of a change set.
+//!
+//! A change set is a proposal to change several keys. The *end* of a temporary one and a *revert* both undo it. A *kill
+//! switch* is an emergency write that turns a feature flag off.
 
 use bytes::Bytes;
 use cfgstore_notify::one_line;
@@ -75,6 +78,7 @@ fn list(fields: &[KeptField<'_>]) -> Option<String> {
     Some(text)
 }
 
+/// Returns a field's name, such as `/shop/db.host`, or only the key for its whole value.
 fn name(KeptField { key, path }: &KeptField<'_>) -> String {
     let dot = if path.is_empty() { "" } else { "." };
     one_line(
