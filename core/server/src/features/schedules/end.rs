@@ -1,4 +1,5 @@
-//! Plans the end of a temporary change set: a second publication, which restores the fields that the first has set.
+//! Plans the *end* of a temporary change set: a second publication, which restores the fields that the first has set. A
+//! change set is a reviewed proposal to change several keys, and its *start* is its scheduled publication.
 //!
 //! The leader takes this step when its time has come. This module also plans the note that a start or an end is
 //! delayed, and the cancellation of an end.
@@ -43,6 +44,7 @@ pub fn plan(view: &mut ChangeSetView<'_>) -> Result<PlannedStep, Status> {
         differences.clear();
         (Kind::Ended, format!("Change set {} reverted it.", revert.id))
     } else if let Some(note) = note_on_kept {
+        // Some fields keep a later edit, and the note names them.
         (Kind::Conflict, note)
     } else {
         (Kind::Ended, "The earlier values are restored.".to_owned())
@@ -54,7 +56,8 @@ pub fn plan(view: &mut ChangeSetView<'_>) -> Result<PlannedStep, Status> {
     set.awaits_end = false;
     let mut txn = records::rewrite(set.clone());
     txn.compare.extend(steps::bases(view, "nothing was restored")?);
-    // The store leaves the rules to `check_rules`, so none may be set in between.
+    // The store does not check the approvals of an end (see `publication`). So no rule of protection may be set between
+    // `check_rules` and the command.
     txn.compare.push(Compare {
         key: PROTECT_PREFIX.into(),
         range_end: prefix_range_end(PROTECT_PREFIX),
@@ -82,8 +85,8 @@ fn publication(txn: Txn, mut consent: Consent) -> Command {
     })
 }
 
-/// Checks the rules of protection in place of the store. The end is refused only by a rule that was set after the
-/// start, or by a running release that has frozen a key.
+/// Checks the rules of protection, which say what approvals a key needs, in place of the store. The end is refused only
+/// by a rule that was set after the start, or by a running gradual release, which lets nobody else write its keys.
 fn check_rules(view: &ChangeSetView<'_>) -> Result<(), ProtectionError> {
     let state = view.state;
     let consent = view.consent();
@@ -102,7 +105,8 @@ fn check_rules(view: &ChangeSetView<'_>) -> Result<(), ProtectionError> {
     Ok(())
 }
 
-/// Records why the start or the end has to wait, unless that is known already.
+/// Plans the note on why the start or the end has to wait. It changes nothing if the last note says the same, or if
+/// there are too many.
 pub fn delay(state: &State, set: pb::ChangeSet, leader: &Caller, reason: &str) -> PlannedStep {
     let comment = if set.awaits_end {
         format!("The end is delayed, and follows as soon as possible. {reason}")
@@ -147,6 +151,7 @@ pub fn cancel(view: &ChangeSetView<'_>, comment: &str) -> Result<PlannedStep, St
         steps::step(Kind::Unscheduled, view.caller, comment.trim_end()),
     );
     set.awaits_end = false;
+    // The time 0 means that there is no end.
     set.period.get_or_insert_default().end_unix_ms = 0;
     Ok(PlannedStep::even_if_full(view.state, set))
 }

@@ -1,4 +1,5 @@
-//! Sets and removes the times at which the leader's [`task`] publishes a change set, starts its release, or ends it.
+//! Sets and removes the times at which the leader's [`task`] publishes a change set, starts its gradual release, or
+//! ends it. A *change set* is a reviewed proposal to change several keys, and its *end* restores their earlier values.
 //!
 //! A plain *schedule* has one time, and a *grace* for which the step may be late. A [`period`] may also have an
 //! [`end`]. The record of the change set holds the time and the *scheduler*: the caller with whose rights the leader
@@ -128,7 +129,8 @@ impl Schedules {
 }
 
 impl Schedules {
-    /// Plans the step that `schedule` stands for as if its time had come, with all checks. This must run on a worker.
+    /// Plans the step that `schedule` stands for as if its time had come, with all checks. This is costly, so it must
+    /// run on a worker thread.
     fn plan_scheduled_step(
         &self,
         view: &ChangeSetView<'_>,
@@ -166,7 +168,8 @@ impl Schedules {
         steps::check_open(&view.set)?;
         steps::check_no_period(&view.set, "this schedule")?;
 
-        // The plan of a release is taken from the trial, where it has every default, so that it keeps its meaning.
+        // Plan the scheduled step on trial. The plan of a release is taken from the result, where every default is
+        // filled in, so that it keeps its meaning if a default changes.
         let release = self.plan_scheduled_step(view, schedule)?.set.release;
         let schedule = checked_schedule(pb::Schedule {
             release: release.and_then(|release| release.plan),
@@ -220,6 +223,8 @@ fn store_schedule(
         cost_bytes: PUT_COST_BYTES + set.encoded_len(),
         command: Some(Command::Publish(Publication {
             txn: records::rewrite(set.clone()),
+            // These three flags raise the cluster's feature level, the version of the stored data that all members must
+            // understand.
             sets_time: true,
             compares_responses,
             sets_period: set.period.is_some(),
@@ -284,8 +289,8 @@ fn scheduler_of(caller: &Caller, state: &State, cluster_id: u64) -> pb::Schedule
         client: caller.client,
         address: caller.address,
         internal: caller.internal,
-        // The store refuses a caller whose user or password is newer than this revision. It exempts the revision 0,
-        // which a caller with a certificate has, so that one is never stored.
+        // This revision of the users and roles makes the schedule fail if the user is created anew or gets a new
+        // password. The store skips that check for the revision 0, so 0 is never stored.
         auth_revision: state.auth().revision().max(1),
         cluster_id,
     }

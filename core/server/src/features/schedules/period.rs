@@ -1,8 +1,9 @@
 //! Plans the step that gives an open change set a *period*: a start, and perhaps an end that restores the earlier
 //! values.
 //!
-//! Approvals cover the period, so a new one voids them. A change set with a period is merged field by field with what
-//! its keys hold at the start, and so survives edits of other fields in the meantime.
+//! A change set is a reviewed proposal to change several keys, with one *difference* for each: its old value (the
+//! *base*) and its proposed one. Approvals cover the period, so a new one voids them. A change set with a period is
+//! merged field by field with what its keys hold at the start, and so survives edits of other fields in the meantime.
 
 use bytes::Bytes;
 use cfgstore_notify::rfc3339;
@@ -35,6 +36,8 @@ pub fn plan(
 
     // Start again from the proposal, because the view may be merged for an earlier period.
     view.differences = period::as_proposed(view);
+    // With `from_permanent`, the change set is to set even those fields to which a temporary change had already given
+    // the proposed values. That needs other bases, which are stored below.
     let restated_entries = if request.from_permanent {
         restate_without_temporary_changes(view)
     } else {
@@ -84,6 +87,8 @@ pub fn plan(
     Ok(plan)
 }
 
+/// Fails unless the change set is open, is no amendment (the replacement of a running one), and the caller is its
+/// author or root.
 fn check_may_set_period(view: &ChangeSetView<'_>) -> Result<(), Status> {
     check_caller(view)?;
     view.check_writer()?;
@@ -103,7 +108,8 @@ fn check_may_set_period(view: &ChangeSetView<'_>) -> Result<(), Status> {
     Ok(())
 }
 
-/// Takes from each approval the user by which it counts. Returns whether any counted until now.
+/// Voids all approvals by clearing their `user`, without which they stay in the record but do not count. Returns
+/// whether any counted until now.
 fn void_approvals(set: &mut pb::ChangeSet) -> bool {
     let mut has_voided = false;
     for step in &mut set.steps {
@@ -115,8 +121,8 @@ fn void_approvals(set: &mut pb::ChangeSet) -> bool {
     has_voided
 }
 
-/// Restates a proposal against the values that its keys had without the temporary changes that were running then.
-/// Returns the new value of its entries key, if that differs.
+/// Replaces the bases of a proposal by the values that its keys would have had without the temporary changes that were
+/// running then. Returns the encoded differences for the store, or `None` if they are unchanged.
 fn restate_without_temporary_changes(view: &mut ChangeSetView<'_>) -> Option<Bytes> {
     let forecast = Forecast::of(view.state);
     let proposed = view.differences.clone();
@@ -152,7 +158,8 @@ fn schedule_of(period: pb::Period, grace_ms: u64) -> Result<pb::Schedule, Status
                 "cfgstore: the end must come after the start, and at most {MAX_DAYS_AHEAD} days later"
             )));
         }
-        // After an outage, the rest of a sale is still wanted, so the start may be late until just before the end.
+        // The grace is the time by which the start may be late. After an outage, the rest of a temporary change such as
+        // a sale is still wanted, so the start may be late until just before the end.
         schedule.grace_ms = length_ms as u64 - 1;
     }
     Ok(schedule)

@@ -1,5 +1,9 @@
 //! The leader's task that starts and ends scheduled change sets when their time has come.
 //!
+//! A change set is a reviewed proposal to change several keys. Its *start* publishes it, or begins its gradual release,
+//! with the rights of its *scheduler*, the caller who has set the time. The start may be late by its *grace*. One with
+//! a *period* is merged with the keys' present values, and may have an *end* that restores the earlier ones.
+//!
 //! If a step cannot be taken, the task records why in the change set. A start then either waits or loses its time. An
 //! end always waits, however late it becomes, because the temporary values must not stay.
 
@@ -36,7 +40,9 @@ pub(super) enum Obstacle {
     HeldTooLong,
     /// The time comes from a backup.
     Restored,
+    /// It was scheduled without a user, and authentication has been enabled since.
     SchedulerWithoutUser,
+    /// The scheduler's user, password or permission to read the keys is gone.
     SchedulerLostAccess,
     StartViolatesSchema,
     EndViolatesSchema,
@@ -45,7 +51,7 @@ pub(super) enum Obstacle {
     Refused(Status),
 }
 
-/// What has come of proposing a step.
+/// The result of proposing a step.
 enum Attempt {
     /// The step has been taken, or with `None`, another step has come first.
     Proposed(Option<pb::ChangeSetStep>),
@@ -100,7 +106,7 @@ pub(super) async fn run(schedules: Arc<Schedules>) {
 
     loop {
         tokio::time::sleep(INTERVAL).await;
-        // Only the leader acts, and only if no restored cluster has replaced this one.
+        // Only the leader has a mandate. It acts only if no restored cluster has replaced this one.
         let Some(mandate) = ctx.member.mandate() else {
             continue;
         };
@@ -144,7 +150,10 @@ pub(super) async fn run(schedules: Arc<Schedules>) {
                     delayed_at.insert((id, is_start), Instant::now());
                 }
                 Err(status) => {
-                    if last_warned_id.replace(id) != Some(id) {
+                    // A failure that repeats is logged only once.
+                    let is_new_failure = last_warned_id != Some(id);
+                    last_warned_id = Some(id);
+                    if is_new_failure {
                         let reason = status.message();
                         tracing::warn!(
                             change_set = id,
@@ -251,7 +260,8 @@ async fn take_start(
     // A leader without a majority must not append a step that would take effect after the outage.
     ctx.linearizable().await?;
 
-    // The start of a release must not overlap with a change of a role. A change set with a period never has a release.
+    // The start of a release must not overlap with a change of a role, so it takes the cluster-wide lock `turn`. A
+    // change set with a period never has a release, and needs no lock.
     let start = Box::pin(start_or_report(schedules, worker, mandate, id));
     let has_period = records::get(&ctx.member.state(), id).is_some_and(|set| set.period.is_some());
     if has_period {
@@ -300,7 +310,7 @@ async fn start_or_report(
         Attempt::Blocked(obstacle) => obstacle.to_string(),
     };
 
-    // The start is blocked, so it is either held back or loses its time.
+    // The start is blocked, so it is either held back for a retry, or is taken off the schedule.
     let (report, progress) = if decision.may_wait {
         (
             end::delay(&ctx.member.state(), set, &leader(), &reason),
@@ -340,6 +350,8 @@ pub(super) fn may_wait(view: &ChangeSetView<'_>) -> bool {
     if view.check_writer().is_err() {
         return false;
     }
+    // A change set with a period waits for anything but a conflict. Any other waits only for a release that has frozen
+    // one of its keys.
     if view.set.period.is_some() {
         return !view.differences.iter().any(|difference| difference.conflict);
     }
@@ -368,6 +380,7 @@ async fn take_end(
             .run_when_free(move || plan_end(&schedules, &state, id))
             .await?;
         match attempt(ctx, mandate, leader(), planned).await? {
+            // The next round of the loop finds out whether the end has taken effect, and otherwise plans it again.
             Attempt::Proposed(step) => log(id, step),
             Attempt::Blocked(obstacle) => {
                 let delay = end::delay(&ctx.member.state(), set, &leader(), &obstacle.to_string());

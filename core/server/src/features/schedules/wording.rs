@@ -1,4 +1,7 @@
 //! Says why a scheduled start or end has not taken place, in the comment of a step that the leader records.
+//!
+//! A change set, a proposal to change several keys, is published at its *start*. Its *end* restores the earlier values.
+//! In the sentences, "it" is the change set.
 
 use std::fmt;
 
