@@ -1,8 +1,9 @@
 //! Chooses the ephemeral hosts that the leader forgets.
 //!
-//! An ephemeral host, such as the container of a job, joins under a new identity each time. So each finished job leaves
-//! a record behind, and together they must not block joins. A host is forgotten once its `--forget-after` has passed,
-//! or earlier if there are too many absent ones.
+//! An ephemeral host, such as the container of a job, joins the cluster under a new identity each time. So each
+//! finished job leaves a record behind, and together they must not reach the limit on hosts and block joins. To
+//! *forget* a host is to delete its record and its user. That happens once it is *overdue*, which means silent for its
+//! `--forget-after`, or earlier if too many hosts are *absent*: no longer reporting, but not overdue yet.
 
 use std::collections::HashSet;
 use std::time::Instant;
@@ -28,7 +29,7 @@ const MAX_EARLY_PER_ROUND: usize = 200;
 struct Harmlessness {
     /// Its token is still usable.
     can_rejoin: bool,
-    /// No running release counts its requests.
+    /// No running gradual release counts its requests.
     is_outside_releases: bool,
     /// It has said that it stops, instead of falling silent.
     has_signed_off: bool,
@@ -42,7 +43,8 @@ impl Harmlessness {
     };
 }
 
-/// A container that no longer reports, but is not overdue yet. The greatest is the first to be forgotten.
+/// A container that no longer reports, but is not overdue yet. In the derived order, the greatest is the first to be
+/// forgotten. `key` is the fingerprint of its public key.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct AbsentHost<K> {
     harmlessness: Harmlessness,
@@ -55,7 +57,7 @@ pub(super) fn is_overdue(identity: &Identity, state: &State, leading_secs: u64) 
     let Some(forget_after_secs) = identity.forget_after_secs else {
         return false;
     };
-    // `seen` lags by up to half of the time.
+    // `seen` is only updated every half `--forget-after`, so that half is added.
     let has_passed = identity.seen + forget_after_secs * 3 / 2 < now();
     // No host can report without a leader, or during an alarm.
     let could_report = leading_secs > forget_after_secs.min(GRACE_SECS) && state.alarms().is_empty();
@@ -79,6 +81,7 @@ impl Join {
         let mut gone = HashSet::new();
         let mut absent = Vec::new();
         for (key, identity) in ephemeral {
+            // These are the last reports of the server processes that have used this identity.
             let machines = processes.of_node(&identity.name);
 
             // A running release would lose the failures of a forgotten host, and overlook its crash.
@@ -97,6 +100,7 @@ impl Join {
             else {
                 continue;
             };
+            // A report has the container id 0 if its process runs in none.
             let is_container = machines.iter().all(|machine| machine.report.container != 0);
             let has_signed_off = machines.iter().all(|machine| machine.report.stopped);
             if is_container && (has_signed_off || silent_secs.min(leading_secs) > GRACE_SECS) {
@@ -127,11 +131,13 @@ fn surplus<K: Ord>(mut absent: Vec<AbsentHost<K>>, present: usize) -> impl Itera
         .iter()
         .filter(|host| host.harmlessness == Harmlessness::COMPLETE)
         .count();
-    let wanted = absent.len() - dispensable + MAX_DISPENSABLE;
+    // All hosts whose loss could do harm should be kept, and `MAX_DISPENSABLE` others, as far as there is room.
+    let worth_keeping = absent.len() - dispensable + MAX_DISPENSABLE;
     let room = MAX_HOSTS.saturating_sub(present) / 2;
 
+    // The hosts to keep sort first. Of the rest, the most harmless and longest silent ones are chosen first.
     absent.sort_unstable();
-    let chosen = absent.into_iter().skip(wanted.min(room)).rev();
+    let chosen = absent.into_iter().skip(worth_keeping.min(room)).rev();
     chosen.take(MAX_EARLY_PER_ROUND).map(|host| host.key)
 }
 

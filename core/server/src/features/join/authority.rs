@@ -4,6 +4,9 @@
 //! Each member has the CA's private key in a file, its *keychain*. The replicated records have only the certificates.
 //! A rotation puts the new CA's certificate into the records. Each member fetches the key from another, renews its own
 //! certificate, and notes that in its record. When all have, the previous CA is no longer trusted.
+//!
+//! A *member* is a server of the Raft cluster. A *sign-in* is a person's login with a password or single sign-on. Its
+//! token is signed with a secret that all members know, so a removed member could forge one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -25,7 +28,7 @@ use crate::runtime::ticks;
 const TICK: Duration = Duration::from_secs(1);
 const CLEAN_UP_PERIOD: Duration = Duration::from_secs(10);
 
-/// What this member's files say about its identity.
+/// This member's own key and certificate, as its files have them.
 struct OwnCredentials {
     key_fingerprint: String,
     certificate: String,
@@ -40,6 +43,7 @@ impl Join {
         let mut cleaned_at = Instant::now();
         let mut members_at_clean_up = 0;
 
+        // A restart during a rotation must not forget that sign-ins may be forged.
         let is_rotating = self
             .keychain()
             .is_ok_and(|keychain| keychain.authorities.is_rotating);
@@ -52,6 +56,7 @@ impl Join {
             let shut_out = self.shut_out_removed_members().await;
             let mut result = refreshed.and(shut_out);
 
+            // The leader cleans up periodically, and at once when the number of members has changed.
             let members = self.ctx.member.members().len();
             let is_leading = self.ctx.member.mandate().is_some() && self.ctx.member.has_leader();
             if !is_leading {
@@ -90,6 +95,7 @@ impl Join {
         if keychain.is_due(&own.certificate) {
             return self.change_keychain(|_| Ok(())).await;
         }
+        // A member that lags behind the leader may have outdated records, and must not follow them.
         if !self.ctx.member.is_current() {
             return Ok(());
         }
@@ -107,6 +113,7 @@ impl Join {
     async fn sync_files(&self, node: &mut Node) -> Result<OwnCredentials, Status> {
         let folder = self.folder.clone();
         let saved = node.clone();
+        // The founding is complete by now, so the fields that only it needs are cleared.
         let mut current = Node {
             is_founding: false,
             machines_before_restore: Default::default(),
@@ -173,9 +180,12 @@ impl Join {
             && let Some(peers) = &tls.peer
             && let Some(clients) = &tls.client
         {
+            // Only the certificates of present members may keep a connection to the port for peers.
             peers.close_unless(|holder| {
                 holder.and_then(|holder| kind_of(&self.ctx, holder)) == Some(Kind::Member)
             });
+            // The rotation has ended. Resetting the secret invalidates the tokens of all sign-ins, and the connections
+            // without a certificate, which rely on such tokens, are closed.
             if was_rotating && !is_rotating {
                 self.change_auth(AuthCommand::ResetTokenSecret).await?;
                 clients.close_unless(|holder| holder.is_some());
@@ -222,6 +232,7 @@ impl Join {
                 .await
         };
 
+        // The first of `members()` is this one.
         let other_members = self.members().into_iter().skip(1);
         let mut fetching = FuturesUnordered::from_iter(other_members.map(fetch));
         while let Some(fetched) = fetching.next().await {
@@ -239,7 +250,7 @@ impl Join {
         &self,
         change: impl FnOnce(&mut Keychain) -> cfgstore_client::Result<T>,
     ) -> Result<T, Status> {
-        let _turn = self.changing_keychain.lock().await;
+        let _changing = self.changing_keychain.lock().await;
         let mut keychain = Keychain::clone(&*self.keychain()?);
         let folder = self.folder.clone();
         let node = self.node()?.clone();
@@ -250,7 +261,7 @@ impl Join {
         Ok(result)
     }
 
-    /// Fails unless the caller is a member that has started. `what` names the secret that it asks for.
+    /// Fails unless the caller is a member that has started. `what` names the secret that it asks for, for the error.
     async fn check_member<T>(&self, request: &Request<T>, what: &str) -> Result<(), Status> {
         let refused = || Status::permission_denied(format!("only members get {what}"));
         // Only the certificate of the handshake proves a registered key. A removed member could forge a login.
@@ -316,6 +327,7 @@ impl Join {
         // The new key is saved before the records name its CA.
         let with_new_ca = self.change_keychain(Keychain::prepare_rotation).await?;
         let begin = |current: &mut JoinRecords| {
+            // Another rotation has begun or advanced since the records were read above.
             if current.authorities.newest() != records.authorities.newest()
                 || current.awaited_members().len() != awaited.len()
             {

@@ -4,6 +4,10 @@
 //! A caller creates its own key, and signs each request with it as a *proof*. A token's secret entitles it to register
 //! that key as an [`Identity`]. From then on, the proof alone gets it a new certificate. Anybody can make these calls,
 //! so failed attempts are limited, and every step of a join is safe to repeat.
+//!
+//! There are three kinds of identities: a *member* of the Raft cluster, an application *host*, and a person's *login*
+//! (`Kind::User`). Members and hosts are *machines*, or nodes. An *ephemeral* host, such as a container, is forgotten
+//! after a time of silence. In the records, a key is named by its fingerprint.
 
 use std::time::Duration;
 
@@ -48,7 +52,8 @@ fn register(
     let is_ephemeral = request.ephemeral && kind != Kind::Member;
     let name = match kind {
         Kind::User => token.user.clone(),
-        // A container that is created again often has the same host name.
+        // A container that is created again often has the same host name, so the beginning of its key's fingerprint is
+        // added.
         _ if is_ephemeral => format!("{:.70}-{key:.6}", request.name),
         _ => request.name.clone(),
     };
@@ -67,6 +72,7 @@ fn register(
         }
     }
 
+    // Take one use of the token. A login is complete at once, while a machine still needs its user.
     token.check_usable()?;
     token.uses = token.uses.saturating_add(1);
     let identity = Identity {
@@ -93,7 +99,8 @@ fn register(
     Ok(identity)
 }
 
-/// Fails unless a new machine has a free name and address, and the cluster has room for it. A login always finds room.
+/// Fails unless a new machine has a free name and address, and the cluster has room for it. A login always finds room,
+/// if necessary by ending the oldest one of its token.
 pub(super) fn make_room(records: &mut JoinRecords, new: &Identity) -> Result<(), Status> {
     if new.kind == Kind::User {
         make_room_for_login(records, &new.token);
@@ -176,7 +183,7 @@ fn claimed_key(proof: Option<&pb::KeyProof>) -> String {
     PublicKey(proof.map_or(&[], |proof| &proof.public_key)).fingerprint()
 }
 
-/// Who presents a token.
+/// The caller that presents a token.
 #[derive(Clone, Copy, PartialEq)]
 enum Applicant {
     /// The cluster does not know its key yet.
@@ -204,10 +211,12 @@ impl Join {
         }))
     }
 
+    /// Registers a new key with a token.
     pub async fn join(&self, request: Request<pb::JoinRequest>) -> Reply<pb::Enrolled> {
         self.use_token(request, Applicant::New).await
     }
 
+    /// Gives a registered key the kind and the rights of another token.
     pub async fn rejoin(&self, request: Request<pb::JoinRequest>) -> Reply<pb::Enrolled> {
         self.use_token(request, Applicant::Registered).await
     }
@@ -218,12 +227,14 @@ impl Join {
         request: Request<pb::JoinRequest>,
         applicant: Applicant,
     ) -> Reply<pb::Enrolled> {
+        // This fails in a store that has no join tokens.
         self.node()?;
         let asked = request.get_ref();
         let caller = request.caller();
         let token = Token::parse(asked.token.as_bytes()).map_err(status_of)?;
         self.ctx.refuse_if_superseded(tonic::Code::Unavailable)?;
 
+        // The limiter counts equal guesses as one failure, so a random guess makes every failed attempt count.
         let id = token.id();
         let from = caller.address.as_deref().unwrap_or_default();
         let attempt = self.attempts.attempt(&id, from, rand::random::<u64>());
@@ -246,6 +257,7 @@ impl Join {
         let was_denied = result
             .as_ref()
             .is_err_and(|error| error.code() == tonic::Code::PermissionDenied);
+        // Only a denial counts towards the limit.
         attempt.finish(!was_denied);
 
         // The provisioning of a host that joined under version 0.3.0 may pass any token that the cluster once had. That
@@ -259,6 +271,7 @@ impl Join {
         result.map(Response::new)
     }
 
+    /// Checks that the request fits the token, whose secret has been verified, and admits the applicant.
     async fn admit_applicant(
         &self,
         applicant: Applicant,
@@ -329,17 +342,25 @@ impl Join {
         if let Some(address) = address
             && self.member_at(address).is_none()
         {
-            let added = self.ctx.member.add_member(vec![address.peer_url()], true).await;
+            let is_learner = true;
+            let added = self
+                .ctx
+                .member
+                .add_member(vec![address.peer_url()], is_learner)
+                .await;
             added.map_err(errors::of_membership)?;
         }
         Ok(())
     }
 
-    /// Builds the response to a token. A new member also gets the master keys and the private keys of the CA.
+    /// Builds the response to a join. A new member also gets the private keys of the certificate authority (CA), and
+    /// the master keys with which the cluster encrypts secrets.
     pub(super) fn welcome(&self, key: PublicKey<'_>) -> Result<pb::Enrolled, Status> {
-        let (identity, mut enrolled) = self.enrolled(key, "")?;
+        let no_certificate = "";
+        let (identity, mut enrolled) = self.enrolled(key, no_certificate)?;
 
-        // A member that has started has no need to repeat its join, and gets later keys only with its certificate.
+        // The token alone must not fetch the secret keys once the member has started. It then has no need to repeat its
+        // join, and gets later keys only with its certificate.
         if let Some(address) = &identity.address
             && let Some(member) = self.member_at(address)
             && !member.started
@@ -428,13 +449,16 @@ impl Join {
         };
         let attempt = self.attempts.attempt(&fingerprint, from, guess).await?;
         self.ctx.linearizable().await?;
-        let verified_key =
-            find_identity().and_then(|_| enroll::verify(asked.proof.as_ref(), "").map_err(status_of));
+        let no_token_id = "";
+        let verified_key = find_identity()
+            .and_then(|_| enroll::verify(asked.proof.as_ref(), no_token_id).map_err(status_of));
         attempt.finish(verified_key.is_ok());
 
+        // A former member whose deletion was interrupted must not get a certificate.
         if verified_key.is_ok() {
             self.finish_deletion(&fingerprint).await?;
         }
+        // An unknown key normally gets `NotFound`. One that must have been removed on purpose is denied instead.
         if self.must_stay_out_if_unknown(asked, founded)
             && find_identity().is_err_and(|error| error.code() == tonic::Code::NotFound)
         {
@@ -462,6 +486,7 @@ impl Join {
                 .proof
                 .as_ref()
                 .is_some_and(|proof| proof.time.abs_diff(now()) <= MAX_SKEW_SECS);
+        // `last_write` is 0 if the caller has none to report.
         asked.cluster_id == self.ctx.cluster_id()
             || (clocks_agree && (1..=founded).contains(&asked.last_write))
     }
@@ -504,7 +529,8 @@ impl Join {
         Ok(())
     }
 
-    /// Builds the response for a key, with a new certificate if the present one is due.
+    /// Builds the response for a registered key, with a new certificate if the present one is due for renewal or empty.
+    /// The secret keys of a member are left empty, for [`Join::welcome`] to fill in.
     pub(super) fn enrolled(
         &self,
         key: PublicKey<'_>,
@@ -532,6 +558,7 @@ impl Join {
                 .trusted()
                 .collect(),
             members: self.members().into_iter().map(Into::into).collect(),
+            // An empty id tells the caller that its rejoin is incomplete.
             token_id: if identity.is_changing {
                 String::new()
             } else {
@@ -541,6 +568,7 @@ impl Join {
             keychain: String::new(),
             master_keys: String::new(),
             cluster_id: self.ctx.cluster_id(),
+            // This is when a login ends, or 0 if it does not.
             ends: records::token(&state, &identity.token)
                 .and_then(|token| token.logins_end)
                 .unwrap_or(0),

@@ -4,6 +4,9 @@
 //! key. The [`records`] say which keys belong to whom, and the client port accepts no other certificate. [`tokens`] and
 //! [`enrollment`] add to the records, [`rejoin`] changes them, and [`nodes`] removes from them. [`authority`] keeps
 //! this member's files current.
+//!
+//! A *member* is a server of the Raft cluster, and an *application host* runs programs that read the store. Both are
+//! *nodes*.
 
 mod absent;
 mod authority;
@@ -30,6 +33,7 @@ use crate::context::Context;
 use crate::host::mirror::Mirror;
 use crate::tasks::Tasks;
 
+/// At most this many attempts from one network address run at the same time.
 const JOINS_PER_ADDRESS: usize = 8;
 
 /// The state that the services for enrollment, tokens and nodes share.
@@ -37,12 +41,15 @@ pub(crate) struct Join {
     ctx: Arc<Context>,
     /// The directory with this member's key, certificate and keychain.
     folder: IdentityFolder,
+    /// This host's copy of the store in shared memory.
     mirror: Mirror,
+    /// The last status report of each host.
     hosts: Arc<Hosts>,
     /// The CAs with their private keys, read on first use. A change is written to the file before it appears here.
     keychain: Mutex<Option<Arc<Keychain>>>,
+    /// Serializes the changes of `keychain` and its file.
     changing_keychain: tokio::sync::Mutex<()>,
-    /// Updates of the records conflict with each other, so those of one member take turns.
+    /// Serializes this member's updates of the records, which would conflict with each other.
     updating: tokio::sync::Mutex<()>,
     /// The steps of joins that wait to be committed together.
     queued: Mutex<Vec<records::QueuedJoin>>,
@@ -50,11 +57,13 @@ pub(crate) struct Join {
     batching: tokio::sync::Mutex<()>,
     /// Limits the failed attempts of callers without a certificate.
     attempts: LoginLimits,
-    /// Whether a removed member may have forged sign-ins. It is set from the start of a rotation of the CA until this
-    /// member has ended the sign-ins from before the rotation's end.
+    /// Whether a removed member may have forged sign-ins, which are logins with a password or single sign-on. It is set
+    /// from the start of a rotation of the CA until this member has ended the sign-ins from before the rotation's end.
     doubts_sign_ins: AtomicBool,
 }
 
+/// Creates the shared state. In a cluster with join tokens, it also restricts the client port to registered
+/// certificates, and starts the background tasks.
 pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, hosts: &Arc<Hosts>, tasks: &mut Tasks) -> Arc<Join> {
     let join = Arc::new(Join {
         ctx: ctx.clone(),
@@ -81,7 +90,8 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, hosts: &Arc<Hosts>, tas
     join
 }
 
-/// Returns what the holder of a certificate is, or `None` unless its key is registered under the certificate's name.
+/// Returns whether the holder of a certificate is a member, a host or a person's login. Returns `None` unless its key
+/// is registered under the certificate's name.
 fn kind_of(ctx: &Context, holder: &cfgstore_tls::Holder) -> Option<cfgstore_join::Kind> {
     let identity = records::valid_identity(&ctx.member.state(), &holder.key).ok()?;
     if identity.user() != holder.name {
@@ -91,7 +101,8 @@ fn kind_of(ctx: &Context, holder: &cfgstore_tls::Holder) -> Option<cfgstore_join
 }
 
 impl Join {
-    /// Returns this member's place in the cluster. Fails in a store without join tokens, so methods call it as a check.
+    /// Returns this member's name and address in the cluster. Fails in a store without join tokens, so methods also
+    /// call it as a check.
     fn node(&self) -> Result<&Node, Status> {
         self.ctx.config.node.as_ref().ok_or_else(|| {
             let advice = "`cfgctl cluster create` turns a single host into a cluster that has them";
@@ -100,6 +111,7 @@ impl Join {
         })
     }
 
+    /// Returns the CAs with their private keys, from the cache or else from the file.
     fn keychain(&self) -> Result<Arc<Keychain>, Status> {
         self.node()?;
         let mut cached = self.keychain.lock().ignore_poison();
@@ -114,7 +126,8 @@ impl Join {
 
     /// Changes users or roles with the server's own rights. It also succeeds if an earlier attempt has had the effect.
     async fn change_auth(&self, command: AuthCommand) -> Result<(), Status> {
-        // If the present state refuses the command too, the failure is one such as "the user does not exist".
+        // If the present state refuses the command too, it is taken to have had its effect already. For example,
+        // deleting a user a second time fails with "the user does not exist".
         let is_done_already = || self.ctx.member.state().auth().after(&command).is_err();
         let result = self
             .ctx

@@ -3,6 +3,9 @@
 //! This registers the first member of a new or restored cluster, removes a node on request, and lets the leader delete
 //! the identities and tokens that have ended. Each of these takes several commands, and is safe to repeat after a
 //! failure.
+//!
+//! The records hold an [`Identity`] for each node and for each person's login, under the fingerprint of its public key.
+//! A node also has a user in the store, and a member has an entry in Raft's membership.
 
 use std::collections::BTreeSet;
 
@@ -21,12 +24,20 @@ use crate::features::{secrets, sign_on, status::probe};
 use crate::grpc::{Reply, Request};
 use crate::secrets::grants::Grant;
 
-/// What becomes of the record of a node that is deleted.
+/// The fate of the record of a node that is deleted.
 #[derive(Clone, Copy, PartialEq)]
 enum FateOfRecord {
     Deleted,
     /// The record stays with the stage [`JoinStage::Removed`], so that the node does not join again by itself.
     MarkedAsRemoved,
+}
+
+/// Who has asked for the removal of a node.
+#[derive(Clone, Copy, PartialEq)]
+enum RemovedBy {
+    /// The node must then not join again by itself.
+    Administrator,
+    Itself,
 }
 
 /// Returns the host and the port of the first of a member's URLs.
@@ -73,17 +84,20 @@ impl Join {
     /// Sets up a new or restored cluster: makes this the only member in the records, and enables authentication.
     pub(super) async fn found_cluster(&self, node: &Node) -> Result<(), Status> {
         self.ctx.member.ready().await;
-        // This also raises the feature level.
+        // This invalidates the tokens of all earlier sign-ins (with a password or single sign-on). It also raises the
+        // feature level, the version of the stored data, without which the records do not count.
         self.change_auth(AuthCommand::ResetTokenSecret).await?;
         let (records, state) = self.records().await?;
-        // This needs the rights of the former members, which are deleted below.
+        // Note the machines that a restored cluster must still hear from. This needs the rights of the former members,
+        // which are deleted below.
         self.update(|records| {
             records.await_others(node, &state);
             Ok(())
         })
         .await?;
 
-        // If the store had authentication and stays on its machine, its local programs gain no rights.
+        // Give this machine's user its roles. That is skipped if the store had authentication and stays on its machine,
+        // so that its local programs gain no rights.
         let caller = Caller::internal();
         let is_new_machine =
             records.nodes().count() > 0 && records.nodes().all(|(_, identity)| identity.name != node.name);
@@ -92,6 +106,7 @@ impl Join {
             sign_on::update_user(&self.ctx, (&caller, "join"), &node.host_user(), &roles).await?;
         }
 
+        // A restored cluster begins with one member, so the others of the backup are deleted.
         for (key, identity) in records.nodes() {
             let is_lost_member = identity.kind == Kind::Member && identity.name != node.name;
             if is_lost_member {
@@ -100,6 +115,7 @@ impl Join {
         }
         self.register_founder(node).await?;
 
+        // Authentication needs a root user, and the local programs must keep their access to secrets under it.
         self.grant(&caller, ROOT, &BTreeSet::from([ROOT.to_owned()]))
             .await?;
         secrets::grants::keep_local_keys(&self.ctx, &self.mirror, Some(node)).await?;
@@ -114,7 +130,8 @@ impl Join {
         records: &JoinRecords,
         state: &State,
     ) -> Result<BTreeSet<String>, Status> {
-        let mut roles = BTreeSet::from([self.ensure_role_for(None).await?]);
+        let all_keys = None;
+        let mut roles = BTreeSet::from([self.ensure_role_for(all_keys).await?]);
 
         // The founder's own user counts too, because an interrupted attempt may have deleted those of the lost members.
         let names_of_members = records
@@ -164,7 +181,7 @@ impl Join {
         let (records, _) = self.records().await?;
         let node = records.nodes().find(|(_, identity)| identity.name == *name);
         let removed = match node {
-            Some((key, identity)) => self.remove_node(key, identity, true).await?,
+            Some((key, identity)) => self.remove_node(key, identity, RemovedBy::Administrator).await?,
             None if records.unheard.contains_key(name) => Response::new(pb::RemoveNodeResponse::default()),
             None => return Err(missing()),
         };
@@ -180,6 +197,7 @@ impl Join {
         let asked = request.get_ref();
         let from = request.caller().address.unwrap_or_default();
 
+        // Failed attempts are limited by address. The random guess makes each of them count.
         let attempt = self.attempts.attempt(&from, &from, rand::random::<u64>()).await?;
         self.ctx.linearizable().await?;
         let signer = self.signer_of(asked);
@@ -187,10 +205,11 @@ impl Join {
         let (key, identity) = signer?;
 
         request.describe(|_| format!("host {}", identity.name));
+        // A clone of a machine must not remove the original.
         self.check_original(&identity, asked.member_id).await?;
         self.update(|records| Ok(records.unheard.remove(&identity.name)))
             .await?;
-        self.remove_node(&key, &identity, false).await
+        self.remove_node(&key, &identity, RemovedBy::Itself).await
     }
 
     /// Returns the fingerprint of the key that has signed a request, and its owner.
@@ -201,6 +220,7 @@ impl Join {
         Ok((fingerprint, identity))
     }
 
+    /// Returns the entry of Raft's membership for an identity, or `None` if it is no member.
     pub(super) fn member_of(&self, identity: &Identity) -> Option<MemberInfo> {
         self.member_at(identity.address.as_ref()?)
     }
@@ -211,7 +231,7 @@ impl Join {
         &self,
         key: &str,
         identity: &Identity,
-        must_stay_out: bool,
+        removed_by: RemovedBy,
     ) -> Reply<pb::RemoveNodeResponse> {
         let state = self.ctx.member.state();
         let member = self.member_of(identity);
@@ -227,8 +247,9 @@ impl Join {
         // A member that has removed itself can no longer write, so the leader does the rest.
         let has_removed_itself = member.is_some_and(|member| member.id == self.ctx.member_id);
         if !has_removed_itself {
+            // An ephemeral host joins again by itself if its record is missing and its token still works.
             let would_join_again = is_token_usable && identity.forget_after_secs.is_some();
-            let fate = if must_stay_out && would_join_again {
+            let fate = if removed_by == RemovedBy::Administrator && would_join_again {
                 FateOfRecord::MarkedAsRemoved
             } else {
                 FateOfRecord::Deleted
@@ -336,12 +357,13 @@ impl Join {
         }
     }
 
+    /// Deletes the record of a node whose user is gone, or marks it as removed.
     async fn delete_record(&self, key: &str, identity: &Identity, fate: FateOfRecord) -> Result<(), Status> {
-        // A member knows the secret that signs the tokens of sign-ins.
+        // A member knows the secret that signs the tokens of sign-ins, so that is replaced.
         if identity.kind == Kind::Member {
             self.change_auth(AuthCommand::ResetTokenSecret).await?;
         }
-        // A full store can only delete.
+        // A full store accepts only deletions, so during an alarm the record is deleted instead of marked.
         if fate == FateOfRecord::MarkedAsRemoved && self.ctx.member.state().alarms().is_empty() {
             return self
                 .update_identity(key, |stored| stored.stage = JoinStage::Removed)
@@ -372,9 +394,11 @@ impl Join {
         .await
     }
 
-    /// Returns whether the record of a key is no longer `seen`. A clean-up reads the membership later than the records,
-    /// so it could otherwise take a node whose role is just changing, which writes the record first, for one that has
-    /// left.
+    /// Returns whether the record of a key differs from the copy `seen`.
+    ///
+    /// A clean-up reads the records first and the membership later. A member that moves or becomes a host in between
+    /// changes its record before it leaves the membership. Without this check, it would be taken for one that has left
+    /// for good.
     fn has_record_changed(&self, key: &str, seen: &Identity) -> bool {
         match records::valid_identity(&self.ctx.member.state(), key) {
             Ok(current) => current != *seen,
@@ -383,6 +407,8 @@ impl Join {
         }
     }
 
+    /// Deletes the logins that have ended, the marks of removed hosts that can no longer return, and the expired
+    /// tokens.
     fn prune_logins_and_tokens(&self, records: &mut JoinRecords, is_overdue: impl Fn(&Identity) -> bool) {
         let JoinRecords {
             tokens, identities, ..

@@ -3,11 +3,14 @@
 //!
 //! | key | content |
 //! |---|---|
-//! | `ca` | The certificates of the cluster's certificate authority. |
+//! | `ca` | The certificates of the cluster's certificate authority (CA). |
 //! | `token/ID` | A [`TokenRecord`]. |
 //! | `key/FINGERPRINT` | The [`Identity`] that owns a public key. |
 //! | `unheard/NAME` | A machine that has not reported since a restore. |
 //! | `successor` | The restored cluster that has replaced this one. |
+//!
+//! An identity is a *member* of the Raft cluster, an application *host*, or a person's *login* (`Kind::User`). It has
+//! joined by presenting a token. An *ephemeral* one, such as a container, is forgotten after a time of silence.
 //!
 //! A change reads all [`JoinRecords`], edits them in memory, and commits the difference unless somebody else was faster.
 
@@ -50,7 +53,7 @@ struct RecordChange {
     json: Option<Vec<u8>>,
 }
 
-/// What the cluster knows of a join token. Times are Unix seconds.
+/// The record of a join token. Times are Unix seconds.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct TokenRecord {
     pub kind: Kind,
@@ -66,7 +69,8 @@ pub(crate) struct TokenRecord {
     pub forget_after_secs: u64,
     /// The time at which the logins from this token end, if they do.
     pub logins_end: Option<u64>,
-    /// If a person has created the token for themselves, this is the auth revision of their sign-in.
+    /// If a person has created the token for themselves, this is the revision of the users and roles at their sign-in.
+    /// It is not a time.
     pub signed_in_at: Option<u64>,
     /// The members' addresses that the token contains.
     #[serde(default)]
@@ -90,6 +94,7 @@ impl TokenRecord {
         }
     }
 
+    /// Fails if the token has expired or is used up.
     pub fn check_usable(&self) -> Result<(), Status> {
         let state = if self.expires <= now() {
             "has expired"
@@ -134,7 +139,8 @@ pub(crate) struct Identity {
     /// The roles of that token, whose own record is soon deleted. An identity from version 0.3.0 lacks them.
     #[serde(default)]
     pub token_roles: Option<Vec<String>>,
-    /// Whether a rejoin is giving it the role and rights of `token`. A member may then be missing from the membership.
+    /// Whether a rejoin, in which it presents another token, is under way. It then gets the kind and the rights of
+    /// `token`, and a member may be missing from Raft's membership meanwhile.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_changing: bool,
     /// Only a member has an address.
@@ -189,13 +195,15 @@ pub(crate) struct JoinRecords {
     pub unheard: BTreeMap<String, Unheard>,
 }
 
+/// Returns the store's key of a record. `folder` includes its final slash, such as `token/`.
 pub(super) fn key_of(folder: &str, name: &str) -> Bytes {
     [JOIN_PREFIX, folder.as_bytes(), name.as_bytes()].concat().into()
 }
 
 fn read<T: DeserializeOwned>(state: &State, key: &[u8]) -> Option<T> {
     let record = state.get(key)?;
-    // Until the cluster's feature level reserves these keys for the server, any client could have written them.
+    // The feature level is the version of the stored data. Below this one, the keys are not reserved for the server, so
+    // any client could have written them.
     if state.feature_level() < FeatureLevel::Join {
         return None;
     }
@@ -229,11 +237,13 @@ pub(super) fn token(state: &State, id: &str) -> Option<TokenRecord> {
     read(state, &key_of("token/", id))
 }
 
+/// Returns the error for a host that was removed.
 pub(super) fn removed() -> Status {
     Status::permission_denied("this host was removed from the cluster; run `cfgctl join` with a new token")
 }
 
-/// Returns the owner of a key, if it may connect.
+/// Returns the owner of the public key with this fingerprint, if it may connect. The error is `NotFound` for an unknown
+/// key, and `PermissionDenied` for any other.
 pub(super) fn valid_identity(state: &State, key: &str) -> Result<Identity, Status> {
     let identity: Identity = read(state, &key_of("key/", key)).ok_or_else(|| {
         Status::not_found(
@@ -380,7 +390,7 @@ impl Join {
         &self,
         change: impl Fn(&mut JoinRecords) -> Result<T, Status>,
     ) -> Result<T, Status> {
-        let _turn = self.updating.lock().await;
+        let _updating = self.updating.lock().await;
         for attempt in 0..MAX_ATTEMPTS {
             let (old, state) = self.records().await?;
             let mut new = old.clone();
@@ -400,8 +410,9 @@ impl Join {
             .ignore_poison()
             .push(QueuedJoin { step, reply });
 
-        // Whoever has the turn commits batches until its own step is done, which an earlier caller may have seen to.
-        let _turn = self.batching.lock().await;
+        // Whoever holds the lock commits batches until its own step is done. An earlier holder may have done it
+        // already.
+        let _batching = self.batching.lock().await;
         loop {
             match own_result.try_recv() {
                 Ok(result) => return result,
@@ -435,12 +446,13 @@ impl Join {
 
         let results = committed.unwrap_or_else(|error| vec![Err(error); batch.len()]);
         for (join, result) in batch.into_iter().zip(results) {
+            // This fails only if the caller has gone.
             let _ = join.reply.send(result);
         }
     }
 
-    /// Returns whether a transaction's comparisons held. If not, it first waits for a random time that grows with
-    /// `attempt`, so that competing members do not collide again.
+    /// Proposes a transaction, and returns whether its comparisons held. If not, it first waits for a random time that
+    /// grows with `attempt`, so that competing members do not collide again.
     pub(super) async fn commit(&self, txn: Txn, attempt: u64) -> Result<bool, Status> {
         let caller = Caller::internal();
         let command = Command::ServerTxn(txn);

@@ -3,6 +3,11 @@
 //! That is how an application host becomes a member or the reverse, gets other roles, or moves to a new address.
 //! Its key stays valid through every step, so that its programs keep their values and locks. A member with a new address
 //! or without its log leaves the membership and is added again, because Raft must not count on what it once promised.
+//!
+//! A token fixes the *kind* of a machine (a member of the Raft cluster, or an application host) and the roles of its
+//! user in the store. An *environment* is a folder of an application's variables, whose secrets need a role to be
+//! decrypted. A machine *links* an environment in order to give its variables to a site, and its *local access rules*
+//! give roles to its processes.
 
 use std::collections::BTreeSet;
 
@@ -78,8 +83,10 @@ fn keep_needed_roles(
     new_kind: Kind,
     roles: &mut BTreeSet<String>,
 ) -> Result<(), Status> {
-    // A member's programs need no role of its user, so one that becomes a host may have used any role. A future member
-    // still needs its roles, because its agent serves the programs for a moment.
+    // A role is lost if the new roles lack it, and the machine may have relied on it. That is so for the roles that it
+    // holds, and for any role if a member becomes a host, because a member's programs are not limited to the roles of
+    // its user. A host that becomes a member is checked too, because it still serves its programs as a host for a
+    // moment.
     let held = old.roles(state);
     let becomes_host = old.kind == Kind::Member && new_kind == Kind::Host;
     let is_lost = |role: &String| !roles.contains(role) && (held.contains(role) || becomes_host);
@@ -105,8 +112,8 @@ fn keep_needed_roles(
     refuse_if_lacking(&missing_options)
 }
 
-/// Like [`keep_needed_roles`], for a machine that takes a new identity. Its links may name another cluster's
-/// environments.
+/// Fails if a machine that takes a new identity links an environment that its token cannot decrypt. Unlike
+/// [`keep_needed_roles`], this also counts unknown environments, because the links may be from another cluster.
 pub(super) fn check_links(request: &pb::JoinRequest, token: &TokenRecord) -> Result<(), Status> {
     let missing_options: Vec<_> = request
         .linked_environments
@@ -174,7 +181,8 @@ impl Join {
         };
         let old_roles = old.roles(&state);
         let mut new_roles = wanted_roles(&state, &old, token_id, token);
-        let sites_keep_working = keep_needed_roles(&state, request, &old, token.kind, &mut new_roles);
+        // This may add to `new_roles`. Its error only counts below, if anything changes.
+        let needed_roles_check = keep_needed_roles(&state, request, &old, token.kind, &mut new_roles);
         let member = self.member_of(&old);
         let keeps_membership = old.address == new.address
             && match &member {
@@ -194,18 +202,19 @@ impl Join {
         if changes_nothing && !request.dry_run {
             // A full store must not make the command fail now.
             let _ = self.update_identity(key, finish).await;
-            let (_, enrolled) = self.enrolled(public_key, "")?;
+            let no_certificate = "";
+            let (_, enrolled) = self.enrolled(public_key, no_certificate)?;
             return Ok(enrolled);
         }
 
-        // Check the change. With `ephemeral`, no person has asked for it, so nobody has said that this disk is the
-        // original and not a copy.
+        // Check the change. An ephemeral host, such as a container, joins by itself. No person has then confirmed that
+        // its disk is the original and not a copy, so it must not change the identity.
         if request.ephemeral {
             return Err(Status::already_exists(
                 "the token differs from this host's; join under a new name",
             ));
         }
-        sites_keep_working?;
+        needed_roles_check?;
         // This only changes a copy of the records, to see whether that works.
         begin_change(&mut records, key, &new)?;
         self.check_original(&old, request.member_id).await?;
@@ -242,7 +251,7 @@ impl Join {
             let removed = self.ctx.member.remove_member(member.id).await;
             removed.map_err(errors::of_membership)?;
         }
-        // A former member knows the secret that signs the tokens of sign-ins.
+        // A former member knows the secret that signs people's session tokens, so that is replaced.
         if old.kind == Kind::Member && new.kind == Kind::Host {
             self.change_auth(AuthCommand::ResetTokenSecret).await?;
         }
@@ -259,7 +268,8 @@ impl Join {
         self.add_member(new.address.as_ref()).await
     }
 
-    /// Keeps the copy of a machine from changing or removing the identity that the original uses.
+    /// Fails if two machines use an identity, so that a clone cannot change or remove that of the original. `member_id`
+    /// is the caller's own id in Raft's membership.
     pub(super) async fn check_original(&self, identity: &Identity, member_id: u64) -> Result<(), Status> {
         if identity.kind == Kind::User {
             return Err(Status::permission_denied(

@@ -1,9 +1,11 @@
 //! Notices a *split*: members of the old cluster still run beside a cluster that was restored from its backup.
 //!
-//! The old cluster should then stop its writes. But whoever has a backup has the CA, and a drill looks like a real
-//! restore, so nothing that a cluster is told stops it. It stops only if it calls one of its own present members, and
-//! finds a restored store there, its *successor*. No clock takes part in that decision. Any other split is reported on
-//! both sides, and the operator chooses.
+//! The old cluster should then stop its writes. But whoever has a backup has the key of the certificate authority (CA),
+//! and a drill looks like a real restore, so no message from outside stops a cluster. It stops only if it calls one of
+//! its own present members, and finds a restored store there, its *successor*. No clock takes part in that decision.
+//!
+//! For any other split, the restored cluster sends an *announcement* to the former members. Both sides then report the
+//! split in their status, and the operator chooses.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -37,13 +39,15 @@ impl Join {
     /// Searches for a successor at the start, and again while a member is missing. Never returns.
     pub(super) async fn watch_for_successor(self: Arc<Self>) {
         let ctx = &self.ctx;
-        // This counts from 1 to `SEARCH_SECS` again and again while there is a reason to search.
+        // The seconds for which there has been a reason to search, wrapping from `SEARCH_SECS` to 1. It starts at
+        // `SEARCH_SECS`, so that the first search is immediate.
         let mut suspicious_secs = SEARCH_SECS;
         loop {
             if suspicious_secs == SEARCH_SECS && ctx.successor().is_none() {
                 let successor = self.find_successor().await;
                 ctx.split.lock().ignore_poison().successor = successor;
             }
+            // A successor that only this member knows is stored, with a retry each second.
             if let (Some(successor), None) = (ctx.successor(), ctx.stored_successor()) {
                 self.store_successor(successor).await;
             }
@@ -64,7 +68,8 @@ impl Join {
             success: vec![TxnOp::Put(Put::new(SUCCESSOR_KEY.into(), json.into()))],
             ..Txn::default()
         };
-        if self.commit(txn, 0).await.is_ok() {
+        let first_attempt = 0;
+        if self.commit(txn, first_attempt).await.is_ok() {
             tracing::error!(
                 restored = successor.name,
                 "a restore has superseded this cluster, so writes stop"
@@ -72,8 +77,8 @@ impl Join {
         }
     }
 
-    /// The leader searches while a member is missing. Each member searches for itself if there is no leader, or if an
-    /// alarm keeps the leader from storing what it finds.
+    /// Returns whether this member should search for a successor. The leader searches while a member is missing. Each
+    /// member searches for itself if there is no leader, or if an alarm keeps the leader from storing what it finds.
     fn has_reason_to_search(&self) -> bool {
         let member = &self.ctx.member;
         let is_peer_missing = member
@@ -113,6 +118,7 @@ impl Join {
             }
             Some(Successor {
                 name: identity.name.clone(),
+                // Removing that member deletes this record, which lets writes resume.
                 record: String::from_utf8_lossy(&key_of("key/", key)).into_owned(),
             })
         });
@@ -126,6 +132,7 @@ impl Join {
             let mut former = node.former_members.clone();
             former.retain(|address| !present.contains(address) && now() < node.founded + FORMER_MEMBERS_SECS);
 
+            // Signing is skipped if there is nobody to call.
             let request = if former.is_empty() {
                 pb::DiscoverRequest::default()
             } else {
@@ -173,7 +180,7 @@ impl Join {
             .is_ok_and(|keychain| keychain.keys.contains_key(&signer.fingerprint()))
     }
 
-    /// Returns the answer of a member that has this cluster's CA, but another store.
+    /// Calls an address, and returns the answer if a member there has this cluster's CA, but another store.
     async fn other_cluster(
         &self,
         address: &Address,

@@ -3,6 +3,9 @@
 //! A token lets its holder join the cluster as a member, as an application host, or as a login of a user. It fixes the
 //! roles that the holder gets. Root creates tokens of all kinds, and a person who has signed in can create one for
 //! their own login. The store keeps only a hash of a token's secret.
+//!
+//! A *sign-in* is a person's session with a password or single sign-on (SSO). A *login* is the certificate that a
+//! person gets for a token. An *environment* is a folder of an application's variables and secrets.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::SeqCst;
@@ -87,8 +90,8 @@ fn check_request(request: &pb::CreateTokenRequest) -> Result<Kind, &'static str>
     Ok(kind)
 }
 
-/// Returns the roles of a token for a user. Roles belong to the user, so if that exists, a token can neither have fewer
-/// nor add some for itself alone.
+/// Returns the roles of a token for the user `name`. Roles belong to the user and not to a token, so for an existing
+/// user the request must name exactly its roles, or none.
 fn roles_for_login(state: &State, name: &str, asked: BTreeSet<String>) -> Result<BTreeSet<String>, Status> {
     let Some(user) = state.auth().user(name) else {
         return Ok(asked);
@@ -145,6 +148,7 @@ fn make_room_for_token(records: &mut JoinRecords, new: &TokenRecord) -> Result<(
 impl Join {
     /// Creates a token of any kind, for root. It also creates the roles and the user that the token needs.
     pub async fn create_token(&self, request: Request<pb::CreateTokenRequest>) -> Reply<pb::CreatedToken> {
+        // This fails in a store that has no join tokens.
         self.node()?;
         let asked = request.get_ref();
         let caller = request.caller();
@@ -170,7 +174,8 @@ impl Join {
         } else {
             // A machine gets all keys unless the request names some, and may decrypt the secrets of its environments.
             if roles.is_empty() {
-                roles.insert(self.ensure_role_for(None).await?);
+                let all_keys = None;
+                roles.insert(self.ensure_role_for(all_keys).await?);
             }
             for environment in &environments {
                 roles.insert(
@@ -192,6 +197,7 @@ impl Join {
                 Some(asked.uses.max(1))
             },
             forget_after_secs: or_default(asked.forget_after_secs, DAY_SECS),
+            // The logins from a reusable token end with it. Other logins have no fixed end.
             logins_end: (asked.reusable && kind == Kind::User).then_some(expires),
             ..TokenRecord::default()
         };
@@ -223,7 +229,8 @@ impl Join {
     /// sign-in.
     pub async fn own_token(&self, request: Request<pb::OwnTokenRequest>) -> Reply<pb::CreatedToken> {
         let caller = request.caller();
-        // A certificate has no auth revision, so a login cannot prolong itself.
+        // Only a sign-in has an auth revision, so a login with a certificate cannot prolong itself. A caller with
+        // `roles` is a local process under an access rule.
         let is_signed_in = caller.auth_revision != 0 && caller.roles.is_none();
         let user = caller
             .user
@@ -234,7 +241,8 @@ impl Join {
 
         // Each call counts as a failed attempt, because a flood of these updates could otherwise delay a revocation.
         let attempt = self.attempts.attempt(&user, &user, rand::random::<u64>());
-        attempt.await?.finish(false);
+        let has_succeeded = false;
+        attempt.await?.finish(has_succeeded);
 
         let end = request
             .call
@@ -257,6 +265,7 @@ impl Join {
     /// Gives a record its secret and stores it. The response is the only place where the secret appears.
     async fn add_token<T>(&self, request: &Request<T>, mut record: TokenRecord) -> Reply<pb::CreatedToken> {
         let caller = request.caller();
+        // A removed member could forge a sign-in until the rotation of the certificate authority (CA) has shut it out.
         let may_be_forged = caller.auth_revision != 0 && self.doubts_sign_ins.load(SeqCst);
         record.creator = caller
             .author()
@@ -309,6 +318,8 @@ impl Join {
         Ok(Response::new(pb::ListTokensResponse { tokens }))
     }
 
+    /// Lets a token last for at least `ttl_secs` from now, also if it has expired. The logins that end with it are
+    /// extended too.
     pub async fn extend_token(&self, request: Request<pb::ExtendTokenRequest>) -> Reply<pb::TokenInfo> {
         self.ctx.read_as_root(&request.caller()).await?;
         let pb::ExtendTokenRequest { id, ttl_secs } = request.get_ref();
@@ -352,7 +363,8 @@ impl Join {
         Ok(Response::new(pb::RevokeTokenResponse {}))
     }
 
-    /// Keeps the logins of a deleted user from returning with its name.
+    /// Revokes the tokens whose users no longer exist. Otherwise their logins would work again once a user of that name
+    /// is added.
     pub async fn revoke_tokens_of_deleted_users(&self) -> Result<(), Status> {
         if self.node().is_err() {
             return Ok(());
@@ -367,8 +379,8 @@ impl Join {
         .await
     }
 
-    /// Returns the name of the role that may read and write a prefix, or all keys, and creates it if necessary. A role
-    /// that a user or a token has stays as it is.
+    /// Returns the name of the role that may read and write a prefix, or with `None` all keys, and creates it if
+    /// necessary. If a user or a token has the role already, its permissions stay as they are.
     pub(super) async fn ensure_role_for(&self, prefix: Option<&str>) -> Result<String, Status> {
         let (role, key, range_end) = match prefix {
             Some(prefix) => (
@@ -376,6 +388,7 @@ impl Join {
                 prefix.to_owned().into(),
                 prefix_range_end(prefix.as_bytes()),
             ),
+            // In etcd's notation, the range from "\0" to "\0" has all keys.
             None => (
                 ALL_KEYS_ROLE.to_owned(),
                 Bytes::from_static(b"\0"),

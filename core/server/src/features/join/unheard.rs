@@ -1,7 +1,9 @@
 //! Remembers the machines that a restored cluster has not heard from. They may still serve their last values.
 //!
-//! A restore deletes the identities of the former members, and soon those of containers. It never had those of the
-//! hosts that joined after the backup. So `env status` needs a record of its own for each.
+//! After a restore from a backup, `cfgctl env status` must warn of each machine that may still serve an *environment*,
+//! a folder of an application's variables, with outdated values. The cluster's identities cannot tell it. A restore
+//! deletes those of the former members, and soon those of containers, and the backup never had those of the hosts that
+//! joined after it. So each such machine gets an [`Unheard`] record, until it reports or its time is over.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -20,8 +22,9 @@ use crate::features::hosts::may_read_any;
 use crate::features::status::processes::Processes;
 use crate::secrets::grants::Grant;
 
+/// How long a restored cluster waits for a machine.
 const KEPT_SECS: u64 = 30 * DAY_SECS;
-/// Most containers that a backup knows have ended long before its restore.
+/// The wait for a container is shorter, because most that a backup knows have ended long before its restore.
 const KEPT_SECS_IF_EPHEMERAL: u64 = DAY_SECS;
 /// The record of a machine with more environments names none, and stands for all.
 const MAX_ENVIRONMENTS: usize = 8;
@@ -56,6 +59,7 @@ fn could_serve(identity: &Identity, environment: &Name, state: &State) -> bool {
     let end = prefix_range_end(&folder);
     let keys = KeyRange::new(&folder, &end);
     let roles = Vec::from_iter(identity.roles(state));
+    // A managed value is a secret that the cluster has encrypted.
     let has_secrets = state
         .variables(environment)
         .iter()
@@ -82,7 +86,7 @@ impl JoinRecords {
         machines
     }
 
-    /// Begins to wait for everybody but the restored member. A repetition changes nothing.
+    /// Adds a record for every machine except the `restored` member itself. A repetition changes nothing.
     pub(super) fn await_others(&mut self, restored: &Node, state: &State) {
         let mut machines = self.machines(state);
 
@@ -92,7 +96,7 @@ impl JoinRecords {
                 let record = machines
                     .entry(name.clone())
                     .or_insert_with(|| before_restore.clone());
-                // A machine that has got other environments since the backup could serve any.
+                // A machine that has got other environments since the backup could serve any, which `None` stands for.
                 if record.environments != before_restore.environments {
                     record.environments = None;
                 }
