@@ -1,8 +1,9 @@
-//! The *ready roles* viewer, editor and approver, which exist for each *scope*: an application such as `shop`, or an
-//! environment such as `shop/prod`.
+//! The predefined *ready roles* viewer, editor and approver, which exist for each *scope*: an application such as
+//! `shop`, or an environment such as `shop/prod`. Each grants the keys below its scope's prefix.
 //!
-//! They are ordinary roles, which the server adds on first use. None reveals secrets: all jobs except reading or copying
-//! one work without that, and an invitation link that goes astray must not give away a database's password.
+//! They are ordinary roles of the store, which the server adds on first use, usually for the invitation of a new user.
+//! None may reveal secrets. All tasks except reading or copying a secret work without that right, and an invitation
+//! link that goes astray must not give away a database's password.
 
 use std::sync::Arc;
 
@@ -56,9 +57,10 @@ enum Surprise<'a> {
     ChangedRole(&'a str),
     /// The user may reveal the secrets of this environment.
     RevealsSecrets(&'a Name),
-    /// This rule does not count the user's approvals.
+    /// This rule of protection, which requires approvals for changes below a prefix, does not count those of the user.
     ApprovalsIgnored(&'a Protection),
-    /// The kill switch of this rule is for the editors of another scope.
+    /// The kill switch of this rule, which turns feature flags off without approvals, is for the editors of another
+    /// scope.
     NoKillSwitch(&'a Protection),
 }
 
@@ -105,6 +107,7 @@ impl ReadyRole {
         }
     }
 
+    /// Returns the one permission with which the role is added for a scope.
     fn permission(&self, scope: &Name) -> Permission {
         Permission {
             kind: self.permission,
@@ -113,7 +116,7 @@ impl ReadyRole {
         }
     }
 
-    /// Says where an invited user would get more or less than the description promises.
+    /// Returns a warning for each way in which an invited user would get more or less than the description promises.
     pub fn warnings(&self, state: &State, scope: &Name) -> Vec<String> {
         let roles = self.granted(scope);
         let revealed: Vec<_> = state
@@ -209,11 +212,12 @@ fn scope_of(role: &str) -> Option<Name> {
     })
 }
 
-/// The ready roles that a call names although no invitation has added them yet. Adding them raises the cluster's
-/// feature level for good, so the call is first checked against [`MissingRoles::auth`].
+/// The ready roles that a call names although they have not been added yet. Adding them raises the cluster's feature
+/// level (the version of its stored data) for good, so the call is first checked against [`MissingRoles::auth`].
 pub(super) struct MissingRoles {
     /// The users and roles as they will be once these are added.
     pub auth: Arc<Auth>,
+    /// The commands that add them.
     changes: Vec<AuthCommand>,
 }
 
@@ -234,6 +238,7 @@ impl MissingRoles {
         Ok(MissingRoles { auth, changes })
     }
 
+    /// Adds the missing roles to the store.
     pub async fn add(&self, ctx: &Context, caller: Caller) -> Result<(), Status> {
         if self.changes.is_empty() {
             return Ok(());
@@ -255,7 +260,8 @@ impl MissingRoles {
     }
 }
 
-/// Adds the ready role that `command` grants, unless the command would fail even then.
+/// If `command` grants a ready role that does not exist yet, this adds the roles of its scope first, unless the command
+/// would fail even then.
 pub(crate) async fn prepare(ctx: &Context, caller: Caller, command: &AuthCommand) -> Result<(), Status> {
     match command {
         AuthCommand::UserGrantRole { role, .. } if scope_of(role).is_some() => {

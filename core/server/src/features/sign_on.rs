@@ -1,7 +1,7 @@
 //! Single sign-on: gives a person whom a provider has identified a user, roles and a token.
 //!
-//! The user is stored, because the store checks an approver's roles at the publication. It never has a password, and
-//! the store adds none to such a user.
+//! The user is stored, and does not only exist in the token, because the store checks the roles of those who have
+//! approved a change when it is published. It never has a password, and the store adds none to such a user.
 
 pub(crate) mod names;
 
@@ -22,6 +22,7 @@ use crate::{admission, errors};
 
 /// The name of a login in the audit log.
 const CALL: &str = "single sign-on";
+/// At most this many logins from one network address run at the same time.
 const LOGINS_PER_ADDRESS: usize = 8;
 
 /// A person whom a provider has identified.
@@ -38,7 +39,7 @@ pub struct Person {
 
 /// The result of a login.
 pub struct Session {
-    /// It ends after eight hours.
+    /// The token for the person's calls, which expires after eight hours.
     pub token: String,
     /// The person as the history names them.
     pub author: String,
@@ -69,8 +70,10 @@ impl SignOn {
             ..Caller::default()
         };
         let login = async {
-            // No user is known yet. With the code in its place, only the limit for an address applies.
+            // The limiter counts failures by user and by address. No user is known yet, so the code takes its place,
+            // and in effect only the limit for an address applies.
             let attempt = self.0.attempt(code, address.unwrap_or_default(), ()).await?;
+            // A code that has failed before from this address is not sent to the provider again.
             if attempt.is_known_to_fail() {
                 return Err(errors::too_many_requests());
             }
@@ -138,6 +141,7 @@ pub(super) async fn update_user(
     user: &str,
     roles: &BTreeSet<String>,
 ) -> Result<Arc<Auth>, Status> {
+    // Each round applies the missing commands, and the next one checks that none is left.
     for _ in 0..=MAX_PROPOSAL_ATTEMPTS {
         let auth = ctx.member.state().auth().clone();
         let commands = plan(&auth, user, roles)?;
@@ -152,6 +156,7 @@ pub(super) async fn update_user(
         }
 
         for command in commands {
+            // A new user must not inherit the approvals of a deleted one with the same name.
             change_sets::void_approvals(ctx, &Caller::internal(), &command).await?;
             let object = change_text(&command);
             match ctx.propose(Caller::internal(), Command::Auth(command)).await {

@@ -56,6 +56,7 @@ impl Invitations {
             return Ok(Response::new(record.into_wire()));
         }
 
+        // Hashing is slow, so the invitation is checked again when it is used up below.
         let password_hash = ctx
             .auth
             .passwords
@@ -67,7 +68,8 @@ impl Invitations {
             password_hash: Some(password_hash),
         };
 
-        // The new user must inherit neither the logins nor the approvals of a deleted one with the same name.
+        // The new user must inherit neither the login tokens nor the approvals of change sets that a deleted user with
+        // the same name has left behind.
         let caller = Caller::internal();
         self.join.revoke_tokens_of_deleted_users().await?;
         void_approvals(ctx, &caller, &add_user).await?;

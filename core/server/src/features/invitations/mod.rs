@@ -1,5 +1,6 @@
 //! The `cfgstore.v1.Invitations` service. An invitation is a link to the web console with which a person creates their
-//! own user, with one of the [`ready_roles`].
+//! own user. That user gets one of the [`ready_roles`] (viewer, editor or approver) for a *scope*: an application such
+//! as `shop`, or one of its environments, such as `shop/prod`.
 //!
 //! Unlike join tokens, invitations need no CA, so they work in every store that has authentication. One command uses up
 //! the record and adds the user with its roles, so no failure leaves half an account or a link that works twice.
@@ -37,11 +38,12 @@ const MAX_RECORDS: usize = 200;
 pub(crate) struct Invitations {
     ctx: Arc<Context>,
     join: Arc<Join>,
-    /// Updates conflict with each other, so those of one member take turns.
+    /// Serializes the updates of this member, which would conflict with each other.
     updating: tokio::sync::Mutex<()>,
 }
 
-/// Returns the address of the team's console. A member that does not serve it knows it from the last invitation.
+/// Returns the address of the team's web console, if it is known. A member that does not serve the console itself takes
+/// it from the newest invitation.
 pub(super) fn console_url(ctx: &Context, newest_first: &[InvitationRecord]) -> Option<String> {
     let supervisor = ctx.config.supervisor.as_ref();
     let served_here = supervisor.and_then(|supervisor| supervisor.console_url.borrow().clone());
@@ -70,7 +72,8 @@ fn check_request(state: &State, asked: &pb::CreateInvitationRequest) -> Result<(
             .hint("first set up the team's console with `cfgctl console enable`"));
     }
 
-    // This check also excludes the users of hosts and of single sign-on, whose names have a colon.
+    // `plain` removes all characters that a name must not have. That includes the colon, so this also excludes the
+    // users of hosts and of single sign-on.
     let user = &asked.user;
     if names::plain(user) != *user || user.contains(' ') {
         return Err(cause!(
@@ -180,6 +183,7 @@ impl Invitations {
                 ..InvitationRecord::default()
             };
             record.set_stage(InvitationStage::Open, txn);
+            // The same command adds the scope's roles if they do not exist yet.
             *changes = ready_roles::missing(state.auth(), &scope);
             Ok((record, role, scope))
         };
@@ -236,8 +240,8 @@ impl Invitations {
         Ok(Response::new(record.into_wire()))
     }
 
-    /// Revokes the invitations of a user or role that `command` deletes. Otherwise a refused link would work again once
-    /// its user is gone, or its role is back.
+    /// Revokes the open invitations of a user or role that `command` is about to delete. Otherwise a link that is
+    /// refused because its user exists would work once that is gone, and a link for a deleted role once that is back.
     pub async fn revoke_before(&self, caller: &Caller, command: &AuthCommand) -> Result<(), Status> {
         if !matches!(
             command,
@@ -277,7 +281,7 @@ impl Invitations {
         caller: &Caller,
         plan: impl Fn(&State, &mut AuthTxn) -> Result<T, Status>,
     ) -> Result<T, Status> {
-        let _turn = self.updating.lock().await;
+        let _updating = self.updating.lock().await;
         for _ in 0..=MAX_PROPOSAL_ATTEMPTS {
             let mut command = AuthTxn::default();
             let result = plan(&*self.ctx.read_as_root(caller).await?, &mut command)?;

@@ -34,15 +34,15 @@ pub struct InvitationRecord {
     pub revision: i64,
     /// The name of the user that the invitation creates.
     pub user: String,
-    /// The name of a ready role, such as `editor`.
+    /// The name of a predefined role: `viewer`, `editor` or `approver`.
     pub role: String,
-    /// The application's environment to which the ready role applies.
+    /// The application, or its environment, to which `role` applies, such as `shop/prod`.
     pub scope: String,
     /// The store's roles that the user gets.
     pub roles: Vec<String>,
     pub invited_by: String,
     pub console_url: String,
-    /// The end of the invitation, in Unix seconds.
+    /// When the invitation expires, in Unix seconds.
     pub expires: u64,
     /// The cluster that has created the invitation. A restored one has another id.
     pub cluster_id: u64,
@@ -58,7 +58,8 @@ pub fn key_of(secret: &str) -> Bytes {
 /// Returns the invitation under a key, with the stage that it has now.
 pub fn get(state: &State, cluster_id: u64, key: &[u8]) -> Option<InvitationRecord> {
     let stored = state.get(key)?;
-    // Until the cluster's feature level reserves the key for the server, any client could have written it.
+    // A cluster that still has an older feature level (version of the stored data) does not reserve the key for the
+    // server, so any client could have written it.
     if !state.is_server_key(key) {
         return None;
     }
@@ -77,6 +78,7 @@ pub fn get(state: &State, cluster_id: u64, key: &[u8]) -> Option<InvitationRecor
     })
 }
 
+/// Returns all invitations, the most recently created one first.
 pub fn newest_first(state: &State, cluster_id: u64) -> Vec<InvitationRecord> {
     let range = Range {
         key: INVITE_PREFIX.into(),

@@ -18,9 +18,11 @@ const FILLERS: [char; 4] = ['\u{115f}', '\u{1160}', '\u{3164}', '\u{ffa0}'];
 /// These invisible characters are kept like marks, because Persian and Sinhala are spelled with them.
 const JOINERS: [char; 2] = ['\u{200c}', '\u{200d}'];
 
-/// Returns the part of a name that can neither control a terminal nor look like a user or a list. It is never empty.
+/// Removes from a name all characters that could control a terminal, or make it look like a user's id or a list of
+/// names. The result is shortened, and is never empty.
 pub(crate) fn plain(name: &str) -> String {
     let mut kept = String::new();
+    // This is how many further combining marks, such as accents, the last kept character may get.
     let mut room_for_marks = 0;
     for character in name.chars().filter(|character| !FILLERS.contains(character)) {
         if is_combining_mark(character) || JOINERS.contains(&character) {
@@ -49,12 +51,11 @@ pub(crate) fn plain(name: &str) -> String {
 /// Stores the name of a user from single sign-on if it has changed. `None` deletes it.
 pub(crate) async fn store(ctx: &Context, user: &str, name: Option<&str>) {
     let key = format!("{NAME_PREFIX}{user}");
-    let is_stored = ctx
-        .member
-        .state()
-        .get(key.as_bytes())
-        .map(|record| record.value())
-        == name.map(str::as_bytes);
+    let is_stored = {
+        let state = ctx.member.state();
+        let stored_name = state.get(key.as_bytes()).map(|record| record.value());
+        stored_name == name.map(str::as_bytes)
+    };
     if is_stored || !user.starts_with(USER_PREFIX) {
         return;
     }
