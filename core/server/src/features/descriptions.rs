@@ -1,9 +1,13 @@
-//! The descriptions of keys, which `cfgstore.v1.Keys` stores and lists with the permissions of those keys.
+//! The descriptions of keys: one line of text each, which says what a key is for. The service `cfgstore.v1.Keys` stores
+//! and lists them with the permissions of the described keys.
 //!
-//! `/_cfgstore/env/described/KEY` holds a `Description` without its key. Every member that knows environments keeps such a
-//! record unread, out of the mirror and the history, and safe from clients. So descriptions need no level of their own.
+//! `/_cfgstore/env/described/KEY` holds a `Description` without its key. That lies in the namespace of another feature,
+//! environments. Every member that knows environments ignores such a record, keeps it out of the hosts' mirrors and the
+//! history, and protects it from clients. So descriptions need no *feature level* of their own, which is a version of
+//! the stored data that all members must understand.
 //!
-//! A description outlives its key, so that it returns with an undo, and can precede a proposal's publication.
+//! A description is independent of its key's existence. So it is still there when a deletion is undone, and can be
+//! written for a key that is only proposed so far.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -34,7 +38,7 @@ const MAX_PER_STORE: usize = 20_000;
 
 pub(crate) struct Descriptions {
     ctx: Arc<Context>,
-    /// A member's writes take turns, so that each counts the earlier ones and sees what a person has written.
+    /// Serializes this member's writes, so that each counts the earlier ones and sees what a person has written.
     writing: Mutex<()>,
 }
 
@@ -59,7 +63,7 @@ impl Descriptions {
 
         // Without a quorum, the callers fail here together, and not one after the other.
         self.ctx.linearizable().await?;
-        let _turn = self.writing.lock().await;
+        let _writing = self.writing.lock().await;
         let state = self.ctx.member.state();
         let writer = caller.clone();
         let planning = move || plan(&state, &writer, asked);
@@ -83,6 +87,7 @@ impl Descriptions {
         Ok(Response::new(pb::DescribeKeysResponse { changed }))
     }
 
+    /// Lists the descriptions below a prefix whose keys the caller may read, oldest first.
     pub async fn list(
         &self,
         request: Request<pb::ListDescriptionsRequest>,
@@ -100,7 +105,8 @@ impl Descriptions {
                 .filter_map(|record| decode(&state, record))
                 .filter(|description| access.may_read(KeyRange::Single(&description.key)))
                 .collect();
-            bounded(pb::ListDescriptionsResponse { descriptions }, true)
+            let is_read = true;
+            bounded(pb::ListDescriptionsResponse { descriptions }, is_read)
         };
         self.ctx.short_work.run(list).await?
     }
@@ -130,7 +136,8 @@ fn records_below<'a>(state: &'a State, prefix: &[u8]) -> Vec<&'a Record> {
     records
 }
 
-/// Returns `None` for a record that a client could have written, before the feature level reserved it for the server.
+/// Decodes a description, and fills in its key and whether that exists. Returns `None` for a record that a client could
+/// have written, before the feature level reserved it for the server.
 fn decode(state: &State, record: &Record) -> Option<pb::Description> {
     if !state.is_server_key(record.key()) {
         return None;
@@ -176,13 +183,14 @@ fn check(descriptions: &[pb::Description]) -> Result<(), Status> {
     Ok(())
 }
 
-/// What one call writes.
+/// The writes of one call.
 struct DescriptionWrites {
     puts: Vec<Put>,
     /// The deletions make room for the puts.
     deletions: Vec<TxnOp>,
 }
 
+/// Checks the caller's permissions, and returns the writes that store the `asked` descriptions.
 fn plan(state: &State, caller: &Caller, asked: Vec<pb::Description>) -> Result<DescriptionWrites, Status> {
     let access = state.auth().access(caller).map_err(errors::of_auth)?;
     let mut values = BTreeMap::<Bytes, Bytes>::new();
@@ -192,8 +200,9 @@ fn plan(state: &State, caller: &Caller, asked: Vec<pb::Description>) -> Result<D
 
         let key = record_key(&new.key);
         let old = state.get(&key).and_then(|record| decode(state, record));
-        // An import replaces neither what a person has written nor an equal text. Only a caller who may read gets that
-        // comparison, because it would let one who may only write test guesses.
+        // An imported description comes from a comment in a file. It replaces neither one that a person has written nor
+        // an equal text. The texts are compared only for a caller who may read the key. Otherwise a caller who may only
+        // write could guess a text, and learn from the response whether the guess was right.
         let is_same = |old: &pb::Description| old.text == new.text && access.may_read(described);
         if new.is_imported && old.is_some_and(|old| !old.is_imported || is_same(&old)) {
             continue;
@@ -220,6 +229,7 @@ fn plan(state: &State, caller: &Caller, asked: Vec<pb::Description>) -> Result<D
 fn make_room(state: &State, values: &BTreeMap<Bytes, Bytes>) -> Result<Vec<TxnOp>, Status> {
     let added = values.keys().filter(|key| state.get(key).is_none()).count();
     let mut records = records_below(state, b"");
+    // A call never deletes more descriptions than it adds.
     let excess = (records.len() + added).saturating_sub(MAX_PER_STORE).min(added);
     if excess == 0 {
         return Ok(Vec::new());

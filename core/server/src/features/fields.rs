@@ -1,4 +1,5 @@
-//! Recognises a schema or a rule of protection that names a field inside a JSON value, instead of a key.
+//! Detects that a rule, such as a schema or the protection of a prefix, names a field inside a JSON value instead of a
+//! key.
 //!
 //! Readers can address a field with a path, such as `/shop/db.password` for a field of the *document* `/shop/db`. Rules
 //! cover only whole keys, so one for such a path would silently have no effect.
@@ -12,7 +13,8 @@ use tonic::{Code, Status};
 
 use crate::auth::keys_text;
 
-/// Returns the key of the document in which a key or prefix is a path, unless it selects a key itself.
+/// If `keys` is a single key or a prefix that matches no stored key, but is the path of a field in a stored document,
+/// this returns the key of that document.
 fn document_of<'a>(state: &State, keys: KeyRange<'a>) -> Option<&'a [u8]> {
     let name = keys.start();
     let is_key_or_prefix =
@@ -21,6 +23,7 @@ fn document_of<'a>(state: &State, keys: KeyRange<'a>) -> Option<&'a [u8]> {
         return None;
     }
 
+    // Try the ways to split the name into a key and a path, and take the first whose key exists.
     let (key, path, record) =
         path::documents(name).find_map(|(key, path)| Some((key, path, state.get(key)?)))?;
     // A prefix that ends in a dot names all fields of an object.

@@ -1,6 +1,6 @@
-//! The features of a member beyond etcd's API.
+//! The features that a member, a server of the Raft cluster, offers beyond etcd's API.
 //!
-//! A feature is a folder with its state, service, tasks and metrics, and one function `start`. It uses the
+//! A feature is a module with its state, service, tasks and metrics, and usually one function `start`. It uses the
 //! [`Context`], which knows no feature. The table of gRPC methods finds its service in [`Features`].
 
 pub(crate) mod change_sets;

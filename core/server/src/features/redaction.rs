@@ -1,9 +1,13 @@
 //! `History/Redact`, with which root removes the old values of a key, for example after a password was stored in plain
 //! text.
 //!
-//! The store replaces the old values in the key's own history. This module finds the copies elsewhere: in change sets,
-//! in the candidates of releases, and in the record of an environment's last import. The present value stays, and so do
-//! the values that a pending publication or end still needs.
+//! The store replaces the old values in the key's own history with placeholders. This module finds the copies
+//! elsewhere, of which there are three kinds. A *change set*, a proposal to change keys, stores their old and new
+//! values in its *entries*. A gradual release stores each new value as a *candidate*. And an *environment*, a folder of
+//! variables, has a record of its last import from a file.
+//!
+//! The present value stays. So do the values that a change set still needs for its publication, or for restoring them
+//! later. Encrypted values (secrets) are only removed on request.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,7 +34,8 @@ use crate::context::Context;
 use crate::errors;
 use crate::grpc::{Reply, Request};
 
-/// How long the response waits for this member's files. It is below the clients' default timeout.
+/// How long the response waits until this member has replaced its files that contain the old values. It is below the
+/// clients' default timeout.
 const FILES_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) struct Redactions {
@@ -48,6 +53,7 @@ pub(super) fn start(ctx: &Arc<Context>) -> Redactions {
 }
 
 impl Redactions {
+    /// Removes the old values of a key. A dry run only reports what it would remove.
     pub async fn redact(&self, request: Request<pb::RedactRequest>) -> Reply<pb::RedactResponse> {
         let ctx = &self.ctx;
         let caller = request.caller();
@@ -107,14 +113,15 @@ fn plan(
         ));
     }
 
-    // With secrets, the key may be a variable of an environment, or its folder, which stands for all its secrets.
+    // Find the keys that are meant. With secrets, the key may be a variable of an environment, or its folder, which
+    // stands for all its secrets. An empty `range_end` selects a single key.
     let variable = if values == Redacting::SecretsToo {
         Name::of_key(&key)
     } else {
         None
     };
     let is_folder = variable.as_ref().is_some_and(|(_, name)| name.is_empty());
-    let (keys, end) = if is_folder {
+    let (keys, range_end) = if is_folder {
         (secrets_in(state, &key), prefix_range_end(&key))
     } else {
         (BTreeSet::from([key.clone()]), Bytes::new())
@@ -122,7 +129,7 @@ fn plan(
 
     // Count what there is to remove.
     let count = |values| {
-        let all = state.redactable(KeyRange::new(&key, &end), values);
+        let all = state.redactable(KeyRange::new(&key, &range_end), values);
         all.iter().filter(|(key, _)| keys.contains(*key)).count() as u64
     };
     let copies = change_sets_with(state, |key| keys.contains(key));
@@ -146,13 +153,14 @@ fn plan(
         .into_status(Code::NotFound));
     }
 
-    // The last command has the rest of the change sets, notes the redaction, and covers the keys themselves.
+    // Rewrite the change sets. `last` is the command that is being filled, and a new one begins when it is full.
     let mut commands = Vec::new();
     let mut last = Redaction::default();
     let mut last_bytes = 0;
     let still_needed = still_needed(state, &copies);
     for StoredEntries { id, record } in copies {
-        // Only the live version of a change set is rewritten. Naming its key removes the earlier ones.
+        // Only the present version of a change set's entries is rewritten. Listing its key in `keys` makes the store
+        // redact the earlier versions.
         let is_live = state.get(record.key()) == Some(record);
         if is_live && let Some(entries) = without_values(state, record, &keys, values) {
             if still_needed.contains(&id) {
@@ -175,6 +183,8 @@ fn plan(
         last.keys.push(record.key_bytes());
     }
 
+    // The last command also notes which key was redacted, and covers the import, the candidates and the keys
+    // themselves.
     let name = serde_json::json!(String::from_utf8_lossy(&key)).to_string();
     last.txn
         .success
@@ -217,8 +227,8 @@ fn secrets_in(state: &State, folder: &[u8]) -> BTreeSet<Bytes> {
     keys
 }
 
-/// Makes `command` also remove the values from the record of an environment's last import, and from its earlier
-/// versions.
+/// Makes `command` also remove the values of `keys` from the record of an environment's last import, and from its
+/// earlier versions. With `takes_all_secrets`, it removes the record's other secrets too.
 fn forget_imported(
     ctx: &Context,
     state: &State,
@@ -266,7 +276,8 @@ fn still_needed(state: &State, copies: &[StoredEntries<'_>]) -> BTreeSet<i64> {
             .filter_map(|copy| Some((records::get(state, copy.id)?, copy.record)))
     };
 
-    // The start of a change set with a period also merges with the periods that have passed since its proposal.
+    // A waiting change set with a period (a scheduled start) is merged with those that were published or ended after
+    // its proposal. So their values are needed too, although they are finished.
     let waiting = sets().filter(|(set, _)| set.period.is_some() && !records::is_closed(set));
     let oldest_proposal = waiting
         .map(|(_, entries)| entries.create_revision())
@@ -282,7 +293,7 @@ fn still_needed(state: &State, copies: &[StoredEntries<'_>]) -> BTreeSet<i64> {
         .collect()
 }
 
-/// Returns the entries of a change set with placeholders, or `None` if they have no old value of the key.
+/// Returns the entries of a change set with placeholders for the old values of `keys`, or `None` if they have none.
 fn without_values(
     state: &State,
     record: &Record,

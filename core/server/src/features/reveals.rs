@@ -1,8 +1,9 @@
-//! Keeps track of who has been shown the plain text of secrets: reports each such *reveal* to the store's
-//! [record](cfgstore_store::Reveals), and lists them for root.
+//! Keeps track of who has been shown the plain text of secrets. It reports each such *reveal* to the store's replicated
+//! [record](cfgstore_store::Reveals) of them, and lists them for root.
 //!
-//! A reveal never fails for its record. If that cannot be written in time, the member reports a *gap* as soon as it
-//! can. An empty file, the *mark*, which fits even on a full disk, remembers that through a restart.
+//! A reveal goes ahead even if it cannot be recorded in time. The member then reports a *gap*, a time for which the
+//! record is incomplete, as soon as it can. Until then, an empty file, the *mark*, remembers the gap through a restart.
+//! Such a file fits even on a full disk.
 
 use std::fs::File;
 use std::net::SocketAddr;
@@ -40,8 +41,11 @@ struct UnreportedReveals {
 
 pub(crate) struct Reveals {
     ctx: Arc<Context>,
+    /// The path of the mark.
     mark: PathBuf,
+    /// The gap that has yet to be reported, if any. The lock also guards the mark.
     unreported: Mutex<Option<UnreportedReveals>>,
+    /// Wakes the task that reports gaps.
     has_unreported: Notify,
 }
 
@@ -96,6 +100,7 @@ impl Reveals {
         self.set_mark(true).await;
     }
 
+    /// Creates the mark, or deletes it unless `is_set`, and syncs its directory.
     async fn set_mark(&self, is_set: bool) {
         let mark = self.mark.clone();
         let write = move || {
@@ -106,8 +111,9 @@ impl Reveals {
         let _ = timeout(shortened(MARK_TIMEOUT), spawn_blocking(write)).await;
     }
 
-    /// Writes to the store's record. The first report raises the feature level, so it is refused if that would lose
-    /// keys.
+    /// Writes to the store's record. The first report raises the feature level, the version of the stored data. That
+    /// deletes any keys which clients have written in the server's namespaces, so the report is refused if there are
+    /// some.
     async fn report(&self, report: RevealReport) -> Result<(), Status> {
         if self.ctx.member.state().has_client_keys_in_server_namespaces() {
             let message =
@@ -155,7 +161,8 @@ impl Reveals {
 
 /// The gRPC methods.
 impl Reveals {
-    /// Raises the store to the feature level that the unix users of sites need, which also starts the record.
+    /// Raises the store to the feature level that is needed to give each web site's unix user its own access. The
+    /// record of reveals begins at the same level.
     pub async fn enable_sites(&self, _: Request<pb::EnableSitesRequest>) -> Reply<pb::EnableSitesResponse> {
         if self.ctx.member.state().feature_level() < FeatureLevel::Sites {
             self.report(RevealReport::Start).await?;
@@ -166,9 +173,10 @@ impl Reveals {
     pub async fn list(&self, request: Request<pb::ListRevealsRequest>) -> Reply<pb::ListRevealsResponse> {
         let state = self.ctx.read_as_root(&request.caller()).await?;
         let asked = request.into_inner();
+        let is_read = true;
         self.ctx
             .short_work
-            .run(move || bounded(select(&state, &asked), true))
+            .run(move || bounded(select(&state, &asked), is_read))
             .await?
     }
 }
@@ -190,8 +198,8 @@ fn attribute(caller: &Caller, member: &str, reveal: Reveal) -> RevealReport {
         place += &format!(" ({client})");
     }
 
-    // The record groups reveals by account. A client chooses its name and its local user, so neither may open another
-    // one.
+    // The record groups reveals by *account*: the authenticated user, or else the unix user. The names that a client
+    // reports go only into `person` and `place`, so that it cannot open further accounts.
     let account = caller
         .user
         .clone()
@@ -225,6 +233,7 @@ fn select(state: &State, asked: &pb::ListRevealsRequest) -> pb::ListRevealsRespo
 
     for gap in record.gaps() {
         let cause = match gap.cause {
+            // The time before the record began is reported as its start, not as a gap.
             GapCause::NotStarted => {
                 found.since_unix_ms = gap.until_unix_ms;
                 continue;
@@ -243,7 +252,8 @@ fn select(state: &State, asked: &pb::ListRevealsRequest) -> pb::ListRevealsRespo
     }
 
     for (user, account) in record.accounts() {
-        // The dropped reveals may be of any environment, and of any person behind this user.
+        // A full record drops old reveals. Those of an account may be of any environment, and of any person behind its
+        // user, so they are always listed as a gap.
         if account.dropped.count > 0 {
             found.gaps.push(pb::RevealGap {
                 cause: "dropped".to_owned(),

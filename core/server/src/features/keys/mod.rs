@@ -1,4 +1,7 @@
 //! The `cfgstore.v1.Keys` service, which lists and searches the keys that a caller may read.
+//!
+//! Both return one page at a time, with a *cursor* that says where the next page begins. A *span* is a range of keys
+//! that the caller may read. Only such spans are visited, so other keys affect neither a page nor a count.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -23,9 +26,13 @@ const MAX_SEARCHES: usize = 16;
 /// A search fetches this many records at a time.
 const BATCH_KEYS: usize = 1_024;
 
-/// The threads of searches. No other call waits for them.
+/// Tells [`bounded`] that a response belongs to a read, which may be refused if it is large and memory is short.
+const IS_READ: bool = true;
+
+/// The threads that run searches. They are separate from the usual workers, so that no other call waits for a search.
 struct Searches {
     workers: Workers,
+    /// Limits the searches that run or wait.
     admitted: Semaphore,
 }
 
@@ -66,21 +73,23 @@ impl KeysService {
     pub async fn list(&self, request: Request<pb::ListKeysRequest>) -> Reply<pb::ListKeysResponse> {
         let call = request.call();
         let request = request.into_inner();
+        // No particular permission is needed here, because `spans` leaves out what the caller may not read.
         let state = self.ctx.read(&call.caller, |_| Ok(())).await?;
         let header = Some(self.ctx.header(state.revision()));
         let work = move || list(&state, &call.caller, &request);
         let page = self.ctx.short_work.run(work).await??;
-        bounded(pb::ListKeysResponse { header, ..page }, true)
+        bounded(pb::ListKeysResponse { header, ..page }, IS_READ)
     }
 
     pub async fn search(&self, request: Request<pb::SearchKeysRequest>) -> Reply<pb::SearchKeysResponse> {
         let call = request.call();
         let request = request.into_inner();
+        // No particular permission is needed here, because `spans` leaves out what the caller may not read.
         let state = self.ctx.read(&call.caller, |_| Ok(())).await?;
         let header = Some(self.ctx.header(state.revision()));
         let work = move || search(&state, &call.caller, &request);
         let page = self.searches.run(work).await??;
-        bounded(pb::SearchKeysResponse { header, ..page }, true)
+        bounded(pb::SearchKeysResponse { header, ..page }, IS_READ)
     }
 }
 
@@ -115,10 +124,13 @@ fn list(
                 }
             });
             match next {
+                // The span has no further key.
                 Next::Key => {}
                 Next::Full => return Ok(listing.page),
+                // The last key is in a folder. Count the folder's keys, and skip to the part of the span after it.
                 Next::Folder(inside, after) => {
-                    listing.count(read(state, inside, 0, true)?.count as u64);
+                    let (newest_revision, count_only) = (0, true);
+                    listing.count(read(state, inside, newest_revision, count_only)?.count as u64);
                     rest = after;
                 }
             }
@@ -146,7 +158,8 @@ fn search(
         while let Some(span) = rest {
             let (batch, after_batch) = split_batch(state, span);
             rest = after_batch;
-            for record in read(state, batch, revision, false)?.records {
+            let count_only = false;
+            for record in read(state, batch, revision, count_only)?.records {
                 let visited = search.visit(record.key(), record.value(), record.mod_revision());
                 if visited.is_break() {
                     return Ok(search.page);
@@ -157,8 +170,8 @@ fn search(
     Ok(search.page)
 }
 
-/// Splits a span after a batch of live keys. A range with a limit would not do, because at a past revision it
-/// visits all its keys in order to count them.
+/// Splits a span after a batch of the keys that exist now, and returns the batch and the rest, if any. A read with a
+/// limit would not do, because at a past revision it visits all keys of its range in order to count them.
 fn split_batch(state: &State, span: Span) -> (Span, Option<Span>) {
     let mut visited = 0;
     let mut rest = None;

@@ -1,7 +1,9 @@
 //! Turns writes of the server's own keys into the events that a notification rule reports.
 //!
-//! Each step of a change set, such as an approval, rewrites its record, and each rule of protection is a key too. So
-//! the notifier finds these events in the store's log of changes, like the changes of ordinary keys.
+//! A *notification rule* reports the changes in a range of keys, and can also select events of *change sets*, which are
+//! reviewed proposals to change keys. Each step of a change set, such as an approval, rewrites its record, and each
+//! rule that protects a prefix is a key too. So the notifier finds these events in the store's log of changes, like the
+//! changes of ordinary keys. Below, `rule` is always the notification rule.
 
 use std::ops::ControlFlow;
 
@@ -13,7 +15,8 @@ use crate::context::Context;
 use crate::features::change_sets::records;
 use crate::features::invitations;
 
-/// The kinds with their numbers in `Notification.kinds`.
+/// The kinds of events with their numbers in the API's `Notification.kinds`. A step of a change set has the number of
+/// its own kind. A change of protection is no such step, and has a number of its own.
 pub(super) const KINDS: [(EventKind, i32); 17] = [
     (EventKind::Proposed, Step::Proposed as i32),
     (EventKind::Approved, Step::Approved as i32),
@@ -39,7 +42,8 @@ pub(super) fn kind_of(number: i32) -> Option<EventKind> {
     Some(*kind)
 }
 
-/// Returns the event that wrote a key of the server, if it concerns a key of the rule.
+/// Returns the event behind `record`, which is a write of one of the server's own keys, if it concerns a key of the
+/// rule.
 pub(super) fn of(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
     match record.key().strip_prefix(PROTECT_PREFIX) {
         Some(prefix) => of_protection(rule, prefix, record),
@@ -47,6 +51,7 @@ pub(super) fn of(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
     }
 }
 
+/// Returns the event for a write that sets or removes the protection of `prefix`.
 fn of_protection(rule: &Rule, prefix: &[u8], record: &Record) -> Option<Event> {
     if !overlaps(rule, prefix) {
         return None;
@@ -66,14 +71,16 @@ fn of_protection(rule: &Rule, prefix: &[u8], record: &Record) -> Option<Event> {
     })
 }
 
-/// Returns the last step in the record of a change set.
+/// Returns the event for the last step in the record of a change set, if it concerns a key of the rule.
 fn of_change_set(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
     let mut set = records::decode(state, record).filter(|set| overlaps(rule, &set.prefix))?;
     let step = set.steps.pop()?;
-    // A rule that selects steps looks at the others too, to notice a gap in their history.
+    // A rule that selects any steps also gets the events that it does not report, so that it can notice a gap in their
+    // history.
     let kind = kind_of(step.kind).filter(|kind| rule.reports(*kind) || !rule.events.is_empty())?;
 
-    // Unless the rule covers the whole prefix, it needs one of the keys. If those are deleted, the prefix has to do.
+    // `set.prefix` is the common prefix of the change set's keys. Unless the rule covers all of it, it must cover one
+    // of those keys. If their list has been erased, the overlap with the prefix has to do.
     let covers_all = set.prefix.starts_with(&rule.key) && rule.range_end == prefix_range_end(&rule.key);
     if !covers_all && let Some(differences) = records::differences(state, set.id) {
         let keys = KeyRange::new(&rule.key, &rule.range_end);
@@ -107,6 +114,7 @@ fn text(bytes: &[u8]) -> String {
 /// Returns the message with a link to its change set, if it has one and the console's address is known.
 pub(super) fn with_link(ctx: &Context, message: &Message) -> Option<Message> {
     let id = message.event.as_ref()?.change_set?;
+    // A member that does not serve the console learns its address from the newest invitation.
     let invited = invitations::records::newest_first(&ctx.member.state(), ctx.cluster_id());
     let console = invitations::console_url(ctx, &invited)?;
     let mut linked = message.clone();
@@ -121,7 +129,8 @@ pub(super) fn adds_no_step(state: &State, change: &LoggedChange) -> bool {
     before.is_some() && before == steps(change)
 }
 
-/// Returns the revisions above `after` of the rule's events that the keys still show, but the history does not.
+/// Returns the revisions above `after` of the rule's events that are missing from the log of changes, but that the
+/// server's keys still show.
 pub(super) fn unlogged(state: &State, rule: &Rule, after: i64) -> Vec<i64> {
     let mut revisions = Vec::new();
     for prefix in [records::PREFIX.as_bytes(), PROTECT_PREFIX] {

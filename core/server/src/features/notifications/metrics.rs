@@ -12,6 +12,7 @@ impl Collector for Notifier {
             let stats = self.stats.of(name);
             // The error of a former leader is obsolete.
             let is_failing = is_leader && stats.last_error.is_some();
+            // The lag is the number of revisions that the rule has yet to handle.
             let lag = state.revision() - rule.done_through_revision;
             samples.add(&catalog::NOTIFICATIONS_DELIVERED, &[name], stats.deliveries);
             samples.add(&catalog::NOTIFICATIONS_FAILED, &[name], stats.failures);

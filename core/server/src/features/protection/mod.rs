@@ -1,9 +1,10 @@
 //! The `cfgstore.v1.Protection` service, with which root sets and removes the rules of protected prefixes.
 //!
-//! Below a protected prefix, only the publication of a change set can write. A rule may also require approvals or a
-//! gradual release, and may name a role for the *kill switch*, which turns flags off without a review. The store
-//! enforces the rules. Each is a key of the server, and some need a *feature level*: a version that all members have
-//! reached.
+//! Below a protected prefix, only the publication of a *change set*, a stored proposal, can write. A rule may also
+//! require approvals or a gradual release, and may name a role for the *kill switch*, which turns feature flags off
+//! without a review. The store enforces the rules. Each is stored in a key of the server. Some need a higher *feature
+//! level*, the version of the stored data that all members must understand, and certain kinds of commands raise that
+//! level.
 
 use std::sync::Arc;
 
@@ -91,8 +92,9 @@ fn check(rule: &Protection, auth: &Auth) -> Result<(), Status> {
     }
 }
 
-/// Returns the role of the kill switch for a new rule. A request that does not mention it keeps the stored one, because
-/// an older client would otherwise remove the kill switch, and nobody would notice before an incident.
+/// Returns the role of the kill switch for a new rule, or an empty string for no kill switch. A request that does not
+/// mention it (`None`) keeps the stored one, because an older client would otherwise remove the kill switch, and nobody
+/// would notice before an incident.
 fn role_of_kill_switch(
     state: &State,
     auth: &Auth,
@@ -111,7 +113,8 @@ fn role_of_kill_switch(
     }
 }
 
-/// Says why the role of the nearest kill switch cannot use it below `prefix`.
+/// Returns a warning if the role of the nearest kill switch cannot use it below `prefix`. Either the role is gone, or
+/// another rule also covers the prefix and does not name it.
 fn kill_switch_warning(state: &State, prefix: &[u8]) -> Option<String> {
     let nearest = state
         .protections_of(prefix)
@@ -149,7 +152,8 @@ impl ProtectionService {
             Some(role) => format!("prefix {shown}, {approvals} approvals, kill switch {role:?}"),
         });
 
-        // The rule may name ready roles that do not exist yet, so it is checked as if they had been added.
+        // The rule may name predefined roles (viewer, editor or approver), which are only added on first use. So it is
+        // checked as if they had been added.
         let state = self.ctx.read_as_root(&request.caller()).await?;
         let missing_roles =
             MissingRoles::find(&state, &[&role, kill_switch_role.as_deref().unwrap_or_default()])?;
@@ -163,8 +167,8 @@ impl ProtectionService {
             kill_switch_role,
         };
         check(&rule, &missing_roles.auth)?;
-        // Only a new rule is refused for naming a field. An existing one guards the keys that could override that
-        // field, and may be tightened.
+        // A prefix that names a field inside a JSON value, instead of keys, is refused, but only for a new rule. An
+        // existing one guards the keys that could override that field, and may be tightened.
         if state.protections().iter().all(|old| old.prefix != rule.prefix) {
             fields::check(
                 &state,
@@ -172,6 +176,7 @@ impl ProtectionService {
             )?;
         }
 
+        // An unchanged rule is not written again, but its roles may be missing.
         if state.protections().contains(&rule) {
             missing_roles.add(&self.ctx, request.caller()).await?;
         } else {

@@ -1,4 +1,7 @@
-//! Writes the metrics about the member that have etcd's names, for its dashboards: the role, Raft, leases and the disk.
+//! Writes the metrics about this member of the cluster: its role, Raft, leases and the disk. They have etcd's names, so
+//! that dashboards for etcd work unchanged.
+//!
+//! In `table!`, each entry has the form `TYPE "NAME" = VALUE, "HELP";`.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -9,6 +12,7 @@ use crate::config::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
 use crate::context::Context;
 use crate::metrics::page::{Page, table};
 
+/// Writes the versions, the member's role in Raft, and the counts of proposals.
 pub(super) fn server(page: &mut Page, ctx: &Context, status: &MemberStatus, stats: &Counters) {
     let id = format!("{:x}", status.member_id);
     page.info(
@@ -86,6 +90,7 @@ pub(super) fn server(page: &mut Page, ctx: &Context, status: &MemberStatus, stat
     page.histogram_sample("etcd_server_apply_duration_seconds", &labels, &stats.apply.read());
 }
 
+/// Writes etcd's feature gates, all as disabled.
 pub(super) fn features(page: &mut Page) {
     let name = "etcd_server_feature_enabled";
     page.family(
@@ -151,11 +156,12 @@ pub(super) fn disk(page: &mut Page, ctx: &Context, status: &MemberStatus, stats:
             &stats.snapshot_save.read(),
         );
     }
+    let successful = true;
     table! { page:
         // The log is written and synced in one step, which is timed as the sync.
         histogram "etcd_disk_wal_write_duration_seconds" = &Histogram::default(),
             "Always empty; writes are included in the fsync latency.";
-        histogram "etcd_disk_backend_defrag_duration_seconds" = &durations(ctx, MAINTENANCE, "Defragment", true),
+        histogram "etcd_disk_backend_defrag_duration_seconds" = &durations(ctx, MAINTENANCE, "Defragment", successful),
             "Latency of Defragment calls.";
     }
     let defragment = ctx.metrics.calls.of(&format!("{MAINTENANCE}Defragment"));

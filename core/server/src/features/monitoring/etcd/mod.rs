@@ -68,11 +68,12 @@ fn requests(page: &mut Page, ctx: &Context) {
 
     let name = "etcd_server_range_duration_seconds";
     page.family(name, "histogram", "Latency of range requests.");
-    page.histogram_sample(name, &[("success", "true")], &durations(ctx, KV, "Range", true));
-    page.histogram_sample(name, &[("success", "false")], &durations(ctx, KV, "Range", false));
+    for (label, success) in [("true", true), ("false", false)] {
+        page.histogram_sample(name, &[("success", label)], &durations(ctx, KV, "Range", success));
+    }
 }
 
-/// Returns the latencies of a method's successful or failed calls.
+/// Returns the latencies of a method's successful calls, or without `success`, of its failed ones.
 fn durations(ctx: &Context, service: &str, method: &str, success: bool) -> Histogram {
     let all = counts_of(ctx, service, method).map(|counts| counts.durations(success));
     let add = |mut total: Histogram, more: Histogram| {

@@ -1,4 +1,6 @@
 //! Writes the metrics about keys, compactions and watches that have etcd's names, for its dashboards.
+//!
+//! In `table!`, each entry has the form `TYPE "NAME" = VALUE, "HELP";`.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -49,6 +51,8 @@ pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &Memb
             "Unix time of the last compaction since this member started, or 0.";
     }
 
+    // The latencies are those of the successful calls.
+    let successful = true;
     for (name, method) in [
         ("etcd_mvcc_hash_duration_seconds", "Hash"),
         ("etcd_mvcc_hash_rev_duration_seconds", "HashKV"),
@@ -56,11 +60,11 @@ pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &Memb
         page.histogram(
             name,
             "Latency of hashing the data.",
-            &durations(ctx, MAINTENANCE, method, true),
+            &durations(ctx, MAINTENANCE, method, successful),
         );
     }
 
-    let compaction = in_milliseconds(durations(ctx, KV, "Compact", true));
+    let compaction = in_milliseconds(durations(ctx, KV, "Compact", successful));
     let name = "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds";
     page.histogram(name, "Duration of compactions requested by clients.", &compaction);
     let name = "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds";
