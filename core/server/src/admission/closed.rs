@@ -1,4 +1,7 @@
-//! With `--secure`, a member is *closed* while authentication is off: it serves only the host's socket.
+//! Refuses remote clients while a server that was started with `--secure` has no authentication.
+//!
+//! Such a member of the cluster is *closed*: it serves only the host's unix socket and health checks, until
+//! authentication is enabled.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -13,9 +16,11 @@ use crate::errors;
 use crate::net::caller::Peer;
 use crate::rpc::Rpc;
 
-/// Returns whether a closed member refuses this call.
+/// Returns whether this call is of a kind that the member refuses while it is closed. [`check`] says whether it is
+/// closed.
 pub(crate) fn applies(ctx: &Context, rpc: &Rpc, peer: &Peer) -> bool {
-    // The ports for Consul's API and DNS act as local processes, so `local` alone does not prove the socket.
+    // The clients of the ports for Consul's API and DNS also get a `peer.local`, so that alone does not prove that a
+    // call has come through the socket.
     let is_on_host_socket = peer.is_unix && peer.local.is_some();
     ctx.config.secure && !is_on_host_socket && !rpc.path.starts_with("/grpc.health.")
 }
@@ -37,8 +42,8 @@ pub(crate) async fn check_with_leader(ctx: &Context) -> Result<(), Status> {
     check(ctx)
 }
 
-/// Waits until the member is closed. Each poll reads the state, because its changes are announced only after
-/// other tasks can see them.
+/// Waits until the member becomes closed, and returns the error for the call. Each poll reads the state itself, because
+/// a change of authentication is announced only after other tasks can see it.
 pub(crate) fn closing(ctx: Arc<Context>) -> BoxFuture<'static, Status> {
     let mut changes = WatchStream::from_changes(ctx.member.auth_changes());
     Box::pin(poll_fn(move |cx| {

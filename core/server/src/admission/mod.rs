@@ -1,14 +1,19 @@
-//! Finds out who makes a call on a member.
+//! Authenticates the calls that a member of the cluster serves.
 //!
-//! A [`login`] checks a password and returns a token. For each call, the gate establishes the [`identity`] and
-//! applies the RPC's [`Needs`](crate::rpc::Needs). The store then decides what that caller may do: services ask it
-//! before they read, and it checks each command when it applies it. A [`Guard`] repeats the check while a call runs.
+//! A [`login`] checks a password and returns a token. Before each call, the gRPC server establishes the caller's
+//! [`identity`] and applies the RPC's [`Needs`](crate::rpc::Needs). The store then decides what that caller may do:
+//! services ask it before they read, and it checks each command when it applies it. A [`Guard`] repeats the check while
+//! a call runs.
 //!
-//! While authentication is enabled, members report their auth revision in every call to each other. A member thus
-//! learns that its users are outdated before it receives the log. Until it has caught up, calls for keys and
-//! administration wait, anonymous watches receive no events, and the server's group gets no new data from the mirror.
+//! A member that lags must not grant rights that have been revoked. So while authentication is enabled, members report
+//! their *auth revision*, the version of the users and roles, in every call to each other. A member thus learns that
+//! its users are outdated before it receives the log. Until it has caught up, calls for keys and administration wait,
+//! anonymous watches receive no events, and the processes in the server's unix group get no new data from the *mirror*,
+//! the copy of the store in shared memory.
+//!
 //! A member that no up-to-date member has reached serves serializable reads, watches and snapshots under the rights
-//! that applied to its data. Open watches and the mirrors of local rules follow the rights as the member replays them.
+//! that applied to its data. Open watches, and the mirrors for local access rules, follow the rights as the member
+//! replays them.
 //!
 //! A refusal has etcd's message and code: `InvalidArgument` for "user name is empty" and "revision of auth store is
 //! old", `Unauthenticated` for "invalid auth token", and `PermissionDenied`. As in etcd, the Lock and Election
@@ -27,8 +32,9 @@ use crate::auth::Call;
 use crate::context::Context;
 use crate::net::budget::MemoryBudget;
 
-/// Returns the budget for the request of `call`, which is `None` if it has not been admitted. Clients without
-/// credentials have their own budget, so that they cannot exhaust the `usual` one.
+/// Returns the memory budget that a request counts against. `call` is `None` if the request has not been admitted.
+/// While authentication is enabled, clients without valid credentials have their own budget, so that they cannot
+/// exhaust the `usual` one.
 pub(crate) fn request_budget<'a>(
     ctx: &'a Context,
     call: Option<&Call>,

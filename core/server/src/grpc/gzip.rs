@@ -1,4 +1,4 @@
-//! Inflates the messages of a request. Responses are never compressed, which every client accepts.
+//! Inflates the gzip-compressed messages of a gRPC request. Responses are never compressed, which every client accepts.
 //!
 //! The work grows with the output, and also with the input, which may consist of empty blocks. The limit on
 //! the size of a request applies to the inflated message, and large messages are inflated one at a time.
@@ -15,19 +15,20 @@ use tonic::Status;
 
 /// A larger message is inflated on another thread.
 const MAX_INLINE_BYTES: usize = 2 << 10;
-/// Tokio lets a task do 128 operations before others get their turn. This much input or output counts as one of them.
+/// Tokio's cooperative scheduling lets a task do 128 operations before it must yield. This much input or output counts
+/// as one of them.
 const INPUT_BYTES_PER_OPERATION: usize = 32;
 const OUTPUT_BYTES_PER_OPERATION: usize = 8 << 10;
 
 /// Limits the large messages to one thread.
 static THREAD: Semaphore = Semaphore::const_new(1);
 
-/// Inflates one message at a time.
+/// Inflates the messages of one stream, one at a time. It holds the task of a large message while that runs.
 #[derive(Default)]
 pub(super) struct Inflater(Option<JoinHandle<Result<Bytes, Status>>>);
 
 impl Inflater {
-    /// Inflates a message to at most `limit` bytes. It must get the same message until it is ready.
+    /// Inflates a message to at most `limit` bytes. After `Pending`, the caller must pass the same message again.
     pub fn poll(
         &mut self,
         cx: &mut Context<'_>,
@@ -55,16 +56,19 @@ impl Drop for Inflater {
     }
 }
 
+/// Waits until no other large message is being inflated, and inflates this one on a blocking thread.
 async fn on_thread(message: Bytes, limit: usize) -> Result<Bytes, Status> {
-    let turn = THREAD.acquire().await;
+    let permit = THREAD.acquire().await;
     let inflating = tokio::task::spawn_blocking(move || {
-        let _turn = turn;
+        // The thread keeps the permit, because it goes on even if this task is aborted.
+        let _permit = permit;
         inflate(&message, limit)
     });
     inflating.await.unwrap_or_else(|_| Err(crate::errors::stopped()))
 }
 
-/// Counts the work towards the task's turn, so that the next message waits until other tasks have run.
+/// Inflates a small message in the calling task. It charges the work to the task's cooperative budget, so that a stream
+/// of such messages cannot keep other tasks from running.
 fn poll_inline(cx: &mut Context<'_>, message: &[u8], limit: usize) -> Poll<Result<Bytes, Status>> {
     ready!(coop::poll_proceed(cx)).made_progress();
     let inflated = inflate(message, limit);
@@ -81,6 +85,7 @@ fn poll_inline(cx: &mut Context<'_>, message: &[u8], limit: usize) -> Poll<Resul
 
 fn inflate(message: &[u8], limit: usize) -> Result<Bytes, Status> {
     let mut inflated = Vec::new();
+    // Reading one byte more than the limit shows whether the message exceeds it.
     let read = MultiGzDecoder::new(message)
         .take(limit as u64 + 1)
         .read_to_end(&mut inflated);

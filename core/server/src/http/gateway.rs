@@ -1,4 +1,5 @@
-//! Connects the JSON gateway, which turns HTTP requests into gRPC calls, to a member or an agent.
+//! Connects the JSON gateway, which turns HTTP requests into gRPC calls, to this server: a member of the cluster, or an
+//! agent that forwards its host's calls to the members.
 
 use std::sync::Arc;
 
@@ -14,19 +15,21 @@ use crate::rpc::Rpc;
 use crate::workers::Workers;
 use crate::{admission, grpc, rpc};
 
-/// The calls whose request has the credentials.
+/// The paths that need no token, because the body of their request has the credentials.
 const LOGINS: [&str; 2] = ["/v3/auth/authenticate", "/v3/invitations/accept"];
 
 /// Maximum size of a JSON message at an agent, which does not know the limit of its members. It is far below the
 /// agent's limit for gRPC, because a conversion needs many times the size of its input in memory.
 const AGENT_BODY_BYTES: usize = 16 << 20;
 
+/// Creates a gateway that makes its calls through `grpc`.
 pub(crate) fn new(role: &Role, grpc: Arc<grpc::Server>) -> Gateway {
     let (workers, max_body_bytes) = match role {
         // Allow for base64 encoding and field names.
         Role::Member(ctx) => (ctx.short_work.clone(), 2 * ctx.config.max_wire_bytes()),
         Role::Agent(_) => (Workers::for_short_work(), AGENT_BODY_BYTES),
     };
+    // The peer is only a default. Each request brings its own in its extensions.
     let channel = grpc::Channel {
         server: grpc.clone(),
         peer: Arc::default(),
@@ -41,6 +44,7 @@ struct Budgets {
 }
 
 impl Resources for Budgets {
+    /// Returns a function with which the gateway counts the memory of one request against the budget for its caller.
     fn reserve(&self, rpc: &'static Rpc, request: &Request<()>) -> Reservation {
         let peer = request.extensions().get::<Peer>().cloned().unwrap_or_default();
         let budget = self
@@ -57,8 +61,11 @@ impl Resources for Budgets {
 }
 
 impl grpc::Channel {
-    /// Admits a request for the gateway as one of this connection, if it is a login or has a valid token. The usual
-    /// check of each call would admit strangers to some calls, and would refuse a watch only inside its stream.
+    /// Checks that a request for the gateway is a login or has a valid token, and attaches this connection's peer to
+    /// it.
+    ///
+    /// The usual check of each call is not enough for a port that serves only users. It would admit anonymous clients
+    /// to some calls, and would refuse a watch only inside its stream.
     pub async fn admit_user(&self, ctx: &Context, head: &mut request::Parts) -> Result<(), Status> {
         if !names_user(head) {
             return Err(Status::unauthenticated("the request has no token: log in"));

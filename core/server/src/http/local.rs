@@ -20,11 +20,13 @@ const MAX_BODY_BYTES: usize = 64 << 10;
 /// These calls are not audited, because they change nothing, and `cfgctl` polls them.
 const READS: [&str; 2] = ["role", "backups"];
 
+/// Checks the caller, passes the call to the supervisor, and returns its response as JSON.
 pub(super) async fn call(supervisor: &Supervisor, head: &Parts, body: &mut Body) -> Result<String, Status> {
     let peer = head.extensions.get::<Peer>().cloned().unwrap_or_default();
     let caller = caller::anonymous(&head.headers, &peer);
     let path = head.uri.path().to_owned();
     let audit = supervisor.audit.clone();
+    // An owner is a process of root or of the server's user.
     if !peer.is_unix || peer.local != Some(LocalAccess::Owner) {
         let status = Status::permission_denied(
             "only root and the server's user may do this, on the host itself; use sudo",
@@ -48,7 +50,7 @@ pub(super) async fn call(supervisor: &Supervisor, head: &Parts, body: &mut Body)
         .try_send(call)
         .map_err(|_| errors::too_many_requests())?;
 
-    // The call goes on if its caller leaves, so a task of its own records it.
+    // The supervisor carries the call out even if the client disconnects, so a task of its own writes the audit record.
     let answer = tokio::spawn(async move {
         let answer = response.await.unwrap_or_else(|_| Err(errors::stopped()));
         if is_audited {

@@ -1,8 +1,9 @@
 //! Keeps the lock of a local process alive across a restart of the server, until its holder resumes it or gives it up.
 //!
 //! A process holds a lock through a `Hold` stream on the host's socket, which ends with the server. The previous server
-//! leaves its locks in a [`Handover`], where a *mark* shows whether a holder still wants its lock. This server calls
-//! its own `Hold` in the holder's place, so members and agents apply their usual checks.
+//! leaves its locks in a [`Handover`]. A holder *marks* its lock with a file lock there for as long as it wants it, so
+//! the mark vanishes when the holder exits. This server calls its own `Hold` in the holder's place, so members and
+//! agents apply their usual checks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +69,7 @@ pub(super) async fn run(
         handover.forget(lease);
     };
 
-    // The lock leaves the handover when its holder resumes it.
+    // Stop as soon as the holder has resumed the lock itself, which removes it from the handover.
     let mut locks = handover.locks.subscribe();
     tokio::select! {
         () = adopted => {}
@@ -78,11 +79,13 @@ pub(super) async fn run(
 
 /// Returns the rights that the holder of a lock has under the present access rules.
 fn access_of_holder(lock: &HeldLock, rules: &Rules) -> LocalAccess {
+    // A holder that no rule has limited had the server's own rights.
     let Some(name) = &lock.rule else {
         return LocalAccess::Owner;
     };
     match rules.with_sites().iter().find(|rule| rule.name == *name) {
         Some(rule) => LocalAccess::Rule(rule.clone()),
+        // The holder's rule is gone. That frees it from limits only if the host has no rules left.
         None if rules.is_empty() => LocalAccess::Owner,
         None => LocalAccess::Refused,
     }
@@ -102,6 +105,7 @@ async fn keep(
         token: lock.token,
         lease,
     };
+    // Sending fails only once the call has ended, which the responses show.
     let _ = requests.send(Some(Request::Resume(resume)));
     let sent = UnboundedReceiverStream::new(sent).map(|request| pb::HoldRequest { request });
     let mut responses = agent.hold(sent).await?.into_inner();
@@ -111,7 +115,9 @@ async fn keep(
         tokio::select! {
             message = responses.message() => match message?.and_then(|message| message.response) {
                 Some(Response::Acquired(held)) if held.cluster_id == lock.cluster_id => is_held = true,
+                // The server no longer renews the lease, so `run` tries again unless it is stopping.
                 Some(Response::Detached(_)) => return Err(crate::errors::stopped()),
+                // The lock was released or lost, or it belongs to another store.
                 _ => return Ok(()),
             },
             () = sleep(PAUSE), if is_held => if !handover.is_marked(lease) {

@@ -1,7 +1,11 @@
-//! The protocols that a member or an agent serves, each as one [`Listener`].
+//! The protocols that this server serves, each as one [`Listener`]. The server is a *member* of the cluster, or an
+//! *agent* that forwards its host's calls to the members.
 //!
 //! gRPC and HTTP ([`accept`], [`endpoint`]) are built in. The program passes further
 //! listeners to the server, so that the libraries which embed a member do not contain them.
+//!
+//! A start has three stages: [`Listeners::bind`] binds all addresses, [`Listeners::publish`] gives the unix sockets
+//! their final names, and [`Listeners::serve`] begins to accept connections.
 
 mod accept;
 mod adoption;
@@ -123,6 +127,7 @@ impl Listeners {
     ) -> Serving {
         let role = remote.role.clone();
         let max_connections = open_files::max_connections(role.config().max_connections);
+        // A member keeps a reserve of slots, so that monitoring works when all the others are in use.
         let slots = || match role {
             Role::Member(_) => ConnectionSlots::new(max_connections),
             Role::Agent(_) => ConnectionSlots::without_reserve(max_connections),
@@ -134,6 +139,7 @@ impl Listeners {
 
         let mut serving = Serving::default();
         role.registry().register(&serving.dropped);
+        // `remote` is the template for the settings of each socket.
         let host = Host {
             role: role.clone(),
             mirror: mirror.clone(),
@@ -194,16 +200,22 @@ const LAST_RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The serving tasks. Dropping this aborts them and removes the unix socket files.
 #[derive(Default)]
 pub(crate) struct Serving {
+    /// It is set while the server serves, and cleared by [`Serving::finish`].
     pub host: Option<Host>,
+    /// The tasks that [`Serving::finish`] waits for.
     tasks: JoinSet<()>,
+    /// The work from [`Listener::start`], which outlasts those tasks.
     pub background: JoinSet<()>,
     files: Vec<UnixSocket>,
+    /// Counts the connections that ended before their first request.
     dropped: Arc<DroppedConnections>,
+    /// The locks that local processes hold through this server, which it passes on to the next one.
     handover: Arc<Handover>,
 }
 
 impl Serving {
-    /// Takes over the locks of the previous server. [`Serving::finish`] leaves them to the next.
+    /// Takes over the locks that local processes held through the previous server, so that a restart does not end them.
+    /// [`Serving::finish`] leaves them to the next.
     pub fn adopt_locks(&mut self, handover: Arc<Handover>, rules: &Rules, local: &Arc<Endpoint>) {
         for (&lease, lock) in handover.locks.borrow().iter() {
             let adopted = adoption::run(

@@ -1,7 +1,7 @@
-//! What a [`Listener`](super::Listener), the server of one protocol, gets to work with.
+//! The sockets and services that the server hands to a [`Listener`](super::Listener), which serves one protocol.
 //!
-//! Each [`Socket`] accepts connections within the limits that all protocols share, and the [`Host`] gives access to the
-//! member or agent behind them.
+//! Each [`Socket`] accepts connections within the limits that all protocols share. The [`Host`] gives access to the
+//! server behind them: a *member* of the cluster, or an *agent* that forwards its host's calls to the members.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub struct Host {
     pub(crate) role: Role,
     pub(crate) mirror: Mirror,
     pub(crate) services: Arc<HostServices>,
-    /// What all TCP ports share.
+    /// The limits and services that all TCP ports share.
     pub(crate) remote: Entrance,
 }
 
@@ -99,13 +99,15 @@ impl Host {
         self.services.discovery.clone()
     }
 
-    /// Returns what identifies the clients of a connection to discovery, or those without a connection.
+    /// Returns the authenticator with which service discovery identifies the clients of one connection. Without a
+    /// `channel`, it is for all clients of a port, as for DNS.
     pub fn visitors(&self, channel: Option<Channel>, protocol: &str) -> Arc<dyn Visitors> {
         let peer = channel.map(|channel| channel.peer);
         self.services.visitors(peer.unwrap_or_default(), protocol)
     }
 
-    /// Opens the main mirror. It has every key that the host may read, so the listener must limit what it reveals.
+    /// Opens the main mirror, the host's copy of the store in shared memory. It has every key that the host may read,
+    /// so the listener must limit what it reveals.
     pub async fn mirror(&self) -> Result<Reader, Status> {
         self.mirror.reader().await
     }
@@ -125,10 +127,13 @@ pub struct Socket {
 /// The settings, limits and services of one socket.
 #[derive(Clone)]
 pub(crate) struct Entrance {
+    /// Serves gRPC and HTTP.
     pub endpoint: Arc<Endpoint>,
     /// Limits the number of open connections.
     pub slots: Arc<ConnectionSlots>,
+    /// Limits the connections from one IP address.
     pub addresses: Arc<AddressLimits>,
+    /// Counts the connections that end before their first request.
     pub dropped: Arc<DroppedConnections>,
     /// `None` if the socket does not serve TLS.
     pub tls: Option<ServerTls>,
@@ -179,7 +184,8 @@ impl Socket {
         .await;
     }
 
-    /// Runs `dispatch` for each connection that its address may open, and waits for these tasks after the stop.
+    /// Accepts connections until the server stops, and runs `dispatch` in a task for each that is within the limit of
+    /// its IP address. Returns once all these tasks have ended.
     pub(crate) async fn accept<F: Future<Output = ()> + Send + 'static>(
         self,
         mut dispatch: impl FnMut(Connection, Arc<Entrance>) -> F,
@@ -200,12 +206,14 @@ impl Socket {
             tokio::select! {
                 () = &mut stopped => break,
                 connection = acceptor.accept(&entrance.slots) => admit(connection, &mut open),
+                // This only frees the tasks that have ended.
                 Some(_) = open.join_next(), if !open.is_empty() => {}
             }
         }
 
         // Closing the socket resets the connections in its queue, whose clients could not tell whether a write was
-        // applied. So those are still served.
+        // applied. So those are still served. `unconstrained` keeps Tokio's cooperative scheduling from making the
+        // queue look empty.
         let queued = || unconstrained(acceptor.accept(&entrance.slots)).now_or_never();
         for connection in std::iter::from_fn(queued).take(MAX_QUEUED) {
             admit(connection, &mut open);
@@ -223,10 +231,12 @@ impl Entrance {
             return Err(DropCause::ConnectionLimit);
         }
         if let Some(tls) = &self.tls {
-            // A browser presents its certificate for any page, so it must not name a user.
+            // A client's certificate does not log it in here, because a browser presents its certificate for any page.
+            let cert_auth = false;
+            let already_read = &[];
             let secured = timeout(
                 config.handshake_timeout,
-                connection.start_tls_after(&[], tls, false),
+                connection.start_tls_after(already_read, tls, cert_auth),
             );
             let handshake = secured.await.map_err(|_| DropCause::Timeout)?;
             (connection, _) = handshake.map_err(|_| DropCause::Tls)?;

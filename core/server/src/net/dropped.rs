@@ -14,9 +14,13 @@ use crate::net::per_address::LOG_INTERVAL;
 /// Why a connection was not served.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum DropCause {
+    /// The handshake or the first request did not arrive in time.
     Timeout,
+    /// The TLS handshake has failed.
     Tls,
+    /// The client's IP address has too many connections.
     AddressLimit,
+    /// The server has too many connections.
     ConnectionLimit,
 }
 
@@ -37,7 +41,8 @@ impl DropCause {
         }
     }
 
-    /// Returns `None` if the part that refuses the connection logs that itself, with more detail.
+    /// Returns the text for the log, or `None` if the code that refuses the connection logs that itself, with more
+    /// detail.
     fn warning(self) -> Option<&'static str> {
         match self {
             DropCause::Timeout => Some(
@@ -52,13 +57,14 @@ impl DropCause {
     }
 }
 
-/// The dropped connections of all client sockets of a process.
+/// Counts the dropped connections of all client sockets of a process, for each [`DropCause`].
 #[derive(Debug, Default)]
 pub(crate) struct DroppedConnections([Mutex<Tally>; DropCause::ALL.len()]);
 
 #[derive(Debug, Default)]
 struct Tally {
     total: u64,
+    /// When this cause was last logged.
     logged: Option<Instant>,
 }
 

@@ -1,4 +1,6 @@
 //! The file of a unix socket, which another program can remove or replace at any time.
+//!
+//! A socket is bound under a hidden, temporary name, and renamed once the server is ready for clients.
 
 use std::fs::File;
 use std::io;
@@ -14,8 +16,9 @@ use crate::start_error::MAX_SOCKET_PATH_BYTES;
 /// The file of a bound socket. Dropping this removes the file, unless its path names another one by then.
 #[derive(Debug)]
 pub(super) struct SocketFile {
+    /// The file's present path and its inode number, which tell whether the path still names this file.
     pub placed: Placed,
-    /// Reserves the inode number after the listener is closed.
+    /// Keeps the file open, so that no other file can get its inode number, even after the listener is closed.
     inode: File,
 }
 
@@ -24,12 +27,14 @@ impl SocketFile {
     pub async fn bind(path: &Path, mode: u32) -> io::Result<(UnixListener, SocketFile)> {
         check_unused(path).await?;
         let hidden = hidden_name(path);
+        // A killed process may have left the temporary file behind.
         match std::fs::remove_file(&hidden) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
         let listener = UnixListener::bind(&hidden)?;
-        // With musl, `OpenOptions` drops O_PATH, which is a part of O_ACCMODE there.
+        // A socket file can only be opened with O_PATH. This uses rustix, because with musl, `OpenOptions` drops that
+        // flag as a part of O_ACCMODE.
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let inode = File::from(rustix::fs::open(&hidden, flags, Mode::empty())?);
         let placed = Placed::of(hidden, &inode.metadata()?);
@@ -46,7 +51,8 @@ impl SocketFile {
         std::fs::set_permissions(self.path(), PermissionsExt::from_mode(mode))
     }
 
-    /// Atomically replaces any stale socket file, so that clients never find the path missing.
+    /// Renames the file to `path`. That atomically replaces any stale socket file, so that clients never find the path
+    /// missing.
     pub fn publish(&mut self, path: &Path) -> io::Result<()> {
         let placed = Placed::of(path.to_owned(), &self.inode.metadata()?);
         std::fs::rename(self.path(), path)?;

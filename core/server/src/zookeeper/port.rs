@@ -1,8 +1,11 @@
-//! Admits the connections of ZooKeeper's clients.
+//! Accepts the connections of ZooKeeper's clients, and finds out what each begins with.
 //!
 //! The first four bytes of a connection start a TLS handshake, or are a *four-letter word* (a command for monitoring,
-//! such as `ruok`), or are the length of the first packet. They cannot be confused: read as a length, the first two
-//! exceed every limit.
+//! such as `ruok`), or are the length of the first packet. They cannot be confused: read as a length, a handshake and a
+//! word exceed every limit.
+//!
+//! Each connection needs one of a limited number of *slots*. When all are in use, a new connection is accepted into a
+//! reserve, with a shorter timeout. A word is answered there, while a client must wait for a slot.
 
 use std::io;
 use std::sync::Arc;
@@ -20,7 +23,7 @@ use crate::net::dropped::DropCause;
 /// This much of the response to a word needs no memory budget. Every response without a list of clients is shorter.
 const SHORT_BYTES: usize = 2_048;
 
-/// A connection from which nothing has been read.
+/// A connection from which nothing has been read, with the settings of the port at which it arrived.
 pub struct Arrival(Connection, Arc<Entrance>);
 
 /// Runs `serve` in a task for each connection, until the server stops.
@@ -32,7 +35,8 @@ pub async fn accept<F: Future<Output = ()> + Send + 'static>(socket: Socket, ser
 impl Arrival {
     /// Starts TLS if necessary and reads four bytes. Returns the stream, those bytes and the client's identity.
     ///
-    /// Returns `None` if `respond` knows them as a word, or if no slot is free.
+    /// `respond` returns the response to a four-letter word, or `None` for other bytes. This returns `None` if the
+    /// connection is finished: it has sent a word, or no slot has become free.
     pub async fn open(
         self,
         ctx: &Context,
@@ -46,6 +50,7 @@ impl Arrival {
 
         // Read the first bytes. If they begin a TLS handshake, or if the port requires one, read them again inside TLS.
         let mut first = [0; 4];
+        // This becomes the subject of the client's certificate, if it presents one.
         let mut subject = None;
         let handshake = async {
             connection.read_exact(&mut first).await?;
@@ -66,6 +71,7 @@ impl Arrival {
         // A four-letter word gets its response without a slot, and ends the connection.
         if let Some(text) = respond(&first) {
             let share = budget.share(Arc::default());
+            // If the memory budget has no room for a long response, the connection is closed without one.
             if share.hold(text.len().saturating_sub(SHORT_BYTES)).is_ok() {
                 timeout(limit, connection.close_with(text.as_bytes())).await??;
             }

@@ -1,8 +1,8 @@
 //! Limits how much an HTTP/2 connection reads in one *round*, before the server handles what has arrived.
 //!
 //! The crate `h2` reads until the socket is empty, and only then hands over the new streams. After a pause of the
-//! server, the socket can hold any number of cancelled calls and small frames. With this limit, they wait there instead
-//! of in memory.
+//! server, the socket can hold any number of cancelled calls and small frames. With this limit, they wait in the socket
+//! instead of in the server's memory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -20,7 +20,8 @@ impl Pace {
         self.0.store(0, Relaxed);
     }
 
-    /// Is ready if the round may read more. Otherwise it wakes the task for the next round.
+    /// Returns `Ready` if the round may read more. Otherwise it returns `Pending`, so that `h2` takes the socket for
+    /// empty, and wakes the task at once for the next round.
     pub fn poll_may_read(&self, cx: &Context<'_>) -> Poll<()> {
         if self.0.load(Relaxed) < ROUND_BYTES {
             return Poll::Ready(());
@@ -29,6 +30,7 @@ impl Pace {
         Poll::Pending
     }
 
+    /// Adds bytes that were read to the current round.
     pub fn count(&self, bytes: usize) {
         self.0.fetch_add(bytes, Relaxed);
     }
