@@ -12,17 +12,19 @@ use crate::runtime::ticks;
 /// How often the files are examined for the log.
 const CHECK_PERIOD: Duration = Duration::from_secs(10);
 
-/// The label of the certificates that clients present.
+/// The label in the metrics for the certificates that clients present.
 const USER: &str = "user";
 
-/// The users of certificates in one process.
+/// The TLS configurations of one process, whose certificates are monitored. Each is `None` if it is not in use.
 #[derive(Default)]
 pub(crate) struct Certificates {
-    /// Serves clients or metrics.
+    /// The TLS of the ports for clients and metrics.
     pub client: Option<ServerTls>,
+    /// The TLS between the members of the cluster.
     pub peer: Option<ServerTls>,
+    /// The TLS of the web console.
     pub console: Option<ServerTls>,
-    /// Has the files with which an agent connects to the members.
+    /// The TLS with which an agent, a server that forwards its host's calls, connects to the members.
     pub agent: Option<Connector>,
     /// Whether the process renews its own certificate, whose coming expiry is then normal.
     pub is_self_renewing: bool,
@@ -38,7 +40,7 @@ struct MonitoredCertificate {
 }
 
 impl Certificates {
-    /// Logs each warning when it appears, and then daily, until the result is dropped.
+    /// Starts a task that logs each warning when it appears, and then daily, until the result is dropped.
     pub fn monitored(self) -> Arc<Certificates> {
         let certificates = Arc::new(self);
         if !certificates.entries().is_empty() {
@@ -56,6 +58,8 @@ impl Certificates {
         for MonitoredCertificate { label, name, expiry } in entries {
             let has_expired = expiry.not_after < now;
             let will_be_renewed = self.is_self_renewing && ["client", "peer", "agent"].contains(&label);
+            // A certificate that the process renews itself deserves a warning only once the renewal has evidently
+            // failed.
             if (label == USER && !with_users) || (will_be_renewed && !has_expired) {
                 continue;
             }
@@ -74,6 +78,7 @@ impl Certificates {
         warnings
     }
 
+    /// Returns the certificate that expires first for each purpose that has one.
     fn entries(&self) -> Vec<MonitoredCertificate> {
         let client = self.client.as_ref().map(ServerTls::expiries).unwrap_or_default();
         let peer = self.peer.as_ref().map(ServerTls::expiries).unwrap_or_default();
@@ -124,6 +129,7 @@ impl Certificates {
     }
 }
 
+/// Logs the warnings whose text is new. A text has the number of days, so each warning is repeated once a day.
 async fn log_warnings(certificates: Weak<Certificates>) {
     let mut ticks = ticks(CHECK_PERIOD);
     let mut logged = Vec::new();
@@ -132,7 +138,8 @@ async fn log_warnings(certificates: Weak<Certificates>) {
         let Some(certificates) = certificates.upgrade() else {
             return;
         };
-        let warnings = certificates.warnings(true);
+        let with_users = true;
+        let warnings = certificates.warnings(with_users);
         for warning in warnings.iter().filter(|warning| !logged.contains(*warning)) {
             tracing::warn!("{}", warning.message);
         }

@@ -9,7 +9,8 @@ use std::time::Duration;
 /// Interval between checks that the server's files are in place.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A path and the file that it named. The file must stay open, or a new one could get its inode number.
+/// A path, and the file that it is expected to name. The caller must keep that file open, or a new one could get its
+/// inode number.
 #[derive(Clone, Debug)]
 pub(crate) struct Placed {
     path: PathBuf,
@@ -34,7 +35,8 @@ impl Placed {
         &self.path
     }
 
-    /// Returns whether the path certainly names another file, or none.
+    /// Returns whether the file is *displaced*: the path certainly names another file now, or none. An error that
+    /// leaves this open, such as a missing permission, counts as no.
     pub fn is_displaced(&self) -> bool {
         match self.path.metadata() {
             Ok(found) => self.id != Some(id_of(&found)),
@@ -58,7 +60,9 @@ pub(crate) struct Repair {
 }
 
 impl Repair {
-    /// Call this once in each [`CHECK_INTERVAL`]. Nothing is due once the data directory's `lock` is displaced.
+    /// Records one check of `file`, and returns whether to create it again now. Call this once in each
+    /// [`CHECK_INTERVAL`]. Nothing is due once the data directory's `lock` file is displaced too, because the directory
+    /// is then no longer this server's.
     pub fn is_due(&mut self, file: &Placed, lock: Option<&Placed>) -> bool {
         let is_displaced = file.is_displaced();
         let was_displaced = std::mem::replace(&mut self.was_displaced, is_displaced);

@@ -1,5 +1,5 @@
-//! Connects a server to its *supervisor*: the program that runs it, and can restart it in another role, as a member or
-//! an agent.
+//! Connects a server to its *supervisor*: the program that runs it, and can restart it in another role, as a member of
+//! the cluster or as an agent that forwards calls to the members.
 //!
 //! The server passes on the calls that concern the whole process. The program tells it about backups and the console,
 //! for its status.
@@ -35,26 +35,28 @@ pub struct BackupState {
     pub has_hook: bool,
     /// When the newest one of this store was taken, in Unix seconds.
     pub newest: Option<u64>,
-    /// Each says what is wrong and what to do.
+    /// The problems with the backups. Each says what is wrong and what to do.
     pub problems: Vec<String>,
-    /// The part of a problem that the command has printed. It may contain a password.
+    /// The part of a problem that the copying command has printed. It may contain a password, so it is cut out of
+    /// `problems` for all but root.
     pub hook_error: Option<String>,
 }
 
-/// Passes local calls to the program, and keeps the data directory locked between two of its servers, so that no client
-/// starts a third.
+/// The server's handle to its supervisor. It passes local calls to the program. It also keeps the data directory locked
+/// from one of the program's servers to the next, so that no client starts a server of its own in between.
 #[derive(Clone, Debug)]
 pub struct Supervisor {
     pub(crate) calls: mpsc::Sender<LocalCall>,
     pub(crate) audit: Arc<AuditLog>,
-    /// The program sets it, and the server reports it.
+    /// The state of the backups, which the program sets and the server reports.
     pub backups: watch::Sender<BackupState>,
-    /// What is wrong with the console of `cfgctl console enable`, and what to do.
+    /// The cause and the remedy of a problem with the web console of `cfgctl console enable`, or `None` if it has none.
     pub console: watch::Sender<Option<(String, String)>>,
-    /// Where people open that console.
+    /// The URL at which people open that console, if it is served.
     pub console_url: watch::Sender<Option<String>>,
-    /// Receives a starting member's addresses for peers, which are the last that it binds.
+    /// If this is set, a starting member sends its addresses for peers here, which are the last that it binds.
     pub bound: Option<mpsc::UnboundedSender<Vec<SocketAddr>>>,
+    /// The lock of the data directory, once it is taken.
     lock: Arc<OnceLock<Arc<DataDirLock>>>,
 }
 

@@ -1,4 +1,5 @@
-//! Reports the violations of schemas to clients.
+//! Reports to clients how a written value violates its JSON schema. The error has a short text, and carries the details
+//! in its gRPC metadata.
 
 use std::borrow::Cow;
 
@@ -17,7 +18,8 @@ const VIOLATIONS: &str = "cfgstore-violations-bin";
 const MAX_REPORT_BYTES: usize = 4_096;
 const MAX_VIOLATIONS_IN_MESSAGE: usize = 3;
 
-/// Converts violations to their protobuf form.
+/// Converts the violations of one key to their protobuf form. Each [`Refusal`] is from one schema. All violations are
+/// counted, but only the first ones are listed.
 pub(crate) fn violations(key: &[u8], refusals: Vec<Refusal>) -> pb::Violations {
     let mut all = pb::Violations::default();
     for Refusal { pattern, violations } in refusals {

@@ -1,4 +1,4 @@
-//! The policy for automatic compaction.
+//! The policy for automatic compaction, which discards the old revisions of keys.
 
 use std::time::Duration;
 
@@ -36,6 +36,7 @@ const MIN_RETENTION: Duration = Duration::from_secs(1);
 impl AutoCompaction {
     /// Returns whether the limits of [`AutoCompaction::Bounded`] apply to `state`.
     pub(crate) fn is_bounded(self, state: &State) -> bool {
+        // The store has a tree of ZooKeeper's nodes once a member has listened for ZooKeeper's clients.
         self == Self::Bounded || (self == Self::BoundedWithZooKeeper && state.tree().is_some())
     }
 

@@ -1,4 +1,5 @@
-//! The settings that a member and an agent have in common.
+//! The settings that both roles of the server have: a *member* of the Raft cluster, and an *agent*, which forwards its
+//! host's calls to the members.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,8 +19,8 @@ pub struct HostConfig {
     pub data_dir: PathBuf,
     /// The host's unix socket; `<data_dir>/cfgstore.sock` when `None`.
     pub socket: Option<PathBuf>,
-    /// The mirror directory. If `None`, a private directory is created under `/dev/shm` and linked from
-    /// `<data_dir>/mirror`.
+    /// The directory of the *mirror*, the copy of the store that local programs read from shared memory. If `None`, a
+    /// private directory is created under `/dev/shm` and linked from `<data_dir>/mirror`.
     pub mirror_dir: Option<PathBuf>,
     /// Whether the mode of the socket's directory alone decides who may use the socket and the mirror.
     pub admits_all_users: bool,
@@ -27,9 +28,10 @@ pub struct HostConfig {
     pub local_access: Vec<String>,
     /// The labels by which releases choose this host: at most 32, each `NAME=VALUE`.
     pub labels: Vec<String>,
-    /// Set for a host from `cfgctl cluster create` or `cfgctl join`, whose TLS settings must name its files.
+    /// The host's identity in a cluster that it entered with `cfgctl cluster create` or `cfgctl join`, and otherwise
+    /// `None`. If it is set, the TLS settings must name that identity's files.
     pub node: Option<cfgstore_join::Node>,
-    /// Set by a program that can change the role of its host.
+    /// The link to the program that runs this server, if that can restart it in the other role.
     pub supervisor: Option<crate::supervisor::Supervisor>,
     /// Service discovery.
     pub services: ServicesConfig,
@@ -61,7 +63,7 @@ pub struct HostConfig {
     pub console_tls: Option<cfgstore_tls::ServerTls>,
     /// Require TLS and verified members, and serve only the host's socket while authentication is off.
     pub secure: bool,
-    /// Be ready only as a member of a cluster, and take no writes into a private store.
+    /// Be ready only as a member of a cluster, and take no writes into a store that only this host has.
     pub require_membership: bool,
 
     /// Maximum total size of the responses of at least 16 KiB being sent; further large reads are rejected. Default 512
@@ -94,7 +96,8 @@ pub struct HostConfig {
     pub unread_response_timeout: Duration,
 }
 
-/// Lets callers name a setting without knowing whether both roles have it.
+/// Makes the configuration of a member or an agent dereference to its `host` field, so that callers can name a setting
+/// without knowing whether both roles have it.
 macro_rules! deref_to_host {
     ($config:ty) => {
         impl std::ops::Deref for $config {
@@ -113,6 +116,7 @@ macro_rules! deref_to_host {
 pub(crate) use deref_to_host;
 
 impl HostConfig {
+    /// Returns the default settings for a data directory.
     pub(crate) fn new(data_dir: impl Into<PathBuf>) -> HostConfig {
         HostConfig {
             data_dir: data_dir.into(),
@@ -151,6 +155,7 @@ impl HostConfig {
         }
     }
 
+    /// Fails with the name of the flag if a setting is invalid.
     pub(crate) fn validate(&self) -> Result<(), StartError> {
         self.metrics.validate()?;
         labels::validate(&self.labels)?;

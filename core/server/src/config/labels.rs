@@ -1,8 +1,8 @@
-//! The labels by which the steps of a release choose hosts.
+//! Checks a host's labels, such as `ring=0`. A gradual release can choose by them which hosts get new values first.
 
 use crate::start_error::StartError;
 
-/// Limits the labels of a host, and those that a member accepts in a report.
+/// The most labels that a host may have. A member accepts no more in a host's report either.
 pub(crate) const MAX_LABELS: usize = 32;
 
 pub(super) fn validate(labels: &[String]) -> Result<(), StartError> {

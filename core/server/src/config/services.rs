@@ -8,7 +8,8 @@ use cfgstore_discovery::{Settings, is_wildcard};
 
 use super::host_of;
 
-/// An address for documentation (RFC 5737), which only the default route covers.
+/// Stands for any remote host when a route is looked up. It is reserved for documentation (RFC 5737), so only the
+/// default route covers it.
 const ELSEWHERE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 
 /// Service discovery on one host.
@@ -21,7 +22,9 @@ pub struct ServicesConfig {
 }
 
 impl ServicesConfig {
-    /// Fills in the defaults. `urls` are those under which the store is reached.
+    /// Returns the settings with their defaults filled in. `urls` are those under which the store is reached. The
+    /// default address of this host's services is the one from which it reaches the store, or else the loopback
+    /// address.
     pub(crate) fn completed(&self, data_dir: &Path, host_name: String, urls: &[String]) -> Settings {
         let mut settings = self.settings.clone();
         settings.data_dir = data_dir.to_owned();
@@ -42,10 +45,11 @@ fn address_towards(url: &str) -> Option<IpAddr> {
     let target = match host.trim_matches(['[', ']']).parse::<IpAddr>() {
         Ok(address) if !address.is_unspecified() => address,
         _ if host == "localhost" => return None,
+        // A name or a wildcard address is assumed to lie behind the default route.
         _ => ELSEWHERE,
     };
     let socket = UdpSocket::bind(if target.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
-    // Connecting a UDP socket only chooses the route, and sends nothing.
+    // Connecting a UDP socket only chooses the route, and sends nothing, so the port does not matter.
     socket.connect((target, 9)).ok()?;
     Some(socket.local_addr().ok()?.ip())
 }

@@ -1,6 +1,6 @@
-//! The names under which earlier releases reported metrics of the [`catalog`].
+//! Writes two metrics of the [`catalog`] a second time, under the names that earlier releases gave them.
 //!
-//! Dashboards and alerts use them, so they stay on the page. They were never pushed.
+//! Dashboards and alerts use those names, so they stay on the page `/metrics`. They are not pushed to collectors.
 
 use super::catalog;
 use super::metric::{Samples, Value};
@@ -10,6 +10,7 @@ pub(super) fn write(page: &mut Page, samples: &Samples) {
     let version = env!("CARGO_PKG_VERSION");
     page.info("cfgstore_version", "Version of cfgstored.", "version", version);
 
+    // Copy each series of the metric for failing notification rules.
     let mut families = samples.families().iter();
     if let Some(failing) =
         families.find(|family| std::ptr::eq(family.metric, &catalog::NOTIFICATIONS_FAILING))

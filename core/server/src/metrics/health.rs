@@ -1,4 +1,5 @@
-//! The checks of `/livez` and `/readyz`, and the counts of their results.
+//! The checks of the health endpoints `/livez` and `/readyz`, which follow etcd's, and the metrics that count their
+//! results.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -22,7 +23,7 @@ const READYZ: &[HealthCheck] = &[
     HealthCheck::NonLearner,
 ];
 
-/// The two lists of checks.
+/// An HTTP endpoint that performs a list of checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HealthEndpoint {
     Livez,
@@ -70,8 +71,10 @@ impl HealthEndpoint {
 /// The results of health checks.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
+    /// These two count the results of the older endpoint `/health`.
     successes: AtomicU64,
     failures: AtomicU64,
+    /// The counts of `/livez` and `/readyz`, by the discriminants of the endpoint and the check.
     checks: [[CheckCounts; HealthCheck::ALL.len()]; HealthEndpoint::ALL.len()],
 }
 
@@ -102,6 +105,7 @@ impl Health {
         counts.last.store(healthy.into(), Relaxed);
     }
 
+    /// Writes the counts as metrics with etcd's names.
     pub fn write(&self, page: &mut Page) {
         page.counter(
             "etcd_server_health_success",

@@ -14,12 +14,15 @@ use crate::tasks::compactor;
 /// live keys would discard all history with each refused write, and cancel every watch that lags.
 const WORTHWHILE: u64 = 32;
 
-/// Larger writes stop earlier, so that a cache of pages leaves room for locks, counters and switches. That room
-/// must hold enough old revisions for a compaction to be worthwhile.
+/// A write above this size is refused earlier, because it must leave a reserve of an eighth of what expiring keys use.
+/// So a cache of pages leaves room for small keys, such as locks, counters and switches. That room must hold enough old
+/// revisions for a compaction to be worthwhile.
 const SMALL_WRITE_BYTES: usize = 2_048;
 
-/// Returns the bytes that a put writes to a key that expires, or 0 for another key.
+/// Returns the bytes that a put writes to a key that expires, or 0 for another key. A key expires if it has a lease of
+/// its own (`is_key_lease`).
 pub(super) fn bytes_of_put(ctx: &Context, put: &Put) -> usize {
+    // `ignore_lease` and `ignore_value` make a put keep the key's present lease or value.
     let mut lease = put.lease;
     let mut value_bytes = put.value.len();
     if (put.ignore_lease || put.ignore_value)
@@ -40,8 +43,8 @@ pub(super) fn bytes_of_put(ctx: &Context, put: &Put) -> usize {
     PUT_COST_BYTES + put.key.len() + value_bytes
 }
 
-/// Checks that `cost_bytes` more bytes of expiring keys fit. Unless all history is to be kept, old revisions are
-/// discarded first, before the retention has passed.
+/// Fails unless `cost_bytes` more bytes of expiring keys fit. To make room, it first compacts old revisions even if
+/// their retention has not passed, unless all history is to be kept.
 pub(super) async fn check_share(ctx: &Context, cost_bytes: usize) -> Result<(), Status> {
     let quota = ctx.config.quota_backend_bytes;
     let fits = |state: &State| {

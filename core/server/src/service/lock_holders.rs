@@ -1,4 +1,7 @@
-//! Tells a caller who is refused a lock who holds it.
+//! Finds out who holds a lock, for a caller who has failed to get it.
+//!
+//! A lock is a queue of keys in the order of their creation, and each key's value describes its owner. The first key
+//! holds a plain lock. A read-write lock has two queues: one of all *participants*, and one of only the writers.
 
 use std::iter::{once, successors};
 
@@ -8,8 +11,9 @@ use cfgstore_store::{Caller, KeyRange, Record, State};
 
 use crate::auth;
 
-/// Returns the values of the holders that keep out a caller of lock `name`, the oldest first. It omits those that the
-/// caller may not read: a permission on the name of a reader's hold need not cover the other participants.
+/// Returns the descriptions of the present holders of the lock `name`, the oldest first. It omits those that the caller
+/// may not read, because the permission to take a read-write lock as a reader need not cover the keys of the other
+/// participants.
 pub(crate) fn values(state: &State, caller: &Caller, name: &[u8]) -> Vec<Bytes> {
     let holders = match ReadWriteClaim::parse(name) {
         Some((_, base)) => of_read_write_lock(state, base),
@@ -25,6 +29,7 @@ pub(crate) fn values(state: &State, caller: &Caller, name: &[u8]) -> Vec<Bytes> 
             .map(|holder| Bytes::copy_from_slice(holder.value()))
             .collect())
     });
+    // The holders are only a detail of the refusal, so a caller whose rights cannot be checked gets none.
     readable.unwrap_or_default()
 }
 
@@ -37,6 +42,7 @@ fn of_read_write_lock<'a>(state: &'a State, base: &[u8]) -> Vec<&'a Record> {
         return Vec::new();
     };
 
+    // Walk back from the last participant before the first writer, or from the end if there is no writer.
     let first_writer = state.first_in_queue(&writers);
     let before = |revision| state.next_before_in_queue(&participants, revision);
     let newest = before(first_writer.map_or(i64::MAX, Record::create_revision));

@@ -18,7 +18,8 @@ use crate::service::session;
 use crate::{convert, errors};
 
 impl Kv {
-    /// Checks that the caller may run a transaction, and evaluates it without its `success` operations.
+    /// The dry run of a write: checks that the caller may run the whole transaction, and then evaluates it without its
+    /// `success` operations.
     pub async fn check_expiring(&self, request: Request<pb::TxnRequest>) -> Reply<pb::TxnResponse> {
         let call = request.call;
         let request = request.message;
@@ -64,6 +65,7 @@ impl Kv {
                 _ => return Err(invalid()),
             };
 
+            // Draw random ids from the range for the leases of single keys, until one is free.
             let unused_id = loop {
                 let id = key_lease_id(rand::rng().random());
                 if state.lease(id).is_none() && grants.iter().all(|grant| grant.id != id) {
@@ -80,7 +82,8 @@ impl Kv {
         Ok(grants)
     }
 
-    /// Proposes a transaction whose `success` uses the leases, and revokes them if it certainly has not run.
+    /// Proposes a transaction together with the `grants` of the leases that its `success` operations use. If the
+    /// transaction was refused or its comparisons failed, the unused leases are revoked in the background.
     pub(super) async fn propose_expiring(
         &self,
         call: &Call,

@@ -2,7 +2,7 @@
 //!
 //! The member reads the counter, and proposes to replace that value by the sum. If another write comes first, it tries
 //! again with nested transactions, which also accept the next few values that the counter would reach by the same
-//! amount.
+//! amount. For the value 5 and the amount 1, that is "if it is 5, put 6; else if it is 6, put 7; else …".
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1::{IncrementRequest, IncrementResponse};
@@ -23,7 +23,7 @@ const EXPECTED_VALUES: usize = 8;
 /// Keys share this many locks, by their hash.
 const QUEUES: usize = 1_024;
 
-/// Lets the calls for one key take turns, because all but one of them would conflict.
+/// The locks that serialize this member's increments of one key, because all but one of them would conflict.
 pub(in crate::service) struct Turns(Vec<Mutex<()>>);
 
 impl Default for Turns {
@@ -35,8 +35,9 @@ impl Default for Turns {
 /// One transaction that tries to increment the counter.
 struct IncrementAttempt {
     txn: Txn,
+    /// The lease for the time to live of a new counter. It is empty for an existing one.
     grants: Vec<LeaseGrant>,
-    /// What the transaction writes at each depth of its nesting.
+    /// The sum that the transaction writes at each depth of its nesting.
     sums: Vec<i64>,
 }
 
@@ -47,11 +48,12 @@ impl Kv {
         let request = request.message;
         self.check_size(&request)?;
         // The rights are checked first, because even a response without a write tells something about the keys.
+        // They depend only on the keys, so the values in this transaction do not matter.
         self.authorize(&call, &Command::Txn(replacing(&request, None, 0)))
             .await?;
 
         let queue = cfgstore_common::fnv1a(&request.key) as usize % QUEUES;
-        let turn = self.turns.0[queue].lock().await;
+        let key_guard = self.turns.0[queue].lock().await;
         let mut expected_values = 1;
         for _ in 0..MAX_ATTEMPTS {
             let Some(IncrementAttempt { txn, grants, sums }) = self.plan(&request, expected_values)? else {
@@ -62,7 +64,8 @@ impl Kv {
                 return Err(mismatch(&done.outcome));
             };
             if let Some(depth) = depth_of_success(outcome) {
-                drop(turn);
+                drop(key_guard);
+                // A local caller reads from the host's copy of the store, and must find the sum there.
                 self.wait_for_mirror(&done).await;
                 return Ok(Response::new(IncrementResponse {
                     header: Some(done.header),
@@ -89,6 +92,7 @@ impl Kv {
     ) -> Result<Option<IncrementAttempt>, Status> {
         let state = self.ctx.member.state();
         let amount = request.amount;
+        // The request may require that another key still has a revision, where 0 means that it is missing.
         if !request.if_key.is_empty()
             && state.get(&request.if_key).map_or(0, Record::mod_revision) != request.if_revision
         {
@@ -139,6 +143,7 @@ fn replacing(request: &IncrementRequest, old: Option<i64>, sum: i64) -> Txn {
         ));
     }
     let put = Put {
+        // An existing counter keeps its time to live.
         ignore_lease: old.is_some(),
         ..Put::new(request.key.clone(), text(sum))
     };
