@@ -42,17 +42,17 @@ pub async fn prepare(
     let own = IdentityFolder::of_host(&present.data_dir);
     let node = own.node().unwrap_or_default();
 
-    // This machine's keychain is at least as new as the backup's, if it belongs to the same cluster.
+    // This machine's own keychain is used if it already has the backup's newest CA.
     let newest_ca_of_backup = backup
         .keychain
         .as_ref()
         .and_then(|keychain| keychain.authorities.certificates().next());
-    let is_of_same_cluster = |keychain: &Keychain| match newest_ca_of_backup {
+    let is_at_least_as_new = |keychain: &Keychain| match newest_ca_of_backup {
         Some(ca_of_backup) => keychain.authorities.certificates().any(|ca| ca == ca_of_backup),
         // The backup is from before `cluster create`.
         None => [present.cluster_id, node.cluster_id].contains(&cluster_id),
     };
-    let own_keychain = own.keychain().ok().filter(is_of_same_cluster);
+    let own_keychain = own.keychain().ok().filter(is_at_least_as_new);
     let Some(keychain) = own_keychain.or(backup.keychain.clone()) else {
         check_single_host(&own, &wish)?;
         return Ok(None);
