@@ -58,6 +58,8 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     let files = convert(&found.kvs, arguments, dotenv_name, output)?;
     warn_of_plain_text(&found.kvs, output);
 
+    cfgstore_os::create_dirs(dir, 0o777).map_err(|error| unwritable(dir, &error))?;
+
     // With a keyring, any file may hold a decrypted secret. A .env file usually has passwords anyway.
     let has_keyring = client.options().keyring.is_some();
     let is_private = has_keyring || (arguments.dotenv && !dir.join(dotenv_name).exists());
@@ -190,7 +192,6 @@ fn convert(
 /// Writes the files into `dir`. Replacing a private file can change its owner, which gets a warning.
 fn write(dir: &Path, files: &[ExportedFile], mode: u32, output: &mut Output) -> Result<(), Failure> {
     let progress = Progress::items(output, "Writing files", Some(files.len() as u64));
-    cfgstore_os::create_dirs(dir, 0o777).map_err(|error| unwritable(dir, &error))?;
     let paths = files
         .iter()
         .map(|file| prepare(dir, &file.path).map_err(|error| unwritable(&dir.join(&file.path), &error)));
