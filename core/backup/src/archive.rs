@@ -19,7 +19,8 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 const TAR_BLOCK_BYTES: u64 = 512;
 const MAX_MANIFEST_BYTES: u64 = 1 << 20;
 
-/// What a new machine needs besides the snapshot. An incompatible version must use another file name.
+/// The content of `backup.json`: the facts that a new machine needs besides the snapshot. An incompatible version must
+/// use another file name.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Manifest {
     /// When the backup was taken, in Unix milliseconds.
@@ -32,7 +33,7 @@ pub struct Manifest {
     pub membership_hash: u64,
     /// Whether the cluster was set up with the server's flags, as with etcd.
     pub is_manual_cluster: bool,
-    /// The member's --on-backup, which a new machine lacks. A restore never runs it.
+    /// The command of the member's --on-backup, which a new machine lacks. A restore never runs it.
     pub hook: Option<String>,
 }
 
@@ -57,8 +58,8 @@ pub fn pack(to: &File, manifest: &Manifest, snapshot: &EtcdSnapshot) -> io::Resu
     archive.into_inner()?.finish().map(drop)
 }
 
-/// Opens a backup or a plain snapshot, whose manifest has only the time of its file. A backup is extracted into a
-/// nameless file in `scratch`.
+/// Opens a backup or a plain snapshot. A backup is extracted into a nameless file in `scratch`. A plain snapshot gets a
+/// default manifest with the modification time of its file.
 pub fn open_file(
     file: File,
     path: &Path,
@@ -101,6 +102,7 @@ pub fn open(path: &Path, skip_hash_check: bool) -> Result<(Manifest, SnapshotFil
 /// Reads the manifest. With `snapshot`, it also extracts the snapshot there and verifies the archive's checksum.
 pub fn unpack(from: File, snapshot: Option<&File>) -> io::Result<Manifest> {
     let mut archive = tar::Archive::new(GzDecoder::new(from));
+    // The entries must come in the order in which `pack` writes them.
     let mut entries = archive.entries()?.raw(true);
     let mut next_entry = |name: &str| {
         let entry = entries.next().transpose()?;

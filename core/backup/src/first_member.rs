@@ -17,7 +17,7 @@ use crate::{Manifest, Overview};
 /// How many former members a restore takes over from earlier restores.
 const MAX_EARLIER_MEMBERS: usize = 32;
 
-/// What the operator has said about the member.
+/// The operator's options for the member's name and address.
 pub struct Placement {
     /// Its name.
     pub name: Option<String>,
@@ -29,11 +29,13 @@ pub struct Placement {
 
 /// Writes the member's identity into the directory in which the restore is staged. Returns its name and address as
 /// text, or `None` if the backup is of a single host, which needs no identity.
+///
+/// `cluster_id` is that of the store in the backup, and `present` describes the store that this machine has now.
 pub async fn prepare(
     backup: &Manifest,
     cluster_id: u64,
     present: &Overview,
-    wish: Placement,
+    placement: Placement,
 ) -> Result<Option<String>> {
     if backup.is_manual_cluster {
         let text = "this cluster was set up with flags; run `cfgctl snapshot restore` for each member";
@@ -42,23 +44,24 @@ pub async fn prepare(
     let own = IdentityFolder::of_host(&present.data_dir);
     let node = own.node().unwrap_or_default();
 
-    // This machine's own keychain is used if it already has the backup's newest CA.
+    // Choose the keychain, which holds the cluster's CAs and their keys. This machine's own is preferred if it already
+    // has the backup's newest CA. Without either keychain, there is no cluster to restore.
     let newest_ca_of_backup = backup
         .keychain
         .as_ref()
         .and_then(|keychain| keychain.authorities.certificates().next());
     let is_at_least_as_new = |keychain: &Keychain| match newest_ca_of_backup {
         Some(ca_of_backup) => keychain.authorities.certificates().any(|ca| ca == ca_of_backup),
-        // The backup is from before `cluster create`.
+        // The backup is from before `cluster create`, and has no CA. The own keychain fits if it is of the same store.
         None => [present.cluster_id, node.cluster_id].contains(&cluster_id),
     };
     let own_keychain = own.keychain().ok().filter(is_at_least_as_new);
     let Some(keychain) = own_keychain.or(backup.keychain.clone()) else {
-        check_single_host(&own, &wish)?;
+        check_single_host(&own, &placement)?;
         return Ok(None);
     };
 
-    let (name, address) = name_and_address(backup, &node, wish)?;
+    let (name, address) = name_and_address(backup, &node, placement)?;
     let staged = IdentityFolder::of_host(&Stage::Restore.path(&present.data_dir));
     staged.found(&name, address.clone(), &keychain)?;
 
@@ -78,8 +81,8 @@ pub async fn prepare(
 }
 
 /// Fails unless this machine can take the backup of a single host.
-fn check_single_host(own: &IdentityFolder, wish: &Placement) -> Result<()> {
-    if wish.address.is_some() {
+fn check_single_host(own: &IdentityFolder, placement: &Placement) -> Result<()> {
+    if placement.address.is_some() {
         let text = "a single host's backup takes no address; run `cfgctl cluster create` afterwards";
         return Err(invalid(text));
     }
@@ -97,9 +100,11 @@ fn known_members<'a>(backup: &'a Manifest, node: &'a Node) -> impl Iterator<Item
 }
 
 /// Completes the operator's options from the member that this machine is or replaces.
-fn name_and_address(backup: &Manifest, node: &Node, wish: Placement) -> Result<(String, Address)> {
-    let given_address = wish.address.filter(|address| !address.host.is_empty());
-    let [given_port, given_peer_port] = wish.ports;
+fn name_and_address(backup: &Manifest, node: &Node, placement: Placement) -> Result<(String, Address)> {
+    let given_address = placement.address.filter(|address| !address.host.is_empty());
+    let [given_port, given_peer_port] = placement.ports;
+    // A member is "here" if it has the given host. Without one, it is if this machine was that member, or can bind its
+    // address.
     let is_here = |address: &Address| match &given_address {
         Some(given) => given.host == address.host,
         None => node.address.as_ref() == Some(address) || TcpListener::bind((&*address.host, 0)).is_ok(),
@@ -113,20 +118,20 @@ fn name_and_address(backup: &Manifest, node: &Node, wish: Placement) -> Result<(
         .filter(|(_, address)| is_here(address));
     let best = members_here.min_by_key(|(name, address)| {
         let has_other_port = given_port != Some(address.client_port);
-        let has_other_name = wish.name.as_ref() != Some(name);
+        let has_other_name = placement.name.as_ref() != Some(name);
         (has_other_port, has_other_name)
     });
 
-    let new_member = wish.name.clone().zip(given_address);
+    let new_member = placement.name.clone().zip(given_address);
     let Some((name, mut address)) = best.cloned().or(new_member) else {
         return Err(unknown_address(backup));
     };
     address.client_port = given_port.unwrap_or(address.client_port);
     address.peer_port = given_peer_port.unwrap_or(address.peer_port);
-    Ok((wish.name.unwrap_or(name), address))
+    Ok((placement.name.unwrap_or(name), address))
 }
 
-/// Fails if the other members would go on without this one.
+/// Fails if the old cluster would keep a majority without this machine, so that the restore would make a second one.
 async fn check_majority(
     identity: &IdentityFolder,
     backup: &Manifest,
@@ -135,7 +140,8 @@ async fn check_majority(
 ) -> Result<()> {
     let working = members_with_majority(identity, backup, node).await;
 
-    // The members of this host's own cluster may owe their majority to it, so they must be enough without it.
+    // The members of this host's own cluster may have a majority only thanks to this host's vote, so their votes are
+    // counted without it. A working member of any other cluster does not depend on this host at all.
     let voters = &present.voters;
     let votes = working
         .iter()
@@ -148,8 +154,10 @@ async fn check_majority(
     Ok(())
 }
 
-/// Asks all other members whether they know the key of an identity. Only one with a majority answers yes or no.
+/// Returns the other members that are part of a working majority. Each is asked whether it knows the key of `identity`,
+/// because only a member with a majority can answer that, be it with yes or with no.
 async fn members_with_majority(identity: &IdentityFolder, backup: &Manifest, node: &Node) -> Vec<Address> {
+    // This machine's own address counts as asked, so that it is skipped.
     let mut asked = Vec::from_iter(&node.address);
     let mut calls = JoinSet::new();
     for member in known_members(backup, node) {

@@ -22,7 +22,7 @@ pub use restore::{Restore, RevisionJump, own_master_keys, read_recovery_key};
 
 /// Starts each warning about backups in a member's status. Clients of 0.3 depend on it.
 pub const WARNING_PREFIX: &str = "backups: ";
-/// The kind of the backups that soon follow changes of variables and encryption keys.
+/// The [`Backup::kind`] of the automatic backups that are taken soon after variables or encryption keys change.
 pub const VARIABLES: &str = "variables";
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
 
@@ -39,8 +39,8 @@ pub struct Backup {
     pub kind: String,
 }
 
-/// What `cfgctl` must know of this host's server before it takes or restores a backup. It is the response of the
-/// local call `backups`.
+/// The state of this host's server, which `cfgctl` needs before it takes or restores a backup. It is the response of
+/// the call `backups` on the server's unix socket.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Overview {
     /// The directory of the store.
@@ -80,7 +80,7 @@ pub struct Overview {
     pub is_cut_off: bool,
 }
 
-/// Returns the directory for backups that no setting has chosen.
+/// Returns the default directory for the backups of a data directory.
 pub fn default_dir(data_dir: &Path) -> PathBuf {
     let data_dir = std::path::absolute(data_dir).unwrap_or_default();
     let name = data_dir.file_name().unwrap_or_default().display();
@@ -101,7 +101,7 @@ pub fn list(dir: &Path) -> io::Result<Vec<Backup>> {
     if !dir.try_exists()? {
         return Ok(Vec::new());
     }
-    // Below /tmp, a stranger could have prepared the directory.
+    // Below /tmp, another unix user could have created the directory, and planted backups in it.
     cfgstore_client::trust::check(dir).map_err(io::Error::other)?;
 
     let mut backups = Vec::from_iter(dir.read_dir()?.filter_map(|entry| backup_at(entry.ok()?.path())));
@@ -110,7 +110,7 @@ pub fn list(dir: &Path) -> io::Result<Vec<Backup>> {
     Ok(backups)
 }
 
-/// Returns `None` if a file is not named like a backup, or if a stranger could have prepared it.
+/// Parses a backup's file name. Returns `None` if it has another form, or if another user could have planted the file.
 fn backup_at(file: PathBuf) -> Option<Backup> {
     let name = file.file_name()?.to_str()?.strip_prefix("cfgstore-")?;
     let mut parts = name.strip_suffix(".tar.gz")?.splitn(3, '-');

@@ -49,7 +49,8 @@ pub struct Restore {
 }
 
 impl Restore {
-    /// Takes the master keys from the recovery key, which must be this store's, and from those that the machine has.
+    /// Prepares the restore, and picks the store's master keys from the `recovery_key` and from the keys that are
+    /// `present` on this machine. Fails if the recovery key belongs to another store.
     pub fn new(loaded: Loaded, recovery_key: Option<MasterKeys>, mut present: MasterKeys) -> Result<Restore> {
         let state = loaded.store.state();
         // The store has a check value for each of its master keys, by which they can be recognised.
@@ -79,8 +80,9 @@ impl Restore {
         let bumped = store.bump_revision(bump);
         bumped.map_err(|error| invalid(format!("--bump-revision is too large: {error}")))?;
 
-        // Members with different amounts have different states, so they must refuse each other. The amount therefore
-        // joins the file's digest, which has only the lower 32 bits, in what identifies the restore.
+        // Members that were restored with different bumps have different states, so they must refuse each other. The
+        // store's new cluster id is derived from `source`, so the bump is mixed into that. The file's digest in
+        // `source.backup` has only the lower 32 bits, which is why the bump is rotated.
         let mut source = self.loaded.source;
         source.backup ^= bump.rotate_left(32);
         store.succeed(source);
@@ -124,7 +126,7 @@ pub fn read_recovery_key(file: &Path) -> Result<MasterKeys> {
     })
 }
 
-/// Returns a machine's master keys, including those that were set aside with their store.
+/// Returns a machine's master keys, including those of its earlier stores in the folder `set-aside`.
 pub fn own_master_keys(data_dir: &Path) -> MasterKeys {
     let mut keys = MasterKeys::load(data_dir);
     if let Ok(earlier_stores) = data_dir.join(SET_ASIDE).read_dir() {

@@ -76,8 +76,8 @@ pub async fn run(
     done.map(|()| ExitCode::SUCCESS)
 }
 
-/// In a container that shares a standalone store, directs the connection to that store itself. Only the first of these
-/// containers runs it. The others have an agent, which has no backups.
+/// Points the connection at the shared store, if this container shares a standalone store with others on one volume.
+/// Only one of these containers runs the store. The others connect to an agent by default, which has no backups.
 fn with_shared_store(mut connection: Connection) -> Connection {
     if let Some(store) = container::file(container::SHARED_STORE).and_then(|link| link.read_link().ok())
         && connection.endpoints.contains(container::PREFIX)
@@ -87,6 +87,7 @@ fn with_shared_store(mut connection: Connection) -> Connection {
     connection
 }
 
+/// Asks the user to confirm `effect`. Without a terminal, it fails and asks for --yes.
 fn confirm(effect: &str, output: &mut Output) -> Result<(), Failure> {
     if !question::is_interactive() {
         return Err(Failure::invalid(cause!("{effect}").hint("add --yes to confirm")));
@@ -95,7 +96,8 @@ fn confirm(effect: &str, output: &mut Output) -> Result<(), Failure> {
     Ok(question::confirm("Write it?")?)
 }
 
-/// Finds this host's backups without starting its server.
+/// Returns the overview of this host's store without starting its server. If none runs, the overview has only the
+/// default backup directory.
 async fn look_up(connection: &Connection) -> Result<Overview, Failure> {
     let options = clients::options(connection, false)?;
     if !matches!(options.address, Address::Embedded | Address::Unix(_)) {
@@ -124,11 +126,13 @@ async fn connect_as_owner(connection: &Connection) -> Result<(Option<LocalServer
     let is_local = matches!(options.address, Address::Embedded | Address::Unix(_));
     let overview = match &server {
         Ok(server) => server.call("backups", &json!({})).await?,
+        // No server answers, but the lock file shows that this user can reach the data directory.
         Err(_) if is_local && File::open(paths.lock()).is_ok() => Overview {
             data_dir: paths.data_dir().to_owned(),
             backup_dir: default_dir(paths.data_dir()),
             ..Overview::default()
         },
+        // `server` is an error here, and `map` only converts its type.
         Err(_) => return server.map(|_| Default::default()),
     };
     Ok((server.ok(), overview))
@@ -167,8 +171,8 @@ fn reverted_variables(present: &Overview, backup: &State) -> Vec<String> {
     reverted
 }
 
-/// Adds the environments that only this host's saved copies have. If the store is down or lost, only those copies know
-/// what the sites run on.
+/// Adds the environments that only this host's saved copies have. A saved copy is the file from which a site gets its
+/// variables during an outage. If the store is down or lost, only those files tell which values the sites use.
 fn add_saved_copies(present: &mut Overview) {
     for folder in SavedFolder::all(&HostPaths::new(&present.data_dir)) {
         for name in folder.environments() {
@@ -224,10 +228,11 @@ async fn restore(
     // Build the new store in a staging folder.
     let parent = present.data_dir.join(data_dir::STAGED);
     cfgstore_os::create_dirs(&parent, 0o700).map_err(failed(&parent))?;
-    let _turn = lock(&parent, "another restore is in progress")?;
+    let _restore_lock = lock(&parent, "another restore is in progress")?;
     let staged = data_dir::stage(&present.data_dir, Stage::Restore).map_err(data_dir_failure)?;
     let _cleanup = Cleanup(&staged);
-    let (manifest, snapshot) = open_file(file, &path, &parent, false)
+    let skip_hash_check = false;
+    let (manifest, snapshot) = open_file(file, &path, &parent, skip_hash_check)
         .map_err(|error| Failure::invalid(cause!("{error}")).with_hint("try another backup"))?;
     let loaded = snapshot.load()?;
     drop(snapshot);
@@ -247,12 +252,14 @@ async fn restore(
         name: arguments.placement.name,
     };
     let member = first_member::prepare(&manifest, cluster_id, &present, placement).await?;
+    // A single host's backup is becoming a cluster, to which that host's users would gain access.
     if member.is_some() && manifest.keychain.is_none() && !arguments.keep_users {
         let users = auth
             .users()
             .map(|(name, user)| (name, user.password_hash.is_some()));
         cfgstore_join::local::check_users(users)?;
     }
+    // The backup's --on-backup command is only saved in a file. A restore never runs it.
     if let Some(hook) = &manifest.hook {
         let file = staged.join(data_dir::LOST_BACKUP_HOOK);
         cfgstore_os::replace_file(&file, format!("{hook}\n").as_bytes(), 0o600).map_err(failed(&file))?;
@@ -268,7 +275,7 @@ async fn restore(
         )?;
     }
 
-    // Switch to the new store.
+    // Switch to the new store. A running server does that itself. Otherwise the lock keeps one from starting meanwhile.
     if let Some(server) = &server {
         server.switch("restore", &json!({})).await?;
     } else {
@@ -306,6 +313,7 @@ fn warn_of_effects(
     warn_of_users(restored, output);
     warn_of_missing(present, &restored.loaded.store.state(), output);
 
+    // A machine without environments is probably a new one, and has nothing to compare the backup with.
     if present.environments.is_empty() {
         if is_cluster {
             warn_of_unseen_hosts(restored, output);

@@ -30,7 +30,8 @@ pub fn newest(present: &Overview) -> Result<PathBuf, Failure> {
         ));
     };
 
-    // A store that has started empty beside an earlier store's backups soon has a newer backup, which lacks their keys.
+    // `orphan` is the newest backup of a store whose data is lost. The empty store that has started in its place soon
+    // has a newer backup, which lacks the lost keys. Only the user can choose between the two.
     if let Some(earlier) = &present.orphan
         && *earlier != own
     {
@@ -44,23 +45,25 @@ pub fn newest(present: &Overview) -> Result<PathBuf, Failure> {
 /// Returns the backup that replaces the whole store.
 pub fn for_whole_store(present: &Overview) -> Result<PathBuf, Failure> {
     let newest = newest(present)?;
-    let own = for_running_store(&present.backup_dir, present.cluster_id)?;
+    let of_this_store = for_running_store(&present.backup_dir, present.cluster_id)?;
 
     // A store that is lost, down or without a majority needs the newest backup.
-    let is_newest_own = own.iter().any(|backup| backup.file == newest);
+    let is_newest_own = of_this_store.iter().any(|backup| backup.file == newest);
     if present.orphan.is_some() || present.is_cut_off || !is_newest_own {
         return Ok(newest);
     }
 
-    let preferred = &own[0].file;
+    // Otherwise prefer a backup that is less likely to have the mistake, unless it would take a site down.
+    let preferred = &of_this_store[0].file;
     if *preferred != newest && lacks_a_site(preferred, &present.data_dir) {
         return Ok(newest);
     }
-    name_skipped(&own, preferred);
+    warn_of_skipped(&of_this_store, preferred);
     Ok(preferred.clone())
 }
 
-/// Returns whether the backup lacks an environment that a site of this host uses. Restoring it would take that site down.
+/// Returns whether the backup lacks an environment that a site of this host uses, so that restoring it would take that
+/// site down. An unreadable backup gives `false`.
 fn lacks_a_site(backup: &Path, data_dir: &Path) -> bool {
     let linked = SavedFolder::all_environments(&HostPaths::new(data_dir));
     if linked.is_empty() {
@@ -80,8 +83,8 @@ fn lacks_a_site(backup: &Path, data_dir: &Path) -> bool {
 
 /// Returns the backups of a running store, in the order in which to try them.
 ///
-/// Such a store is restored to undo a mistake. If that has changed a variable, a backup with the mistake has followed
-/// within seconds, so that kind comes last.
+/// Such a store is restored to undo a mistake. If the mistake has changed a variable, an automatic backup of the kind
+/// [`VARIABLES`] has captured it within seconds, so that kind comes last.
 pub fn for_running_store(dir: &Path, cluster_id: u64) -> Result<Vec<Backup>, Failure> {
     let mut own = list(dir).map_err(failed(dir))?;
     // The directory also has the backups of clusters to which this machine once belonged.
@@ -92,7 +95,7 @@ pub fn for_running_store(dir: &Path, cluster_id: u64) -> Result<Vec<Backup>, Fai
 }
 
 /// Warns if a backup that followed a change of variables is newer than the chosen one.
-pub fn name_skipped(own: &[Backup], chosen: &Path) {
+pub fn warn_of_skipped(own: &[Backup], chosen: &Path) {
     if let Some(chosen) = own
         .iter()
         .find(|backup| backup.file == chosen && backup.kind != VARIABLES)

@@ -3,6 +3,9 @@
 //!
 //! It deletes nothing. It also leaves out what would undo a protection: a value that has been redacted, and the
 //! plaintext of a key that has been encrypted since.
+//!
+//! An environment is a named set of variables, such as `shop/prod`. It is stored as one key that declares it, and one
+//! key for each variable. An envelope is the stored form of an encrypted value.
 
 use std::collections::{BTreeMap, HashSet};
 use std::ops::ControlFlow;
@@ -45,15 +48,19 @@ pub fn belong_together(first: &KeyDifference, second: &KeyDifference) -> bool {
         .is_some_and(|(environment, _)| second.key.starts_with(environment.folder().as_bytes()))
 }
 
+/// The plan for restoring one prefix.
 #[derive(Default)]
 pub struct PrefixRestore {
+    /// The keys to write, each with its present and its restored value.
     pub changes: Vec<KeyDifference>,
     /// The environments that the store lacks.
     pub missing: BTreeMap<Name, DeclareEnvironmentRequest>,
     /// The store's keys at `revision`.
     pub present: BTreeMap<Bytes, KeyValue>,
+    /// The revision at which the store was read, or 0 before that.
     pub revision: i64,
-    /// The temporary change sets that ran when the backup was taken, each with a restored key.
+    /// The ids of the temporary change sets that ran when the backup was taken, each with a restored key. Such a set
+    /// reverts its values after a while, but the restore would make them permanent.
     pub temporary: Vec<(i64, Bytes)>,
     pub warnings: Vec<String>,
     /// The keys whose last value in the history is encrypted. They may have been deleted since.
@@ -73,6 +80,7 @@ impl KeyWarnings {
 }
 
 impl PrefixRestore {
+    /// Compares the backup's keys in `prefix` with the running store. It writes nothing.
     pub async fn plan(client: &Client, backup: &Restore, prefix: &str) -> Result<PrefixRestore, Failure> {
         let state = backup.loaded.store.state();
         let mut plan = PrefixRestore::default();
@@ -91,6 +99,7 @@ impl PrefixRestore {
         let is_restored = |change: &KeyDifference| plan.changes.iter().any(|own| own.key == change.key);
         plan.temporary = temporary(client, &Range::prefix(prefix), state.revision(), is_restored).await;
 
+        // Collect the remaining warnings. `HIDDEN` is the placeholder for a value that the store has yet to encrypt.
         for KeyDifference { key, after, .. } in &plan.changes {
             let returns_encrypted = after
                 .as_ref()
@@ -117,6 +126,7 @@ impl PrefixRestore {
     /// Reads the prefix's present keys and their history, and returns the id of the store.
     async fn read_store(&mut self, client: &Client, backup: &State, prefix: &str) -> Result<u64, Failure> {
         let mut cluster_id = 0;
+        // There are two ranges: the prefix as a key, if the backup has that, and the folder below it.
         let own_key = backup.get(prefix.as_bytes()).map(|_| Range::key(prefix));
         for range in own_key.into_iter().chain([Range::prefix(closed(prefix))]) {
             let found = client.range(&range).await?;
@@ -130,6 +140,8 @@ impl PrefixRestore {
             let history = unless_refused(client.history(&HistoryQuery::of(range)).await)?;
             let mut history = Vec::from_iter(history.into_iter().flatten());
             history.sort_by_key(|version| version.revision);
+            // Replay the history, oldest first. An empty value, as after a deletion, does not change whether a key is
+            // secret.
             for version in history {
                 if is_placeholder(&version.value) {
                     self.redacted.insert((version.key, version.revision));
@@ -143,7 +155,7 @@ impl PrefixRestore {
         Ok(cluster_id)
     }
 
-    /// Decides what becomes of one `record` of the backup.
+    /// Adds one `record` of the backup to the changes or to the missing environments, or warns that it is left out.
     fn add_record(&mut self, backup: &State, record: &Record, warnings: &mut KeyWarnings) {
         let key = record.key_bytes();
         let present = self.present.get(record.key());
@@ -162,7 +174,8 @@ impl PrefixRestore {
         let before = present.map(|kv| kv.value.clone());
         let after = Some(record.value_bytes());
         let is_secret_now = self.secrets.contains(&key) || before.as_deref().is_some_and(is_envelope);
-        // A variable in this case is not left out, because the store encrypts it again.
+        // Restoring plaintext over a secret would expose it. Variables are exempt, because the store encrypts them
+        // again.
         let would_expose = is_secret_now && !is_envelope(record.value()) && environment.is_none();
 
         if present.is_some_and(|kv| kv.lease != 0) {

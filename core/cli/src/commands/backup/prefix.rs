@@ -2,6 +2,8 @@
 //!
 //! Unlike the restore of a whole store, this is an ordinary write to the running store. So it gets the usual checks,
 //! and can be a dry run or a proposed change set.
+//!
+//! A change set is a group of writes that is proposed now, and applied later.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -33,6 +35,7 @@ struct ChosenBackup {
     content: Restore,
 }
 
+/// Chooses a backup, prints how the prefix differs from it, and writes or proposes those differences.
 pub async fn run(
     connection: &Connection,
     arguments: &BackupRestore,
@@ -49,7 +52,8 @@ pub async fn run(
     let shown = Vec::from_iter(plan.changes.iter().map(|change| for_log(client, b"", change)));
     let created = Vec::from_iter(plan.missing.keys().map(ToString::to_string));
     if !out.is_json() {
-        // A closed output must not end the command as if it had written.
+        // Errors of printing are ignored. A closed pipe would end the command successfully, although nothing is
+        // written.
         let _ = out.line(&format!("from {}", backup.file.display()));
         let _ = created
             .iter()
@@ -115,7 +119,7 @@ fn as_transaction(plan: &PrefixRestore) -> Txn {
 /// Writes the changes in as many requests as they need, and returns the last revision.
 async fn write(client: &Client, plan: &PrefixRestore, comment: &str) -> Result<i64, Error> {
     let mut revision = plan.revision;
-    for (parts_written, mut part) in parts(client, plan).await?.into_iter().enumerate() {
+    for (parts_written, mut part) in split_into_requests(client, plan).await?.into_iter().enumerate() {
         part.dry_run = false;
         part.comment = comment.to_owned();
         revision = match client.apply(&part).await {
@@ -166,7 +170,7 @@ async fn choose_backup(
             continue;
         }
 
-        choice::name_skipped(&backups, &file);
+        choice::warn_of_skipped(&backups, &file);
         // A machine that has left its cluster still has that cluster's master keys.
         let own_keys = own_master_keys(host_paths(connection)?.data_dir());
         let content = Restore::new(loaded, recovery_key, own_keys)?;
@@ -180,13 +184,15 @@ async fn choose_backup(
     let message = cause!("found no backup of {prefix:?}").hint(format!("check the prefix, or {TRY_OLDER}"));
     Err(Failure::invalid(message))
 }
-/// Prints the warnings, and finds refusals before the first of several steps is written.
+
+/// Prints the warnings, and fails if the store would refuse the restore. A restore may take several writes, so refusals
+/// must be found before the first one.
 async fn review(client: &Client, plan: &PrefixRestore, arguments: &BackupRestore) -> Result<(), Failure> {
     let intent = &arguments.intent;
     let mut warnings = plan.warnings.clone();
     if !intent.proposes {
         check_protection(client, plan, arguments.dry_run).await?;
-        let count = parts(client, plan).await?.len();
+        let count = split_into_requests(client, plan).await?.len();
         if count > 1 {
             warnings.push(format!(
                 "the keys exceed one request, so they return in {count} revisions"
@@ -207,7 +213,7 @@ async fn review(client: &Client, plan: &PrefixRestore, arguments: &BackupRestore
     Ok(check.report().await?)
 }
 
-/// Only a change set may write below a protected prefix. Fails if a change is there, or in a dry run, warns.
+/// Fails if a change is below a protected prefix, where only a change set may write. A dry run only warns.
 async fn check_protection(client: &Client, plan: &PrefixRestore, is_dry_run: bool) -> Result<(), Failure> {
     let rules = check::unless_refused(client.protection().await)?.unwrap_or_default();
     let changes_below = |prefix: &[u8]| plan.changes.iter().any(|change| change.key.starts_with(prefix));
@@ -226,7 +232,7 @@ async fn check_protection(client: &Client, plan: &PrefixRestore, is_dry_run: boo
 
 /// Splits the changes into requests, by halving them until the server accepts a dry run of each. The variables of one
 /// environment stay together.
-async fn parts(client: &Client, plan: &PrefixRestore) -> Result<Vec<Apply>, Error> {
+async fn split_into_requests(client: &Client, plan: &PrefixRestore) -> Result<Vec<Apply>, Error> {
     let mut groups = Vec::from_iter(plan.changes.chunk_by(belong_together));
     groups.retain(|group| !plan.lacks_environment_of(&group[0].key));
     if groups.is_empty() {
@@ -236,6 +242,7 @@ async fn parts(client: &Client, plan: &PrefixRestore) -> Result<Vec<Apply>, Erro
     let is_too_large =
         |error: &Error| error.kind == ErrorKind::TooLarge || error.code == Some(ErrorCode::TooManyChanges);
 
+    // `untried` is a stack of runs of groups. A run that is too large for one request is replaced by its halves.
     let mut untried = vec![&groups[..]];
     let mut parts = Vec::new();
     while let Some(groups) = untried.pop() {

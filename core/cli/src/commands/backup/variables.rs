@@ -17,8 +17,11 @@ use crate::failure::Failure;
 use crate::print::secrets::HIDDEN;
 use crate::steps::check::unless_refused;
 
-/// Replaces the new values of those `changes` that the store must encrypt. All changes belong to `environment`. Until
-/// that `exists`, the store cannot encrypt, and these values get a placeholder.
+/// Replaces the new value of each change that must be encrypted by the ciphertext that the running store makes of it.
+///
+/// All `changes` belong to `environment`. The store cannot encrypt for an environment until it `exists`, so until then
+/// these values become the placeholder [`HIDDEN`]. `was_secret` tells whether a key is encrypted in the store's
+/// history.
 pub async fn adapt(
     client: &Client,
     backup: &Restore,
@@ -38,6 +41,7 @@ pub async fn adapt(
         let key = &change.key;
         let name = String::from_utf8_lossy(&key[environment.folder().len()..]).into_owned();
         let value = state.get(key).map_or(&[][..], |record| record.value());
+        // `None` stands for a value that cannot be decrypted here. It is restored as it is, if the store has its key.
         let plaintext = Stored::parse(value)
             .and_then(|stored| stored.open(key, backup_keys.as_ref()))
             .ok();
@@ -48,6 +52,7 @@ pub async fn adapt(
             ));
         }
 
+        // It is a secret if it is encrypted in the backup, in the history, or now.
         let is_secret =
             is_managed(value) || was_secret(key) || change.before.as_deref().is_some_and(is_managed);
         let secrecy = if is_secret {
@@ -81,6 +86,7 @@ pub async fn adapt(
     let results = client.write_variables(request, "").await?.results;
     for index in to_encrypt {
         let change = &mut changes[index];
+        // If the store has the same plaintext already, `after` becomes `before`, and the caller drops the change.
         change.after = match results.get(index) {
             Some(result) if result.kind() != ResultKind::Unchanged => Some(result.stored.clone()),
             _ => change.before.clone(),

@@ -36,7 +36,8 @@ pub async fn run(
     };
     let (manifest, snapshot) = cfgstore_backup::open(&path, false)?;
 
-    // With a recovery key, this machine's own keys are not used, because they would hide that it is outdated.
+    // With a recovery key, this machine's own master keys are not used. They would hide that the recovery key is
+    // outdated.
     let recovery_key = arguments
         .recovery_key
         .as_deref()
@@ -86,13 +87,13 @@ pub async fn run(
         "ok": is_ok, "file": file, "time_ms": manifest.time_ms, "keys": keys, "secrets": secrets, "sealed": sealed,
         "locked": locked, "warnings": warnings,
     });
-    // A closed output must not turn a failure into a success.
+    // An error of printing is ignored, because a closed pipe would end the command successfully even after a failure.
     let _ = out.print(text, json);
     check::print(&warnings);
     Ok(ExitCode::from(u8::from(!is_ok)))
 }
 
-/// How many keys of each kind a backup has.
+/// The numbers of a backup's keys: all of them, the secrets, and the sealed values.
 #[derive(Default)]
 struct Contents {
     keys: usize,
@@ -103,9 +104,10 @@ struct Contents {
 }
 
 impl Contents {
-    /// Without a `keyring`, the sealed values are only counted.
+    /// Counts the keys, and tries to decrypt each encrypted value. Without a `keyring`, sealed values are only counted.
     fn decrypt(restore: &Restore, keyring: Option<&Keyring>) -> Contents {
         let state = restore.loaded.store.state();
+        // The empty prefix selects all permanent keys.
         let records = select(&state, "");
         let mut contents = Contents {
             keys: records.len(),

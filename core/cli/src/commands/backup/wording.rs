@@ -9,7 +9,7 @@ use cfgstore_os::Machine;
 use crate::output::Output;
 use crate::print::restore::way_back;
 
-/// The names of what the present store has and the backup lacks.
+/// The variables, environments and hosts that the present store has and the backup lacks.
 pub struct RestoreLosses {
     /// The variables whose present values are lost, although their environment stays.
     pub variables: Vec<String>,
