@@ -45,7 +45,8 @@ pub async fn run(
         return Ok(ExitCode::SUCCESS);
     }
 
-    // A prompt for the password must come before the spinner, and has no time limit.
+    // On a terminal, finding the options may prompt for a password. That must come before the spinner, and has no time
+    // limit. Otherwise `options` is `None`, and the probe finds them within its time limit.
     let options = io::stdin()
         .is_terminal()
         .then(|| probe::options_of_cfgctl(connection));
@@ -55,11 +56,13 @@ pub async fn run(
     report.print(output)
 }
 
+/// Runs all checks. `options` are those of cfgctl, or the reason why it has none, if they are known already.
 fn examine(connection: &Connection, options: Option<Result<Options, String>>) -> Report {
     let timeout = seconds(connection.timeout);
     let mut report = Report::default();
     let php = find_programs(timeout, &mut report);
 
+    // The probe for cfgctl runs in a thread while the others run as processes, and all share one time limit.
     let began = Instant::now();
     let (own_options, own_report) = start_own_probe(connection.clone(), options);
     let others = run_probes(&php.programs, timeout);
@@ -76,6 +79,7 @@ fn examine(connection: &Connection, options: Option<Result<Options, String>>) ->
         report.extend(other);
     }
 
+    // The remaining checks concern the host as a whole.
     sites::examine_links(&php, own_options.try_recv().ok().as_ref(), timeout, &mut report);
     sites::examine_caches(&php, &mut report);
     compare_stores(&mut report);
@@ -123,15 +127,23 @@ fn start_own_probe(
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| format!("cannot be started: {error}"))?;
-        Ok(runtime.block_on(probe::examine(StoreProgram::cfgctl(), &connection, options, true)))
+        let is_its_user = true;
+        Ok(runtime.block_on(probe::examine(
+            StoreProgram::cfgctl(),
+            &connection,
+            options,
+            is_its_user,
+        )))
     });
     (receiver, report)
 }
 
+/// Runs a probe for each program, and returns their reports in the same order.
 fn run_probes(programs: &[StoreProgram], timeout: Duration) -> Vec<Report> {
     let mut reports = Vec::new();
     for (program, answer) in programs.iter().zip(ask_all(programs, timeout)) {
         let mut report = answer.unwrap_or_else(|why| failed_probe(&program.name, &why.to_string()));
+        // Another user has chosen this program's settings, and could so plant commands in the report's advice.
         if program.has_untrusted_variables() && program.uid() != Some(cfgstore_os::effective_user_id()) {
             report.distrust(&program.name);
         }

@@ -1,4 +1,7 @@
 //! The part of `cfgctl doctor` that reports a store's health, and whether a program can reach the store's members.
+//!
+//! The members are the cluster's servers. An agent is the server of an application host, which follows the members. A
+//! *closed* cluster runs with --secure while authentication is off, and refuses clients until `cfgctl auth init`.
 
 use std::time::Duration;
 
@@ -16,7 +19,8 @@ const START_MEMBERS: &str =
 const SECURE: &str = "turn on TLS and users, and then restart each member with ETCD_SECURE=true; see \"Close an \
     existing cluster\" in docs/manual-cluster.md";
 
-/// Examines a store with a program's options. Returns the id of the cluster if it answers, or 0 if the answers lack it.
+/// Examines a store with a program's options. Returns `None` if the store does not answer, and otherwise its cluster
+/// id, which is 0 if the answers lack it.
 pub async fn examine(program: &str, store: &str, mut options: Options, report: &mut Report) -> Option<u64> {
     // Doctor starts nothing, not even an agent.
     options.autostart = false;
@@ -24,6 +28,7 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
         options.address = Address::Members(members);
     }
 
+    // A host that has joined a cluster knows by itself whether it is cut off, and why.
     let mut has_joined = false;
     if let Ok(client) = Client::new(options.clone())
         && let Some(joined) = JoinedHost::of(&client).await
@@ -50,17 +55,22 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
         }
     };
 
-    let known = &verdict.findings;
-    if status.leader_id != 0 && known.iter().all(|finding| finding.topic != Topic::Leader.name()) {
+    let known_findings = &verdict.findings;
+    if status.leader_id != 0
+        && known_findings
+            .iter()
+            .all(|finding| finding.topic != Topic::Leader.name())
+    {
         let message = format!("{store} has a leader (revision {})", status.revision);
         report.ok(Check::Cluster, message);
     }
-    for finding in known {
+    for finding in known_findings {
         report_finding(store, finding.clone(), report);
     }
 
     if has_joined {
-        // The programs of a joined host have no certificate for the members, and need none. So the verdict must do.
+        // The programs of a joined host have no certificate for the members, and need none. So the members cannot be
+        // asked one by one, and their states are taken from the verdict.
         for member in &verdict.members {
             if member.state == NodeState::Up.name() {
                 report.ok(Check::Cluster, format!("member {} is up", member.name));
@@ -68,7 +78,7 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
             }
         }
     } else {
-        examine_servers(&client, store, &status, known, report).await;
+        examine_servers(&client, store, &status, known_findings, report).await;
     }
     Some(client.cluster_id())
 }
@@ -81,6 +91,7 @@ struct StoreAnswer {
     verdict: ClusterStatus,
 }
 
+/// Connects, and asks for one server's status and for the health of the whole cluster.
 async fn ask_store(options: Options) -> Result<StoreAnswer, Error> {
     let client = Client::new(options)?;
     let status = tokio::select! {
@@ -104,6 +115,7 @@ fn login_remedy(options: &Options) -> &'static str {
     }
 }
 
+/// Returns the section of the report for a failed call, and the advice.
 fn check_and_remedy(error: &Error, login_remedy: &'static str) -> (Check, &'static str) {
     match error.kind {
         _ if error.code == Some(ErrorCode::CertificateExpired) => (Check::Certificates, RENEW),
@@ -118,13 +130,13 @@ fn check_and_remedy(error: &Error, login_remedy: &'static str) -> (Check, &'stat
     }
 }
 
-/// Asks each member if that can show more, and otherwise reports the warnings in `status`. The findings of the verdict
-/// are `known`, and are not repeated.
+/// Reports on the store's servers, by asking each member, or else from the warnings in `status`. The `known_findings`
+/// of the verdict are not repeated.
 async fn examine_servers(
     client: &Client,
     store: &str,
     status: &Status,
-    known: &[Finding],
+    known_findings: &[Finding],
     report: &mut Report,
 ) {
     // A closed cluster refuses clients until `auth init`, so its ports would only repeat that warning.
@@ -133,12 +145,13 @@ async fn examine_servers(
         .iter()
         .any(|warning| warning.code == Some(ErrorCode::AuthDisabled));
     match client.members().await {
+        // The members are not asked if there is only one, and this host's server has answered for it.
         Ok(list) if !is_closed && (list.members.len() > 1 || status.agent.is_none()) => {
-            examine_members(client, list.members, known, report).await;
+            examine_members(client, list.members, known_findings, report).await;
         }
-        Ok(_) => report_warnings(store, status, known, report),
+        Ok(_) => report_warnings(store, status, known_findings, report),
         Err(error) => {
-            report_warnings(store, status, known, report);
+            report_warnings(store, status, known_findings, report);
             let message = format!("the members of {store} are unknown ({})", error.message);
             report.unexamined(
                 Check::Cluster,
@@ -149,7 +162,8 @@ async fn examine_servers(
     }
 }
 
-/// Finds out early that an agent's members wait for `auth init`. A client retries that error until its timeout.
+/// Polls the status with a short timeout, and returns the error if the cluster is closed. The ordinary call would retry
+/// that error until its own timeout. Returns `None` once the store answers.
 async fn refusal_of_closed(options: &Options) -> Option<Error> {
     let call_timeout = Duration::from_secs(1);
     let client = Client::new(Options {
@@ -167,7 +181,12 @@ async fn refusal_of_closed(options: &Options) -> Option<Error> {
 }
 
 /// Asks all members at once for their status and metrics, and reports them in the order of their names.
-async fn examine_members(client: &Client, members: Vec<Member>, known: &[Finding], report: &mut Report) {
+async fn examine_members(
+    client: &Client,
+    members: Vec<Member>,
+    known_findings: &[Finding],
+    report: &mut Report,
+) {
     let mut calls = JoinSet::new();
     for member in members {
         let mut options = client.options().clone();
@@ -192,7 +211,7 @@ async fn examine_members(client: &Client, members: Vec<Member>, known: &[Finding
         match answer {
             Ok((status, metrics)) => {
                 report.ok(Check::Cluster, format!("{name} answers at {}", status.endpoint));
-                report_warnings(&name, &status, known, report);
+                report_warnings(&name, &status, known_findings, report);
                 if metrics.as_deref().is_some_and(lacks_secure_flag)
                     && member.client_urls.iter().any(|url| is_remote(url))
                 {
@@ -202,7 +221,8 @@ async fn examine_members(client: &Client, members: Vec<Member>, known: &[Finding
                 }
                 report_version(&name, metrics.as_deref(), report);
             }
-            // A program that uses the host's socket needs no certificate and no password.
+            // This is no problem. A program that uses the host's socket needs no certificate and no password for the
+            // members.
             Err(error)
                 if matches!(
                     error.kind,
@@ -258,14 +278,14 @@ fn version_in(metrics: &str) -> Option<&str> {
 }
 
 /// Adds the warnings that the verdict lacks, such as those about the certificate of a client.
-fn report_warnings(server: &str, status: &Status, known: &[Finding], report: &mut Report) {
+fn report_warnings(server: &str, status: &Status, known_findings: &[Finding], report: &mut Report) {
     for warning in &status.warnings {
         let found = health::of_warning(warning.code, format!("{server}: {}", warning.message));
         let is_stall = |finding: &Finding| finding.topic == Topic::Stall.name();
         let repeats = |finding: &Finding| {
             finding.message.contains(&warning.message) || (is_stall(finding) && is_stall(&found))
         };
-        if !known.iter().any(repeats) {
+        if !known_findings.iter().any(repeats) {
             report_finding(server, found, report);
         }
     }

@@ -19,11 +19,11 @@ pub async fn examine(program: &StoreProgram, options: Option<Options>, report: &
         return examine_declared(program, options, report);
     };
     let name = &program.name;
-    let unknown = format!("{name} gets its variables from {keys}, which doctor cannot read");
+    let cannot_read = format!("{name} gets its variables from {keys}, which doctor cannot read");
     let Some(mut options) = options else {
         return report.unexamined(
             Check::Php,
-            unknown,
+            cannot_read,
             "run `sudo cfgctl doctor` while the store runs",
         );
     };
@@ -56,10 +56,11 @@ pub async fn examine(program: &StoreProgram, options: Option<Options>, report: &
                 report.warning(Check::Php, message, "correct the stored document");
             }
         }
+        // These failures are doctor's own, and the program may well succeed.
         Err(error) if is_outage(&error) || (error.kind == ErrorKind::Sealed && lacks_keyring) => {
             report.unexamined(
                 Check::Php,
-                unknown,
+                cannot_read,
                 "print array_keys(getenv()) with that program",
             );
         }
@@ -82,7 +83,8 @@ fn examine_declared(program: &StoreProgram, options: Option<Options>, report: &m
     let (Some(name), Some(options)) = (name, options) else {
         return;
     };
-    match cfgstore_site::link::variables_of(program, options, name, false) {
+    let may_start_server = false;
+    match cfgstore_site::link::variables_of(program, options, name, may_start_server) {
         Ok(_) => report.ok(
             Check::Php,
             format!("{} gets the variables of {name}", program.name),

@@ -1,5 +1,7 @@
 //! The part of `cfgctl doctor` that checks a program's keyring, password file and certificates. It runs as that program's
 //! user, so it sees whether the program can read them.
+//!
+//! A keyring holds the keys with which clients encrypt ("seal") values, and decrypt them.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -19,6 +21,7 @@ use crate::value::quoted;
 use cfgstore_site::access::{Account, is_fixed_by_root};
 use cfgstore_site::php::StoreProgram;
 
+/// Reports whether the program can load the keyring that `setting` names. Only a file is tried.
 pub fn examine_keyring(program: &str, setting: Option<&OsStr>, report: &mut Report) {
     let Some(setting) = setting.filter(|setting| !setting.is_empty()) else {
         return;
@@ -50,8 +53,9 @@ pub fn examine_keyring(program: &str, setting: Option<&OsStr>, report: &mut Repo
     }
 }
 
-/// Warns of sealed values that a program can read but not decrypt. Only this host knows its programs' keyrings.
-/// `setting` names the program's keyring. The result only serves to give up early.
+/// Warns of sealed values that a program can read but not decrypt. `setting` names the program's keyring.
+///
+/// The result means nothing to the caller. It only lets `?` skip the check if something cannot be read.
 pub async fn examine_sealed(
     program: &StoreProgram,
     setting: Option<&OsStr>,
@@ -61,12 +65,14 @@ pub async fn examine_sealed(
     const USUAL: &str = "/etc/cfgstore/keys.json";
     let keyring = match setting.filter(|setting| !setting.is_empty()).map(Source::parse) {
         Some(Ok(Source::File(file))) if file.is_file() => Some(Source::File(file).load().ok()?),
-        // The program has no keyring. One other than PHP has no settings, and gets its keyring as an argument, so for
-        // that it is enough that the host has one.
+        // No keyring is set, so the program decrypts nothing. But a program without settings, which is any but PHP,
+        // gets its keyring as an argument. It is assumed to use the host's usual file, if that exists.
         None if !program.settings.is_empty() || !Path::new(USUAL).exists() => None,
+        // The program's keyring is unknown to doctor.
         _ => return None,
     };
 
+    // Search the mirror, which is this host's copy of the keys in shared memory. etcd has none.
     let client = Client::new(Options {
         autostart: false,
         ..options.clone()

@@ -14,7 +14,7 @@ use crate::output::Output;
 use cfgstore_site::host_server::HostServer;
 use cfgstore_site::wording::{DoctorLine, Severity, Topic};
 
-/// What a finding is about. The findings are printed in this order.
+/// The section of the report to which a finding belongs. The findings are printed in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Check {
@@ -31,6 +31,7 @@ pub enum Check {
     Service,
 }
 
+/// The severity of a finding. `Unexamined` means that doctor could not check it. Only a `Problem` fails the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Level {
@@ -45,6 +46,7 @@ struct Finding {
     level: Level,
     check: Check,
     message: String,
+    /// The advice to the user. It is `None` at the level `Ok`.
     remedy: Option<String>,
     /// The commands to which the remedy refers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -55,7 +57,9 @@ struct Finding {
 #[derive(Serialize, Deserialize)]
 pub struct ProgramStore {
     pub program: String,
+    /// The store's directory or addresses, as messages name it.
     pub name: String,
+    /// It is `None` if the store has not told it.
     pub cluster_id: Option<u64>,
 }
 
@@ -64,7 +68,7 @@ pub struct ProgramStore {
 pub struct Report {
     findings: Vec<Finding>,
     pub stores: Vec<ProgramStore>,
-    /// The version of each part.
+    /// The version of each part of the installation, such as cfgctl or a member, by the part's name.
     pub versions: BTreeMap<String, String>,
     /// This host's server, if the probe for cfgctl has found one.
     #[serde(skip)]
@@ -115,6 +119,7 @@ impl Report {
         });
     }
 
+    /// Adds a finding that comes from the examination of PHP in `cfgstore_site`.
     pub fn advise(&mut self, advice: DoctorLine) {
         let check = match advice.topic {
             Topic::Php => Check::Php,
@@ -187,7 +192,7 @@ impl Report {
             output.line(&lines.join("\n"))
         };
 
-        // A problem comes before an error of printing, because a closed output ends a command successfully.
+        // Problems are checked before `printed`, because the error of a closed pipe ends a command successfully.
         if problems > 0 {
             return Ok(ExitCode::FAILURE);
         }

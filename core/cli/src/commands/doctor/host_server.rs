@@ -1,5 +1,8 @@
 //! The part of `cfgctl doctor` that examines the server which a program uses on this host: its socket, its process, its
 //! mirror and its free space. The mirror is the copy of the keys in shared memory, from which programs read.
+//!
+//! The server is a member, which holds the store, or an agent, which follows the members of a cluster. Both answer with
+//! an `AgentStatus`.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -25,7 +28,7 @@ use cfgstore_site::php::StoreProgram;
 const STALE_AFTER: Duration = Duration::from_secs(30);
 /// Less free space than this is a problem even for an empty store.
 const MIN_FREE_BYTES: u64 = 1 << 20;
-/// A warning needs less than this many times the space that would be a problem.
+/// Too little free space is a problem, and less than this many times the needed space gets a warning.
 const RESERVE_FACTOR: u64 = 4;
 /// The log and a snapshot need about this much room to grow.
 const DISK_RESERVE_BYTES: u64 = 16 << 20;
@@ -38,7 +41,8 @@ pub fn paths(options: &Options) -> HostPaths {
     }
 }
 
-/// Returns whether the server answers.
+/// Examines the program's server, from its socket to its mirror. Returns whether the server answers and may admit the
+/// program. A program that connects to the members directly has no server here, and gives `false`.
 pub async fn examine(program: &StoreProgram, options: &Options, report: &mut Report) -> bool {
     let name = &program.name;
     let mut paths = paths(options);
@@ -61,6 +65,7 @@ pub async fn examine(program: &StoreProgram, options: &Options, report: &mut Rep
         report.warning(Check::Service, message, service::ENABLE);
     }
 
+    // Connect once, to learn whether a server listens, and which process it is.
     let server = match UnixStream::connect(&socket).await.map_err(|error| error.kind()) {
         Err(ErrorKind::PermissionDenied) => {
             let message = format!("{name} may not use {}", socket.display());
@@ -76,7 +81,8 @@ pub async fn examine(program: &StoreProgram, options: &Options, report: &mut Rep
             start::examine(program, options, &paths, report);
             // The directory of another socket, such as /run, is no data directory.
             if socket == paths.socket() {
-                examine_space(&paths, options.mirror_dir.as_deref(), 0, report);
+                let mirror_bytes = 0;
+                examine_space(&paths, options.mirror_dir.as_deref(), mirror_bytes, report);
             }
             return false;
         }
@@ -84,9 +90,10 @@ pub async fn examine(program: &StoreProgram, options: &Options, report: &mut Rep
     };
 
     let status = ask_status(&socket, options, report).await;
-    let read_log = |paths: &HostPaths| service::read_log(server.as_ref(), paths);
+    let log_advice = |paths: &HostPaths| service::advice_on_log(server.as_ref(), paths);
     match &status {
-        // The server tells a process without access only the reason. A login may still admit it.
+        // A pid of 0 marks a refusal: the server tells a process without access only the reason. A program with a login
+        // may still be admitted.
         Ok(Some(agent)) if agent.pid == 0 => {
             if options.credentials.is_none() {
                 report_refusal(name, &agent.last_error, report);
@@ -94,11 +101,12 @@ pub async fn examine(program: &StoreProgram, options: &Options, report: &mut Rep
             return options.credentials.is_some();
         }
         Ok(Some(agent)) => {
-            // The socket may be outside the data directory. A relative path is that of another working directory.
+            // The socket may be outside the data directory, so the server's own path is better. A relative one is
+            // useless, because it depends on the server's working directory.
             if agent.data_dir.is_absolute() {
                 paths = HostPaths::new(&agent.data_dir);
             }
-            examine_process(agent, &paths, &read_log(&paths), report);
+            examine_process(agent, &paths, &log_advice(&paths), report);
         }
         // etcd has no mirror and no data directory that a client knows.
         Ok(None) => return true,
@@ -106,13 +114,21 @@ pub async fn examine(program: &StoreProgram, options: &Options, report: &mut Rep
             report_refusal(name, &error.message, report);
             return false;
         }
-        Err(error) => report_silence(&socket, error, server.as_ref(), &read_log(&paths), report),
+        Err(error) => report_silence(&socket, error, server.as_ref(), &log_advice(&paths), report),
     }
 
+    // The mirror and the free space are examined even if the server is silent.
     let agent = status.ok().flatten();
     let mirror_dir = agent.as_ref().map(|agent| agent.mirror_dir.as_path());
     let link = mirror_of(options, &paths, mirror_dir);
-    let mirror_bytes = examine_mirror(program, options, agent.as_ref(), &read_log(&paths), &link, report);
+    let mirror_bytes = examine_mirror(
+        program,
+        options,
+        agent.as_ref(),
+        &log_advice(&paths),
+        &link,
+        report,
+    );
     examine_space(
         &paths,
         mirror_dir.or(options.mirror_dir.as_deref()),
@@ -155,11 +171,12 @@ async fn ask_status(
     Ok(status)
 }
 
+/// Reports a server that accepts connections, but does not answer.
 fn report_silence(
     socket: &Path,
     error: &Error,
     server: Option<&Process>,
-    read_log: &str,
+    log_advice: &str,
     report: &mut Report,
 ) {
     let message = format!(
@@ -168,8 +185,8 @@ fn report_silence(
         error.message
     );
     let remedy = match server.map(|server| server.id) {
-        Some(pid) => format!("{read_log}; if it stays so, run `kill -9 {pid}`"),
-        None => read_log.to_owned(),
+        Some(pid) => format!("{log_advice}; if it stays so, run `kill -9 {pid}`"),
+        None => log_advice.to_owned(),
     };
     report.problem(Check::Server, message, &remedy);
 }
@@ -183,8 +200,8 @@ fn report_refusal(program: &str, why: &str, report: &mut Report) {
     );
 }
 
-/// Examines a server that has answered. `read_log` is the remedy that says how to read its log.
-fn examine_process(agent: &AgentStatus, paths: &HostPaths, read_log: &str, report: &mut Report) {
+/// Examines a server that has answered. `log_advice` is the remedy that says how to read its log.
+fn examine_process(agent: &AgentStatus, paths: &HostPaths, log_advice: &str, report: &mut Report) {
     let dir = paths.data_dir().display();
     report.ok(Check::Server, format!("process {} serves {dir}", agent.pid));
     report.version(&format!("the server in {dir}"), &agent.version);
@@ -195,7 +212,7 @@ fn examine_process(agent: &AgentStatus, paths: &HostPaths, read_log: &str, repor
             (Level::Warning, "reports an error")
         };
         let message = format!("the server in {dir} {what} ({})", agent.last_error);
-        report.add(level, Check::Mirror, message, read_log);
+        report.add(level, Check::Mirror, message, log_advice);
     }
     if let Some(warning) = outdated_warning(agent) {
         let remedy = format!(
@@ -205,7 +222,8 @@ fn examine_process(agent: &AgentStatus, paths: &HostPaths, read_log: &str, repor
         report.warning(Check::Versions, warning, &remedy);
     }
 
-    // The reported id may be that of another container, so the holder of the lock comes first.
+    // Find the server's process. The pid that it reports may be from another container's namespace, so the holder of
+    // the data directory's lock file is preferred.
     let process = match File::open(paths.lock()) {
         Ok(lock) => server_process::locking(&lock).ok().flatten(),
         Err(_) => Process::find(agent.pid).filter(is_server),
@@ -213,7 +231,7 @@ fn examine_process(agent: &AgentStatus, paths: &HostPaths, read_log: &str, repor
     match process {
         Some(process) if is_server(&process) => {
             service::examine_control_group(&process, paths.data_dir(), report);
-            service::examine_endpoints(&process, paths.data_dir(), report);
+            service::examine_private_store(&process, paths.data_dir(), report);
             service::examine_remove_ipc(&process, &agent.mirror_dir, report);
         }
         // An application runs the member in its own process.
@@ -226,14 +244,16 @@ fn examine_process(agent: &AgentStatus, paths: &HostPaths, read_log: &str, repor
     }
 }
 
-/// Returns the mirror that a reader opens, usually through a symbolic link. If that link is missing, it is the directory
-/// that the server has `reported`.
+/// Returns the path at which the program opens its mirror, which is usually a symlink. If that is missing, it returns
+/// the directory that the server has `reported`.
 fn mirror_of(options: &Options, paths: &HostPaths, reported: Option<&Path>) -> PathBuf {
+    // A private agent, which logs in for one unix user, ignores the setting for the mirror's directory.
     let configured = if options.has_private_agent() {
         None
     } else {
         options.mirror_dir.clone()
     };
+    // A process whose access is restricted has a mirror of its own, which outranks the general one.
     let link = paths
         .own_link(configured.as_deref())
         .or(configured)
@@ -244,12 +264,13 @@ fn mirror_of(options: &Options, paths: &HostPaths, reported: Option<&Path>) -> P
     }
 }
 
-/// Checks that the program can read its mirror, and that this is current. Returns its size, or 0 if that is unknown.
+/// Checks that the program can read the mirror at `link`, and that the mirror is current. Returns the mirror's size in
+/// bytes, or 0 if that is unknown.
 fn examine_mirror(
     program: &StoreProgram,
     options: &Options,
     agent: Option<&AgentStatus>,
-    read_log: &str,
+    log_advice: &str,
     link: &Path,
     report: &mut Report,
 ) -> u64 {
@@ -277,7 +298,7 @@ fn examine_mirror(
             return 0;
         }
         Err(error) => {
-            report.problem(Check::Mirror, format!("{name}: {error}"), read_log);
+            report.problem(Check::Mirror, format!("{name}: {error}"), log_advice);
             return 0;
         }
     };
@@ -292,7 +313,7 @@ fn examine_mirror(
         .filter(|limit| !limit.is_zero())
         .unwrap_or(STALE_AFTER);
     let freshness = Freshness::of(age, limit, agent);
-    report_freshness(freshness, link, snapshot.revision(), read_log, report);
+    report_freshness(freshness, link, snapshot.revision(), log_advice, report);
     snapshot.size_bytes()
 }
 
@@ -326,9 +347,9 @@ impl Freshness {
     }
 }
 
-fn report_freshness(freshness: Freshness, link: &Path, revision: i64, read_log: &str, report: &mut Report) {
+fn report_freshness(freshness: Freshness, link: &Path, revision: i64, log_advice: &str, report: &mut Report) {
     let mirror = link.display();
-    let remedy = format!("make the server and its members reachable; {read_log}");
+    let remedy = format!("make the server and its members reachable; {log_advice}");
     match freshness {
         Freshness::Current => {
             report.ok(
@@ -357,7 +378,7 @@ fn report_freshness(freshness: Freshness, link: &Path, revision: i64, read_log: 
         Freshness::Unwritable => {
             let message =
                 format!("{mirror} is stale (revision {revision}, and changes cannot be written to it)");
-            report.problem(Check::Mirror, message, read_log);
+            report.problem(Check::Mirror, message, log_advice);
         }
     }
 }
@@ -390,6 +411,7 @@ fn examine_space(paths: &HostPaths, mirror_dir: Option<&Path>, mirror_bytes: u64
     );
 }
 
+/// Reports whether the file system of `dir` has the `needed` bytes free. The directory need not exist yet.
 fn examine_free_space(dir: &Path, needed: u64, remedy: &str, report: &mut Report) {
     let name = dir.display();
     let existing = dir

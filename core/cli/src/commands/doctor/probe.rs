@@ -1,7 +1,7 @@
 //! The probe of `cfgctl doctor`, which examines the store of one program, such as a php-fpm pool.
 //!
-//! What a program can read and reach depends on its user and its environment. So doctor starts `cfgctl doctor --probe` for
-//! each one, which imitates the program, and answers with a report in JSON.
+//! A program's access depends on its unix user and its environment variables. So doctor starts `cfgctl doctor --probe`
+//! for each program. That process takes on the program's user and variables, and answers with a report in JSON.
 
 use std::path::Path;
 use std::{env, io};
@@ -24,14 +24,17 @@ use cfgstore_site::host_server::HostServer;
 use cfgstore_site::php::{HIDDEN_PASSWORD, StoreProgram};
 use cfgstore_site::wording::AS_ROOT;
 
-/// Examines the program that standard input describes. If the request has trials, it instead tries whether that program
-/// gets the variables of some links.
+/// Runs as the probe: reads a request from standard input, and prints the report on its program.
+///
+/// A request with *trials* instead asks whether the program gets the variables of some links. A link assigns an
+/// environment's variables to a site's directory.
 pub async fn run(connection: &Connection, output: &mut Output) -> Result<(), Failure> {
     let request: ProbeRequest = serde_json::from_reader(io::stdin().lock())
         .map_err(|_| Failure::invalid("--probe is for cfgctl's own use: leave it out".to_owned()))?;
     let imitation = imitate(&request.program);
 
     if request.has_trials() {
+        // The results stay empty if the probe could not become the program's user.
         let mut results = Vec::new();
         if let Some(imitation) = imitation.filter(|imitation| imitation.is_its_user) {
             let call_timeout = seconds(connection.timeout);
@@ -64,7 +67,8 @@ pub fn options_of_cfgctl(connection: &Connection) -> Result<Options, String> {
         .map_err(|failure| failure.message().to_owned())
 }
 
-/// Examines the store of a program. Without the user of that program, it only names the store.
+/// Examines the store of a program. `options` are the program's, or the reason why it has none. Unless this process
+/// runs as the program's user (`is_its_user`), the report only names the store.
 pub async fn examine(
     program: StoreProgram,
     connection: &Connection,
@@ -102,13 +106,16 @@ pub async fn examine(
         report.warning(Check::Store, message, remedy);
     }
 
+    // A host may admit only the users of its linked sites. For other programs, a refusal is then intended.
+    let is_refused_on_purpose = || {
+        program.needs_no_access
+            && access(host_server::paths(&options).socket(), Access::WRITE_OK) == Err(Errno::ACCESS)
+    };
     let mut cluster_id = None;
     if !is_its_user {
         let message = format!("only root or its own user can examine the files and the server of {name}");
         report.unexamined(Check::Permissions, message, AS_ROOT);
-    } else if program.needs_no_access
-        && access(host_server::paths(&options).socket(), Access::WRITE_OK) == Err(Errno::ACCESS)
-    {
+    } else if is_refused_on_purpose() {
         report.ok(
             Check::Permissions,
             format!("{name} has no access to the store, and no link names its user"),
@@ -129,15 +136,17 @@ pub async fn examine(
 
 /// Returns whether a program uses a private store, probably by mistake, although the host's settings name a cluster.
 fn ignores_host_endpoints(program: &StoreProgram, options: &Options) -> bool {
+    let is_intended =
+        || options.require_endpoints.max(RequireEndpoints::of_environment()) == RequireEndpoints::Off;
     options.address == Address::Embedded
         && !program.is_cfgctl()
-        && options.require_endpoints.max(RequireEndpoints::of_environment()) != RequireEndpoints::Off
+        && !is_intended()
         && !options.host_paths().is_networked()
         && Selection::of_host().is_ok_and(|selection| !selection.endpoints.is_empty())
 }
 
-/// Follows a program's way to its store: its files, this host's server, and the cluster. Returns the id of the cluster
-/// if that answers, or 0 if the answers lack it.
+/// Examines each step from a program to its store: its files, this host's server, and the cluster. Returns `None` if
+/// the cluster does not answer or is not asked, and otherwise its id, which is 0 if the answers lack it.
 async fn examine_access(
     program: &StoreProgram,
     connection: &Connection,
@@ -214,7 +223,7 @@ fn deciding_setting(program: &StoreProgram, connection: &Connection, options: &O
     }
 }
 
-/// Returns the same name for the forms of an address that certainly lead to one store.
+/// Names a store for the report. Addresses that certainly lead to one store get the same name.
 fn store_name(options: &Options) -> String {
     let in_dir = |dir: &Path| {
         let dir = dir
@@ -234,7 +243,7 @@ fn store_name(options: &Options) -> String {
     }
 }
 
-/// Returns whether the program sees the same data directory as this process.
+/// Returns whether the program sees the same data directory as this process, and reports a problem if it does not.
 fn check_visible(program: &StoreProgram, options: &Options, report: &mut Report) -> bool {
     let paths = host_server::paths(options);
     let private = program

@@ -39,6 +39,7 @@ pub fn module(launcher: &Launcher, report: &mut Report) -> Option<StoreProgram> 
     None
 }
 
+/// Runs Python with `code`, and returns its output.
 fn ask(python: &Path, code: &str, launcher: &Launcher) -> Result<String, LaunchError> {
     // Without -B, Python would write its caches.
     launcher
@@ -55,7 +56,7 @@ fn locate(python: &Path, launcher: &Launcher) -> Result<Option<String>, LaunchEr
         }
         return Ok(Some(file));
     }
-    // It may be in a directory that root has left out of the search.
+    // No module was found. But it may be in a directory of PYTHONPATH that root has left out of the search as unsafe.
     check_search_path("PYTHONPATH")?;
     Ok(None)
 }

@@ -1,7 +1,11 @@
 //! The part of `cfgctl doctor` that checks how cfgstored was started, and what systemd may do to it.
 //!
-//! A server that a client has started belongs to that client's service, such as php-fpm, and dies with its restart. And
-//! with `RemoveIPC=`, logind deletes the shared memory of a user who logs out.
+//! There are two dangers:
+//!
+//! - A client, such as PHP, starts a server if none runs. That server is then in the control group of the client's
+//!   service, such as php-fpm, and a restart of the service kills it.
+//! - With `RemoveIPC=`, logind deletes the shared memory of a user who logs out. That includes the server's *mirror*,
+//!   the copy of the keys from which programs read.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,34 +23,49 @@ use cfgstore_site::php::service::service_of;
 /// systemd's default for the highest id of a system user, whose files logind never removes.
 const LAST_SYSTEM_UID: u32 = 999;
 
-/// The beginnings of the names of services that are certainly not those of cfgstored.
+/// Prefixes of the names of well-known services that belong to applications, and not to cfgstored.
 const OTHER_SERVICES: [&str; 6] = ["php", "apache2", "httpd", "cron", "gunicorn", "uwsgi"];
 
 /// The remedy for [`is_left_disabled`]. The unit creates the data directory, or takes it over.
 pub const ENABLE: &str = "check /etc/cfgstore/member.env, and run `systemctl enable --now cfgstored` as root";
 
-/// Returns whether the service for this directory is installed and has settings, but nobody has enabled it. The packages
-/// leave it so if they find such settings, because those may name certificates that do not exist yet.
+/// Returns whether `cfgstored.service` is installed and configured for this data directory, but is not enabled.
+///
+/// The packages do not enable the service if `member.env` already has settings, because the settings may name
+/// certificates that do not exist yet. The administrator must then enable it.
 pub fn is_left_disabled(paths: &HostPaths) -> bool {
+    let is_directory_of_service = paths.data_dir() == Path::new("/var/lib/cfgstore");
+    if !is_directory_of_service {
+        return false;
+    }
+    let is_active_or_enabled = paths.belongs_to_service() || cfgstore_client::host::is_service_enabled();
+    !is_active_or_enabled && is_unit_installed() && has_service_settings()
+}
+
+/// Returns whether systemd runs this host, and has the unit file of cfgstored.
+fn is_unit_installed() -> bool {
     let has_unit = |root| Path::new(root).join("systemd/system/cfgstored.service").is_file();
-    paths.data_dir() == Path::new("/var/lib/cfgstore")
-        && !paths.belongs_to_service()
-        && !cfgstore_client::host::is_service_enabled()
-        && cfgstore_os::container::runs_systemd()
-        && ["/etc", "/usr/lib"].into_iter().any(has_unit)
-        && fs::metadata("/etc/cfgstore/member.env").is_ok_and(|file| file.len() > 0)
+    cfgstore_os::container::runs_systemd() && ["/etc", "/usr/lib"].into_iter().any(has_unit)
+}
+
+/// Returns whether the host has settings for `cfgstored.service`, and none for the alternative `cfgstore-agent`.
+fn has_service_settings() -> bool {
+    fs::metadata("/etc/cfgstore/member.env").is_ok_and(|file| file.len() > 0)
         && !Path::new("/etc/cfgstore/agent.env").exists()
 }
 
-/// Says where to read a server's log. Only one that a client has started writes it to its data directory.
-pub fn read_log(server: Option<&Process>, paths: &HostPaths) -> String {
+/// Returns a sentence that tells the user how to read the server's log. `server` is `None` if its process is unknown.
+///
+/// A server that a client has started logs to a file in the data directory, and a service logs to the journal.
+pub fn advice_on_log(server: Option<&Process>, paths: &HostPaths) -> String {
     let stderr = server.and_then(|server| fs::read_link(format!("/proc/{}/fd/2", server.id)).ok());
     let unit = match server.and_then(service_of) {
         None if paths.belongs_to_service() => Some("cfgstored".to_owned()),
         unit => unit,
     };
 
-    // Only the server's user can see its descriptors. For others, a server without its own unit probably has a log file.
+    // The log is the target of the server's standard error, but only the server's user can see that. If it is hidden,
+    // assume that a server without a unit of its own writes the usual log file.
     let has_own_unit = unit.as_ref().is_some_and(|unit| unit.starts_with("cfgstore"));
     let file = match stderr {
         None if !has_own_unit => Some(paths.log()),
@@ -61,14 +80,16 @@ pub fn read_log(server: Option<&Process>, paths: &HostPaths) -> String {
     }
 }
 
+/// Returns whether the server was started with an environment variable. It fails if this user may not read the server's
+/// environment.
 fn has_variable(server: &Process, name: &str) -> std::io::Result<bool> {
     let variables = fs::read(format!("/proc/{}/environ", server.id))?;
     Ok((variables.split(|&byte| byte == 0)).any(|variable| variable.starts_with(name.as_bytes())))
 }
 
-/// Warns if a client has started a private store by default, where it may have meant a cluster. The server has logged
-/// the same warning, if that client asked for it.
-pub fn examine_endpoints(server: &Process, data_dir: &Path, report: &mut Report) {
+/// Warns if a client has started a store that is private to this host, only because no endpoints of a cluster were set.
+/// Such a client passes the variable [`PRIVATE_BY_DEFAULT`] to the server, which logs the same warning.
+pub fn examine_private_store(server: &Process, data_dir: &Path, report: &mut Report) {
     let has_joined = cfgstore_client::host::HostPaths::new(data_dir).has_joined();
     if matches!(has_variable(server, PRIVATE_BY_DEFAULT), Ok(true)) && !has_joined {
         let message = format!(
@@ -91,10 +112,12 @@ pub fn examine_control_group(server: &Process, data_dir: &Path, report: &mut Rep
     let Some(unit) = service_of(server) else {
         return report.ok(Check::Service, format!("{name} is not part of another service"));
     };
-    let is_started_by_client = has_variable(server, STARTED_BY_CLIENT);
+    let client_marker = has_variable(server, STARTED_BY_CLIENT);
+    let is_environment_readable = client_marker.is_ok();
+    let is_started_by_client = client_marker.unwrap_or(false);
     let is_other_service = OTHER_SERVICES.iter().any(|prefix| unit.starts_with(prefix));
 
-    if is_other_service || matches!(is_started_by_client, Ok(true)) {
+    if is_other_service || is_started_by_client {
         let remedy = format!(
             "run it as a service of its own: `cfgctl stop --data-dir {}`, and `systemctl enable --now cfgstored` (for an \
              agent, cfgstore-agent) with that data directory",
@@ -103,7 +126,8 @@ pub fn examine_control_group(server: &Process, data_dir: &Path, report: &mut Rep
         let message =
             format!("{name} runs in the control group of {unit}, so a restart of that service kills it");
         report.warning(Check::Service, message, &remedy);
-    } else if is_started_by_client.is_ok() || unit.starts_with("cfgstore") {
+    } else if is_environment_readable || unit.starts_with("cfgstore") {
+        // No client has started the server, or the unit is one of cfgstore's own.
         report.ok(Check::Service, format!("{name} runs as {unit}"));
     } else {
         let message = format!("{name} runs in {unit}, and only its user can see whether a client started it");
@@ -115,7 +139,8 @@ pub fn examine_control_group(server: &Process, data_dir: &Path, report: &mut Rep
     }
 }
 
-/// Warns if logind deletes the mirror at the end of its owner's last session.
+/// Warns if logind will delete the mirror when the server's user logs out. System users are exempt, and so are users
+/// with "lingering" enabled.
 pub fn examine_remove_ipc(server: &Process, mirror_dir: &Path, report: &mut Report) {
     let Some(uid) = server.user().filter(|uid| *uid > LAST_SYSTEM_UID) else {
         return;
@@ -138,7 +163,8 @@ pub fn examine_remove_ipc(server: &Process, mirror_dir: &Path, report: &mut Repo
     }
 }
 
-/// Reads logind's settings in its own order. The last `RemoveIPC=` counts, and the default is yes.
+/// Returns whether logind has `RemoveIPC=` on, which is the default. It reads the main file and then the drop-in files
+/// by name, and the last setting counts.
 fn removes_ipc() -> bool {
     let matches = |pattern: &str| glob(Path::new(pattern)).unwrap_or_default();
     let mut files: Vec<PathBuf> = ["/usr/lib", "/run", "/etc"]

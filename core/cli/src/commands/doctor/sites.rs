@@ -17,12 +17,14 @@ use super::finding::{Check, Level, Report};
 
 const IF_CONCERNED: &str = "correct that if it concerns this application";
 
-/// Reports whether each link works, and whether the running processes have its current values.
+/// Reports whether each link works, and whether the running processes have its current values. The latter needs
+/// cfgctl's `options`, and is skipped without them.
 pub fn examine_links(php: &HostPhp, options: Option<&Options>, timeout: Duration, report: &mut Report) {
     let links = match LinksFile::read() {
         Ok(links) if links.is_empty() => return,
         Ok(links) => links,
-        // This user may not enter the file's directory, which may have no links, but only the keys of a member.
+        // This user cannot even see whether the links file exists. That is no problem, because its directory may be
+        // closed only to protect a member's keys.
         Err(_) if !file::path().exists() => return,
         Err(error) => return report.problem(Check::Php, error.message, "until then, every PHP script fails"),
     };
@@ -56,9 +58,10 @@ pub fn examine_links(php: &HostPhp, options: Option<&Options>, timeout: Duration
     }
 }
 
+/// Adds the findings about one link to the report.
 fn add_verdict(link: &Link, verdict: &LinkVerdict, report: &mut Report) {
     let about = |finding| format!("link of {}: {finding}", link.directory.display());
-    // While one program works, the others may serve other sites.
+    // If the link works in one program, a failure in another is only a warning, because that may serve other sites.
     let level_of_failure = if verdict.working.is_empty() {
         Level::Problem
     } else {
@@ -104,6 +107,8 @@ pub fn examine_privacy(server: &HostServer, php: &HostPhp, report: &mut Report) 
         report.warning(Check::Permissions, message, "see the server's log");
     }
 
+    // The server has a list of the unix users who may read each environment. Find entries that the links no longer
+    // justify.
     for entry in link::stale_users(server, &links) {
         let (message, remedy) = match entry {
             ListedUser::WithoutLink(user) => (
@@ -135,7 +140,8 @@ pub fn examine_caches(php: &HostPhp, report: &mut Report) {
         return;
     }
 
-    // Both need an extension that knows the cache: web servers use it, and the command line asks for it.
+    // An old extension ignores the cache in memory. It must be new both in the web servers, which use the cache, and on
+    // the command line, which asks for it.
     let old_servers = php.servers.iter().filter(|server| server.lacks_new_options());
     let old_command_line = php.version.iter().filter(|version| !knows_new_options(version));
     for name in old_servers

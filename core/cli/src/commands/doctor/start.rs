@@ -20,6 +20,7 @@ use cfgstore_site::php::StoreProgram;
 /// How much of the end of the log is searched for its last line.
 const LOG_END_BYTES: u64 = 4096;
 
+/// Reports whether the program could start the missing server. It must run as the program's user.
 pub fn examine(program: &StoreProgram, options: &Options, paths: &HostPaths, report: &mut Report) {
     let name = &program.name;
     let dir = paths.data_dir();
@@ -116,8 +117,11 @@ fn remedy_for_unwritable(program: &StoreProgram, options: &Options, dir: &Path, 
     }
 }
 
-/// Judges by the traces of the last start whether the next would work. A client cannot start a member of a cluster, but
-/// only Raft knows whether a directory belongs to one.
+/// Reports whether the next start would work, judging by the log and the lock file of the last one. `absent` begins
+/// each message.
+///
+/// A client cannot start a member of a cluster, but only Raft knows whether a directory belongs to a cluster. So any
+/// store that was last started in another way gets a warning.
 fn examine_last_start(absent: &str, paths: &HostPaths, report: &mut Report) {
     let modified = |file: &Path| file.metadata().and_then(|found| found.modified()).ok();
     // Each server writes the lock file at its start, and one that a client has started then writes the log.

@@ -19,12 +19,14 @@ pub fn examine_installed(programs: &[StoreProgram], launcher: &Launcher, report:
     let own = cfgstore_process::version!();
     report.version("cfgctl", cfgstore_client::VERSION);
     let settings = programs.iter().map(|program| program.setting("cfgstored"));
+    // The final `None` adds the binary that is found without a setting.
     let servers = settings
         .chain([None])
         .flat_map(|path| find_binary(path.map(Path::new)));
     for server in servers.collect::<BTreeSet<_>>() {
         let name = server.display().to_string();
-        // Any user can name a program in a pool, and a wrapper may ignore the option and start the server.
+        // Any user can name a program in a php-fpm pool's settings. A wrapper script might ignore --version and start
+        // the server, so only a file named cfgstored is run.
         if !server.ends_with("cfgstored") {
             let message = format!("{name} is not run, because its name is not cfgstored");
             report.unexamined(
