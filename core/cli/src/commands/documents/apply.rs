@@ -2,6 +2,9 @@
 //!
 //! It reads the files and the store, plans the changes, and writes or proposes them. With --prune, it also deletes the
 //! keys that have no file. With --base, it writes only what has changed since an earlier version of the files.
+//!
+//! A *sealed* value is one that the client encrypts with its keyring, and its stored form is an *envelope*. To propose
+//! is to save the changes as a change set, which is applied later.
 
 use std::process::ExitCode;
 
@@ -43,6 +46,7 @@ struct JsonReport {
     skipped_code: Vec<serde_json::Value>,
 }
 
+/// Runs the command. Like `diff`, a dry run exits with 1 if there are differences.
 pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Result<ExitCode, Failure> {
     if arguments.prune {
         check_prefix("--prune", &arguments.prefix)?;
@@ -57,7 +61,7 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     ignore_variables(&mut stored, &arguments.prefix, &source);
     match &base {
         Some(base) => live_edits::keep(client, arguments, base, &mut source, &stored.kvs, &envelopes).await?,
-        None => reconcile(client, arguments, &mut source, &stored.kvs).await?,
+        None => handle_partial_files(client, arguments, &mut source, &stored.kvs).await?,
     }
     let plan = ApplyPlan::new(arguments, &source, &stored.kvs, &envelopes);
     let differences = Vec::from_iter(plan.changes.iter().map(|change| change.masked(client)));
@@ -79,6 +83,8 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     )?;
     let txn = plan.txn();
     let mut check = WriteCheck::of_txn(client, &txn, arguments.intent.strict)?;
+    // Without --base, the write may undo edits that were made in the store. The check needs their history to warn of
+    // that.
     if base.is_none() && !plan.changes.is_empty() && !stored.kvs.is_empty() {
         check.edits = live_edits::read(client, &plan).await;
     }
@@ -103,7 +109,7 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     };
 
     warn(arguments, &source, &plan, output);
-    // A closed output ends the command successfully, so it must not skip the wait.
+    // An error of printing is returned only after --wait, because a closed pipe ends the command successfully.
     let printed = report(client, arguments, &source, &differences, revision, output);
     if let Some(waiter) = waiter {
         waiter.wait(revision, output).await?;
@@ -154,8 +160,8 @@ fn read_files(
     Ok((source, base))
 }
 
-/// Removes the variables of environments from what was read, so that --prune leaves them alone. One for which there is a
-/// file stays.
+/// Removes the variables of environments, which `cfgctl env` manages, from `stored`, so that --prune leaves them alone.
+/// A variable for which there is a file stays.
 fn ignore_variables(stored: &mut RangeResult, prefix: &str, source: &SourceFiles) {
     let mut is_ordinary = without_variables();
     let has_file = |key: &[u8]| {
@@ -190,7 +196,7 @@ fn warn_of_unsealed(
 
 /// Handles files that may hold only a part of their key. A PHP file whose code was skipped keeps the stored settings that
 /// it lacks. A file such as `.env.local` replaces its key, with a warning if that loses variables.
-async fn reconcile(
+async fn handle_partial_files(
     client: &Client,
     arguments: &Apply,
     source: &mut SourceFiles,
@@ -225,6 +231,7 @@ async fn reconcile(
         let (Ok(old), Ok(mut new)) = (Value::of_stored(&kv.value), Value::of_stored(&document.value)) else {
             continue;
         };
+        // The completed value is kept only for a partial file. For a `.env` variant, only the count is needed.
         let count = add_missing(old, &mut new);
         if count == 0 {
             continue;
@@ -270,7 +277,7 @@ fn lacks_slash(arguments: &Apply) -> bool {
     !arguments.exact_prefix && is_open_ended(&arguments.prefix)
 }
 
-/// Returns why the plan's deletions suggest a wrong prefix, or an empty or wrong directory.
+/// Returns why --prune is refused, if its deletions suggest a wrong prefix, or an empty or wrong directory.
 fn prune_refusal(arguments: &Apply, plan: &ApplyPlan<'_>, stored: &[KeyValue]) -> Option<Message> {
     let prefix = &arguments.prefix;
     let deleted = plan.deleted().count();
@@ -290,6 +297,8 @@ fn prune_refusal(arguments: &Apply, plan: &ApplyPlan<'_>, stored: &[KeyValue]) -
         );
     }
 
+    // Each key without a lease either has a file, or is deleted or spared by --prune. If the latter are all of them,
+    // the directory has nothing to do with the prefix.
     let unleased = stored.iter().filter(|kv| kv.lease == 0).count();
     let no_key_has_file = deleted + plan.kept.len() + plan.without_file == unleased;
     if arguments.yes || !no_key_has_file {
@@ -324,6 +333,7 @@ fn input_warnings(arguments: &Apply, source: &SourceFiles, plan: &ApplyPlan<'_>)
     warnings
 }
 
+/// Prints the warnings about the input, about keys that will expire, and about skipped files.
 fn warn(arguments: &Apply, source: &SourceFiles, plan: &ApplyPlan<'_>, output: &mut Output) {
     for warning in input_warnings(arguments, source, plan) {
         output.warn(&format!("warning: {warning}"));
@@ -371,6 +381,7 @@ fn warn_of_skipped(source: &SourceFiles, plan: &ApplyPlan<'_>, output: &mut Outp
     }
 }
 
+/// Prints the differences and a summary, as text or as JSON.
 fn report(
     client: &Client,
     arguments: &Apply,

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use cfgstore_documents::Value;
 
+/// The only members that an entry of an export may have.
 const MEMBERS: [&str; 5] = ["key", "flags", "value", "namespace", "partition"];
 
 pub struct ConsulExport {
@@ -15,6 +16,7 @@ pub struct ConsulExport {
     pub warning: Option<String>,
 }
 
+/// Returns whether a document has the form of an export.
 pub fn is_export(value: &Value) -> bool {
     matches!(value, Value::Array(entries) if are_entries(entries))
 }
@@ -43,6 +45,7 @@ fn parts(entry: &Value) -> Option<(&str, &str, &str)> {
     }
 }
 
+/// Decodes the entries, which must have passed [`are_entries`].
 pub fn read(entries: Vec<Value>) -> Result<ConsulExport, String> {
     let mut values = BTreeMap::new();
     let mut flagged = Vec::new();

@@ -37,7 +37,7 @@ pub struct DirectoryListing {
 pub struct SkippedFile {
     pub file: PathBuf,
     pub why: String,
-    /// The keys that its author may have meant. They are never pruned.
+    /// The keys that its author may have meant. They are never pruned: --prune deletes only keys without any file.
     pub keys: Vec<String>,
 }
 
@@ -51,15 +51,16 @@ pub fn list(root: &Path) -> DirectoryListing {
 }
 
 impl DirectoryListing {
-    /// Adds all entries of `dir`, whose keys begin with `key`. The system's limit on the length of a path bounds the recursion.
+    /// Adds all entries of `dir`, whose keys begin with `key`. `real_root` is the canonical path of the tree, which no
+    /// symlink may leave. The system's limit on the length of a path bounds the recursion.
     fn scan(&mut self, real_root: &Path, dir: &Path, key: &str) {
         let mut entries = match fs::read_dir(dir).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
             Ok(entries) => entries,
             Err(error) => return self.problems.push((dir.to_owned(), error.to_string())),
         };
 
-        // A file that gives way to another with the same key is added after that one.
-        entries.sort_by_cached_key(|entry| (gives_way(&entry.path()), entry.file_name()));
+        // Files with a low priority come last, so that `add_file` already knows any other file with the same key.
+        entries.sort_by_cached_key(|entry| (has_low_priority(&entry.path()), entry.file_name()));
         for entry in entries {
             if let Err(why) = self.add(real_root, &entry, key) {
                 self.problems.push((entry.path(), why));
@@ -107,6 +108,7 @@ impl DirectoryListing {
         } else {
             return;
         };
+        // The author of `.env.prod` may have meant the key `.env.prod`, `env.prod` or `prod`.
         let without_dot = &name[1..];
         self.skip(
             path,
@@ -116,7 +118,8 @@ impl DirectoryListing {
         );
     }
 
-    /// Adds a regular file under its key. Fails if another file has that key, and neither gives way.
+    /// Adds a regular file under its key. If another file has that key, this one is skipped if it alone has a low
+    /// priority, and otherwise it is an error.
     fn add_file(&mut self, path: PathBuf, name: &str, dir_key: &str) -> Result<(), String> {
         let parsed = document(name).map(|(stem, format)| (stem, Some(format)));
         let Some((stem, format)) = parsed.or(raw_key(name).map(|stem| (stem, None))) else {
@@ -130,7 +133,7 @@ impl DirectoryListing {
         };
 
         let why = format!("{} also maps to the key {key:?}; keep one of them", shown(other));
-        if !gives_way(&path) || gives_way(other) {
+        if !has_low_priority(&path) || has_low_priority(other) {
             return Err(why);
         }
         self.skip(path, why, dir_key, &[]);
@@ -150,9 +153,9 @@ impl DirectoryListing {
     }
 }
 
-/// Returns whether a file gives way to another one with its key. Every release of cfgstore accepts a folder that has
-/// `db.json` beside `db.toml` or `db.JSON`, and reads `db.json`.
-fn gives_way(file: &Path) -> bool {
+/// Returns whether a file is skipped in favour of another one with the same key. For compatibility, a folder may have
+/// `db.json` beside `db.toml` or `db.JSON`, and `db.json` is read.
+fn has_low_priority(file: &Path) -> bool {
     let extension = file.extension().and_then(|extension| extension.to_str());
     extension.is_some_and(|extension| {
         !["json", "yaml", "yml", "ini", "env", "php", RAW_EXTENSION].contains(&extension)

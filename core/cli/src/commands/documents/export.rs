@@ -40,6 +40,7 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     let range = dotenv_key
         .as_ref()
         .map_or_else(|| Range::prefix(&arguments.prefix), Range::key);
+    // Revision 0 is the newest one.
     let range = range.revision(arguments.revision.unwrap_or(0));
     let progress = Progress::spinner(output, "Reading the store");
     let mut found = client.range(&range).await?;
@@ -87,6 +88,7 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
 fn skip_variables(kvs: &mut Vec<KeyValue>, output: &mut Output) {
     let mut is_ordinary = without_variables();
     for kv in kvs.extract_if(.., |kv| !is_ordinary(&kv.key, &kv.value)) {
+        // The key without a variable's name declares the environment, so this warns once for each environment.
         if let Some((environment, [])) = Name::of_key(&kv.key) {
             output.warn(&format!(
                 "skipped the variables of {environment}, which `cfgctl env export {environment}` prints"
@@ -110,6 +112,7 @@ fn skip_leased(kvs: &mut Vec<KeyValue>, include_leased: bool, output: &mut Outpu
     leased::warn(what, &omitted, output);
 }
 
+/// Drops cfgstore's own lists of the keys that are not promoted, that is, not copied from one prefix to another.
 fn skip_promotion_lists(kvs: &mut Vec<KeyValue>, output: &mut Output) {
     for list in kvs.extract_if(.., |kv| is_promotion_list(&kv.key, &kv.value)) {
         let key = to_line(&list.key);
@@ -132,6 +135,7 @@ async fn warn_of_other_dotenvs(client: &Client, prefix: &str, exported_key: &str
     }
 }
 
+/// Warns if a value is text but not JSON, because it does not survive an export and an apply unchanged.
 fn warn_of_plain_text(kvs: &[KeyValue], output: &mut Output) {
     let is_text = |kv: &&KeyValue| str::from_utf8(&kv.value).is_ok() && !is_json(&kv.value);
     if !output.is_json()
@@ -165,6 +169,7 @@ fn convert(
             |what: String| Failure::invalid(format!("key {:?} can't be exported: {what}", to_line(&kv.key)));
         let is_binary = !arguments.dotenv && str::from_utf8(&kv.value).is_err();
 
+        // The file's name comes from the part of the key after the prefix.
         let path = match &kv.key[arguments.prefix.len()..] {
             _ if arguments.dotenv => Ok(dotenv_name.to_owned()),
             [] => Err("it is the prefix itself; `cfgctl get KEY --format FORMAT` prints one key".to_owned()),
@@ -192,9 +197,9 @@ fn convert(
 /// Writes the files into `dir`. Replacing a private file can change its owner, which gets a warning.
 fn write(dir: &Path, files: &[ExportedFile], mode: u32, output: &mut Output) -> Result<(), Failure> {
     let progress = Progress::items(output, "Writing files", Some(files.len() as u64));
-    let paths = files
-        .iter()
-        .map(|file| prepare(dir, &file.path).map_err(|error| unwritable(&dir.join(&file.path), &error)));
+    let paths = files.iter().map(|file| {
+        create_parents(dir, &file.path).map_err(|error| unwritable(&dir.join(&file.path), &error))
+    });
     let paths = paths.collect::<Result<Vec<_>, _>>()?;
     let old_owners = Vec::from_iter(paths.iter().map(|path| private_owner(path)));
 
@@ -237,7 +242,7 @@ fn text_of(value: &Value, format: Format) -> Result<String, String> {
     ))
 }
 
-/// Turns scalar members into the text that `cfgstore.env` gives them.
+/// Turns null, booleans and numbers into the strings that PHP gets for them as environment variables.
 fn with_strings(mut document: Value) -> Value {
     if let Value::Object(members) = &mut document {
         for (_, member) in members {
@@ -272,6 +277,7 @@ fn destination(arguments: &Export) -> Result<(&Path, &str), Failure> {
     Ok((parent.unwrap_or(Path::new(".")), name))
 }
 
+/// Fails if the directory has files, unless `force` is set.
 fn check_dir(dir: &Path, force: bool) -> Result<(), Failure> {
     let is_empty = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => true,
@@ -290,7 +296,7 @@ fn check_dir(dir: &Path, force: bool) -> Result<(), Failure> {
 }
 
 /// Creates a file's directories, and returns its full path. Links are not followed, so nothing outside `root` is modified.
-fn prepare(root: &Path, path: &str) -> io::Result<PathBuf> {
+fn create_parents(root: &Path, path: &str) -> io::Result<PathBuf> {
     for (end, _) in path.match_indices('/') {
         let dir = root.join(&path[..end]);
         match fs::symlink_metadata(&dir) {

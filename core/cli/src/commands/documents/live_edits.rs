@@ -28,7 +28,8 @@ use crate::steps::sealed::{Envelopes, check_opened};
 const MAX_KEYS: usize = 100;
 const MAX_EDITS_PER_KEY: u64 = 20;
 
-/// Returns the latest writes of the keys that the plan changes. A failed read only costs warnings.
+/// Returns the latest writes of the keys that the plan changes, for the warning about undone edits. A failed read is
+/// ignored, because only that warning depends on it.
 pub async fn read(client: &Client, plan: &ApplyPlan<'_>) -> HashMap<Bytes, Vec<EarlierEdit>> {
     let mut changes = Vec::from_iter(&plan.changes);
     changes.sort_by_key(|change| Reverse(change.before.map(|kv| kv.mod_revision)));
@@ -56,8 +57,8 @@ pub async fn read(client: &Client, plan: &ApplyPlan<'_>) -> HashMap<Bytes, Vec<E
     edits
 }
 
-/// Returns whether a write came from the caller, or `None` if that is unknown. Without users, it is only certain that a
-/// write from another program did not.
+/// Returns whether a write came from the caller, whose name is `user`, or `None` if that is unknown. Without user
+/// names, the only certain case is a write from another program, which is not the caller's.
 fn is_own(write: &HistoryChange, user: &str, client: &Client) -> Option<bool> {
     if !write.author.user.is_empty() && !user.is_empty() {
         Some(write.author.user == user)
@@ -68,8 +69,10 @@ fn is_own(write: &HistoryChange, user: &str, client: &Client) -> Option<bool> {
     }
 }
 
-/// Replaces each document of `source` by the stored value, with the changes that its file has had since `base`. Fails if
-/// the store has another change of the same field.
+/// Does the three-way merge of --base: each document of `source` becomes the stored value, plus the changes that its
+/// file has had since `base`. Fails if the store has another change of the same field.
+///
+/// `stored` is sorted by key, and decrypted where possible. `envelopes` has the encrypted form of each sealed value.
 pub async fn keep(
     client: &Client,
     arguments: &Apply,
@@ -88,7 +91,8 @@ pub async fn keep(
     let mut edited_keys = Vec::new();
     let mut removed = BTreeSet::new();
     for name in BTreeSet::from_iter(base.documents.keys().chain(source.documents.keys()).cloned()) {
-        // Each key has three versions: the `old` file, the `new` file, and the `live` value in the store.
+        // Each key has three versions: the `old` file, the `new` file, and the `live` value in the store. `None` means
+        // that the file or the key does not exist.
         let key = format!("{prefix}{name}");
         let old = base.documents.get(&name).map(|document| document.value.clone());
         let new = source.documents.get(&name).map(|document| document.value.clone());
@@ -115,7 +119,8 @@ pub async fn keep(
             check_opened(kv)?;
         }
 
-        // The value of a temporary change set is no edit to keep, and its end would undo a file that agrees with it.
+        // A temporary change set puts the earlier values back at its end. Its value is therefore no edit to keep, and
+        // its end would undo a file's change of the same field.
         let touches_same_field = |change: &KeyDifference| {
             change.key == key && overlap(&change.key, [[&old, &new], [&change.before, &change.after]])
         };
@@ -125,13 +130,14 @@ pub async fn keep(
 
         let is_dotenv = name.rsplit('/').next() == Some("env");
         let old = if is_dotenv {
-            with_agreed_text(&old, &new, &live).or(old)
+            base_with_stored_types(&old, &new, &live).or(old)
         } else {
             old
         };
-        let merged = replay(key.as_bytes(), [&old, &new], &live, false);
+        let overwrites_conflicts = false;
+        let merged = replay(key.as_bytes(), [&old, &new], &live, overwrites_conflicts);
         for path in &merged.conflicts {
-            // The paths inside a secret are a part of it.
+            // The names of a secret's fields are secret too, so a conflict in one names only the key.
             let names_only_key = path.is_empty() || envelope.is_some();
             conflicts.push(if names_only_key {
                 key.clone()
@@ -144,7 +150,9 @@ pub async fn keep(
         }
         match (merged.value, source.documents.get_mut(&name)) {
             (Some(value), Some(document)) => document.value = value,
+            // The key was deleted in the store, and stays deleted.
             (None, Some(_)) => drop(source.documents.remove(&name)),
+            // The file is gone, so --prune may delete the key.
             (_, None) => drop(removed.insert(Bytes::from(key))),
         }
     }
@@ -171,9 +179,10 @@ fn formatted_like_files(live: &Bytes, old: &Option<Bytes>, new: &Option<Bytes>) 
     }
 }
 
-/// Returns the base of a `.env` file, with the stored form of each variable that differs from a file only in its type.
-/// `cfgctl set` stores the number 30 where the file gives the string "30", and that is no edit.
-fn with_agreed_text(old: &Option<Bytes>, new: &Option<Bytes>, live: &Option<Bytes>) -> Option<Bytes> {
+/// Returns the `old` version of a `.env` file, in which each variable has its stored form if that differs from a file
+/// only in its type. `cfgctl set` stores the number 30 where the file gives the string "30", and that is no edit.
+/// Returns `None` unless all three versions are objects.
+fn base_with_stored_types(old: &Option<Bytes>, new: &Option<Bytes>, live: &Option<Bytes>) -> Option<Bytes> {
     let [
         Some(Value::Object(mut old)),
         Some(Value::Object(new)),

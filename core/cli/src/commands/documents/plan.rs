@@ -1,4 +1,7 @@
 //! The plan of `cfgctl apply`: it compares files with stored keys, and writes the difference in one revision.
+//!
+//! A *document* is the parsed content of one file. To *prune* is to delete the keys that have no file. A *sealed* value
+//! is encrypted by the client, and `Envelopes` has the encrypted forms of such values.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -16,15 +19,18 @@ use crate::prefixes::is_promotion_list;
 use crate::print::secrets::{HIDDEN, HIDDEN_PLAINTEXT};
 use crate::steps::sealed::Envelopes;
 
-/// What an entry adds to a request besides its key and value, at most.
+/// The most bytes that an entry adds to a request besides its key and value.
 const ENTRY_BYTES: usize = 24;
 
 /// A key whose stored value differs from its file.
 pub struct PlannedChange<'a> {
     pub key: Bytes,
+    /// It is `None` for a new key.
     pub before: Option<&'a KeyValue>,
+    /// The new value. Like `document`, it is `None` for a deletion.
     pub after: Option<Bytes>,
     pub document: Option<&'a FileDocument>,
+    /// Whether the stored value is encrypted.
     was_sealed: bool,
 }
 
@@ -105,7 +111,7 @@ impl<'a> ApplyPlan<'a> {
                 || Value::of_stored(&kv.value).is_ok_and(|value| value.to_json() == document.value)
         };
         match before.filter(|kv| equals_file(kv)) {
-            // The server would drop the lease of a key in the request.
+            // A leased key is left out of `wanted`, because the server would drop the lease of a key in the request.
             Some(kv) if kv.lease != 0 => self.expiring.push(kv),
             Some(kv) => {
                 self.wanted.insert(key, as_stored(kv, envelopes));
@@ -137,12 +143,14 @@ impl<'a> ApplyPlan<'a> {
             .flat_map(|file| &file.keys)
             .chain(&source.hidden_folders);
         let skipped: HashSet<Bytes> = skipped_names.map(|name| full_key(prefix, name)).collect();
+        // A key is skipped if it is listed itself, or if any folder above it is.
         let is_skipped = |key: &[u8]| {
             let mut slashes = (0..key.len()).filter(|&at| key[at] == b'/');
             skipped.contains(key) || slashes.any(|at| skipped.contains(&key[..=at]))
         };
 
         for kv in prunable {
+            // With --base, `removed` lists the keys whose files are gone. Any other key was created in the store.
             let never_had_file = is_promotion_list(&kv.key, &kv.value)
                 || source
                     .removed
@@ -176,13 +184,15 @@ impl<'a> ApplyPlan<'a> {
     pub async fn commit(&self, client: &Client, arguments: &Apply, read_at: i64) -> Result<i64, Failure> {
         let mut request = self.request(arguments, arguments.prune, read_at);
         let mut applied = client.apply(&request).await;
-        // To prune, a request lists every key that remains. A small change to a large folder needs no such list.
+        // To prune, a request lists every key that remains, which may be too much. If nothing is to be deleted, a
+        // second attempt sends only the changes.
         if arguments.prune && applied.as_ref().is_err_and(is_too_large) && self.deleted().next().is_none() {
             request = self.request(arguments, false, read_at);
             applied = client.apply(&request).await;
         }
         match applied {
             Ok(applied) => Ok(applied.revision),
+            // etcd does not support the call, and has no dry run.
             Err(error) if error.kind == ErrorKind::Unsupported && arguments.dry_run => Ok(read_at),
             Err(error) if error.kind == ErrorKind::Unsupported => self.commit_to_etcd(client).await,
             Err(error) if is_too_large(&error) => Err(self.too_large(&request, error)),

@@ -28,6 +28,7 @@ pub struct ParseOptions<'a> {
 }
 
 impl ParseOptions<'_> {
+    /// Parses the file for `key`. With --skip-code, it also returns the parts that were left out.
     fn parse(
         &self,
         key: &str,
@@ -39,6 +40,7 @@ impl ParseOptions<'_> {
             return Ok((format.parse_within(bytes, budget)?, Omissions::default()));
         }
         let (value, mut omissions) = format.parse_skipping_code(bytes, budget)?;
+        // The omissions are printed, and must not quote a secret's content.
         if (self.is_secret)(key) {
             omissions.paths.clear();
             for code in &mut omissions.code {
@@ -65,13 +67,13 @@ impl ParseOptions<'_> {
     }
 }
 
-/// What `apply` has read.
+/// The documents that `apply` has read, and the files that it has skipped.
 #[derive(Debug, Default)]
 pub struct SourceFiles {
     /// The documents by their keys, without the prefix.
     pub documents: BTreeMap<String, FileDocument>,
     pub skipped: Vec<SkippedFile>,
-    /// What `--skip-code` has left out of each file.
+    /// The parts of each file that `--skip-code` has left out.
     pub omissions: Vec<(PathBuf, Omissions)>,
     /// The folders that were not read, as prefixes of keys.
     pub hidden_folders: Vec<String>,
@@ -87,7 +89,7 @@ pub struct FileDocument {
     pub file: PathBuf,
     /// The value as it is stored. A parsed value would need many times the memory.
     pub value: Bytes,
-    /// What the user should know if the value is written.
+    /// A warning to print if the value is written.
     pub warning: Option<String>,
 }
 
@@ -104,6 +106,7 @@ pub fn read(path: &Path, options: &ParseOptions, output: &Output) -> Result<Sour
     read_listed(listing, options, MAX_TOTAL_BYTES, || progress.advance(1))
 }
 
+/// Reads the files of a directory, up to `max_bytes` in all, and calls `on_file` before each one.
 fn read_listed(
     listing: DirectoryListing,
     options: &ParseOptions,
@@ -123,11 +126,11 @@ fn read_listed(
         ..SourceFiles::default()
     };
 
-    let mut limits = RunLimits::default();
+    let mut usage = RunUsage::default();
     for (key, (file, format)) in files {
         on_file();
-        let added = source.add_file(key, &file, format, options, &mut limits);
-        if limits.total_bytes > max_bytes {
+        let added = source.add_file(key, &file, format, options, &mut usage);
+        if usage.total_bytes > max_bytes {
             let why = format!("the files have more than {max_bytes} bytes; apply one subfolder at a time");
             problems.push((file, why));
             break;
@@ -152,9 +155,9 @@ fn read_listed(
     )))
 }
 
-/// What all files of a run have used up together.
+/// The resources that all files of a run have used together.
 #[derive(Default)]
-struct RunLimits {
+struct RunUsage {
     parsing: Budget,
     /// Each file counts with its own size or that of its JSON, whichever is larger.
     total_bytes: usize,
@@ -168,10 +171,10 @@ impl SourceFiles {
         file: &Path,
         format: Option<Format>,
         options: &ParseOptions,
-        limits: &mut RunLimits,
+        usage: &mut RunUsage,
     ) -> Result<(), String> {
         let bytes = read_bytes(file)?;
-        limits.total_bytes += bytes.len();
+        usage.total_bytes += bytes.len();
         let document = |value: Vec<u8>, warning| FileDocument {
             file: file.to_owned(),
             value: value.into(),
@@ -183,10 +186,10 @@ impl SourceFiles {
         };
 
         let (value, omissions) = options
-            .parse(&key, format, &bytes, &mut limits.parsing)
+            .parse(&key, format, &bytes, &mut usage.parsing)
             .map_err(|error| options.describe(&key, format, &bytes, &error))?;
         let json = value.to_json().into_bytes();
-        limits.total_bytes += json.len().saturating_sub(bytes.len());
+        usage.total_bytes += json.len().saturating_sub(bytes.len());
 
         self.omissions.push((file.to_owned(), omissions));
         if consul::is_export(&value) {
@@ -224,6 +227,7 @@ fn read_single(path: &Path, options: &ParseOptions) -> Result<SourceFiles, Failu
         value,
         warning,
     };
+    // A raw file is taken byte for byte, whatever the parser has made of it.
     if let Some(key) = path
         .file_name()
         .and_then(|name| directory::raw_key(name.to_str()?))
@@ -234,6 +238,7 @@ fn read_single(path: &Path, options: &ParseOptions) -> Result<SourceFiles, Failu
         return Ok(source);
     }
 
+    // `named` is `None` if the file's name gives no key, in which case only an export from Consul is accepted.
     match (parsed, named) {
         (Ok(Value::Array(entries)), _) if consul::are_entries(&entries) => {
             let export = consul::read(entries).map_err(|why| bad(&why))?;
