@@ -59,8 +59,9 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
     let directory = ContainerDirectory::create()?;
     let (store, mut servers) = ContainerStore::prepare(connection, arguments.group.as_deref(), &directory)?;
 
-    // The container may turn out to have opted out of the environment, but that depends on the stored APP_ENV. Until
-    // it is known, the link must exist, so that `docker exec` does not run PHP on the application's defaults.
+    // The *link* makes PHP's extension give the environment's stored variables to every script in the container. The
+    // container may yet opt out of them, but that depends on the stored APP_ENV, which cannot be read yet. Meanwhile
+    // the link must exist, so that `docker exec` does not run PHP on the application's defaults.
     let link = environment::link(arguments.environment.as_deref(), store.is_standalone)?;
     directory.write_links(link.as_ref())?;
     container::prepare().map_err(failed(&directory.path))?;
@@ -95,6 +96,7 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
 fn open_copy(file: &Path, name: Option<&Name>, servers: &mut [Server]) -> Option<OutageCopy> {
     match OutageCopy::open(file, name, servers.first()) {
         Ok(copy) => {
+            // `open` has checked that the first server exists, and is an agent.
             servers[0].exported_from = Some(copy.saved.cluster_id);
             Some(copy)
         }

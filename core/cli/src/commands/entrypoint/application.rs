@@ -2,6 +2,9 @@
 //!
 //! A queue worker leaves by itself when its variables change. If the container asks for that, the command is then run
 //! again with the new values.
+//!
+//! An *environment* is a named set of variables in the store. A stored variable is *outranked* if the container's own
+//! process environment sets it to another value, which then wins.
 
 use std::process::{Command, ExitCode};
 use std::time::Instant;
@@ -27,11 +30,13 @@ use crate::output::Output;
 use crate::steps::program::report_start;
 use crate::{sys, time};
 
+/// The container's command, and the state that is needed to start and watch it.
 pub struct Application<'a> {
     pub arguments: &'a Entrypoint,
     pub directory: &'a ContainerDirectory,
     pub store: ContainerStore,
-    /// Gives the environment to everything in the container. `None` if the container names none, or has opted out.
+    /// The setting by which PHP's extension gives the environment's variables to every script in the container. It is
+    /// `None` if the container names no environment, or has opted out of it.
     pub link: Option<Link>,
     pub reader: VariableReader,
     /// The exported copy for a start during an outage. `None` once the container has better values.
@@ -47,21 +52,21 @@ pub struct Application<'a> {
 impl Application<'_> {
     /// Returns once the command has ended for good, with its exit code.
     pub fn run(&mut self, processes: &mut Processes, output: &Output) -> Result<ExitCode, Failure> {
-        let line = &self.arguments.command;
+        let command_line = &self.arguments.command;
         let timeout = time::seconds(self.arguments.start_timeout);
         loop {
             let values = start::wait(processes, &self.store, &self.reader, self.copy.as_mut(), timeout)?;
             start::warn_of_unused_grant(&self.store);
-            self.php_settings.begin(&values);
+            self.php_settings.record_start(&values);
             self.has_unread_change = true;
 
             // Decide which variables the command gets.
-            let mut overlaps = values
+            let mut sets_stored_names = values
                 .variables
                 .keys()
                 .any(|name| std::env::var_os(name).is_some());
             let admitted = match &self.link {
-                Some(link) => environment::for_application(link, values.variables, line)
+                Some(link) => environment::for_application(link, values.variables, command_line)
                     .inspect_err(|_| self.worker.announce_failure(values.stored_fingerprint))?,
                 None => Some(values.variables),
             };
@@ -73,27 +78,34 @@ impl Application<'_> {
                 // would still follow the link.
                 self.directory.remove_link()?;
                 self.link = None;
-                overlaps = false;
+                sets_stored_names = false;
                 Variables::new()
             };
 
-            // Start the command. Its record tells `env status` which values it has, for as long as it is held.
-            self.worker.announce_launch(line);
+            // Start the command. Until `_record` is dropped, it tells `env status` which values the command has.
+            self.worker.announce_launch(command_line);
             self.directory.finish_start();
             let _record = match &self.link {
-                Some(link) if !variables.is_empty() => {
-                    environment::record(link, values.fingerprint, self.store.place.data_dir(), line)
-                }
+                Some(link) if !variables.is_empty() => environment::record(
+                    link,
+                    values.fingerprint,
+                    self.store.place.data_dir(),
+                    command_line,
+                ),
                 _ => None,
             };
             let began = Instant::now();
-            let command = match sys::init::spawn(Command::new(&line[0]).args(&line[1..]).envs(variables)) {
+            let command = match sys::init::spawn(
+                Command::new(&command_line[0])
+                    .args(&command_line[1..])
+                    .envs(variables),
+            ) {
                 Ok(command) => command,
-                Err(error) => return Ok(report_start(&line[0], &error, output)),
+                Err(error) => return Ok(report_start(&command_line[0], &error, output)),
             };
 
             // Wait for its end, and start it again if it was a worker that has left for a change.
-            let result = processes.wait_for(command, || self.watch_variables(overlaps));
+            let result = processes.wait_for(command, || self.watch_variables(sets_stored_names));
             if let Ok(status) = result
                 && !processes.is_stopping()
                 && self.worker.handle_exit(&CommandExit {
@@ -110,6 +122,8 @@ impl Application<'_> {
                 }
             }
 
+            // To sign off is to tell the cluster that the container has ended. That is not worth waiting for after a
+            // failure, or while the container still runs on the outage copy.
             let signs_off = result.is_ok() && self.copy.is_none();
             processes.finish(signs_off);
             return result.map(sys::exit_code);
@@ -118,8 +132,10 @@ impl Application<'_> {
 
     /// Is called regularly while the command runs, and reports the changes that cannot reach it.
     ///
-    /// `overlaps` says whether the container itself sets any stored variable. A change may then make the two differ.
-    fn watch_variables(&mut self, overlaps: bool) -> Result<(), Failure> {
+    /// `sets_stored_names` says whether the container itself sets any stored variable. A change may then make the two
+    /// differ.
+    fn watch_variables(&mut self, sets_stored_names: bool) -> Result<(), Failure> {
+        // While the container runs on the outage copy, only watch for the cluster's return.
         if let Some(copy) = &mut self.copy {
             let is_still_needed = copy.check_cluster(&self.reader)?;
             if !is_still_needed {
@@ -131,17 +147,18 @@ impl Application<'_> {
         if self.link.is_none() {
             return Ok(());
         }
-        let settings_use_variables = self.php_settings.look_for_names();
-        if !settings_use_variables && !overlaps {
+        let settings_use_variables = self.php_settings.collect_names();
+        if !settings_use_variables && !sets_stored_names {
             return Ok(());
         }
 
         self.has_unread_change |= self.reader.has_changed();
+        let is_current = true;
         if self.has_unread_change
-            && let Ok(values) = self.reader.read(true)
+            && let Ok(values) = self.reader.read(is_current)
         {
             self.has_unread_change = false;
-            self.php_settings.compare(&values);
+            self.php_settings.compare_with(&values);
             self.report_outranked(values.outranked);
         }
         if let Some(environment) = &self.reader.name {
@@ -172,7 +189,7 @@ impl Application<'_> {
             Notice::OutrankedByService { environment, names }.log();
         }
 
-        // The note fails if /dev/shm is full, which the agent reports anyway.
+        // The note for the agent is in shared memory. It fails if /dev/shm is full, which the agent reports anyway.
         let _ = note_outranked(Tag::of(environment), &names.join(", "));
         self.outranked = names;
     }

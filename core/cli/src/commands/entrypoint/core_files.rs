@@ -17,6 +17,7 @@ const NO_CORE: Rlimit = Rlimit {
     current: Some(1),
     maximum: Some(1),
 };
+/// How often [`forbid`] looks for new processes at most.
 const MAX_ROUNDS: usize = 4;
 
 /// Forbids core files to the application's processes, and so to their later children. This process must have one thread.
@@ -36,6 +37,7 @@ pub fn forbid() {
     }
 }
 
+/// Sets the limit of one process, as far as that is possible.
 fn forbid_to(process: u32) {
     let limit = || prlimit(Pid::from_raw(process.cast_signed()), Resource::Core, NO_CORE);
     if limit() != Err(Errno::PERM) {
@@ -60,6 +62,7 @@ fn forbid_to(process: u32) {
     let _ = set_real_ids(own_user, own_group);
 }
 
+/// Reads a process's real user or group id from `/proc`. `field` is `Uid:` or `Gid:`.
 fn real_id(process: u32, field: &str) -> Option<u32> {
     let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     let ids = status.lines().find_map(|line| line.strip_prefix(field))?;

@@ -1,5 +1,8 @@
 //! Writes the [`container`]'s directory in `/dev/shm`. It has the settings that lead every cfgstore client in the
 //! container to the entrypoint's server, the container's links, and the agent's socket and mirror.
+//!
+//! The *agent* is the container's `cfgstored`, and its *mirror* is the copy of the store from which programs read. A
+//! *link* makes PHP's extension give an environment's variables to the scripts in a directory.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -15,7 +18,7 @@ use crate::failure::Failure;
 use crate::steps::local::failed;
 use cfgstore_site::access::glob;
 
-/// Dropping it removes the directory, and with it the mirror and the encryption keys.
+/// The container's directory. Dropping this removes it, and with it the mirror and the encryption keys.
 pub struct ContainerDirectory {
     pub path: PathBuf,
     /// Shows other containers with the same `/dev/shm` that the directory is in use.
@@ -23,6 +26,7 @@ pub struct ContainerDirectory {
 }
 
 impl ContainerDirectory {
+    /// Creates and locks the directory. It fails outside a container, and if the container has an entrypoint already.
     pub fn create() -> Result<ContainerDirectory, Failure> {
         let is_on_host = cfgstore_os::container::runs_systemd() && std::process::id() != 1;
         if is_on_host {
@@ -91,7 +95,7 @@ impl ContainerDirectory {
             self.write(container::LINKS, &format!("{first_line}\n{of_image}"))?;
         }
 
-        // Note the values that the entrypoint has applied. Each is kept as the target of a symlink.
+        // Record the values of the settings that the entrypoint has applied. Each is kept as the target of a symlink.
         for name in container::APPLIED_VARIABLES {
             if let Some(value) = container::own_variable(name) {
                 symlink(value, self.path.join(name)).map_err(failed(&self.path))?;
@@ -100,7 +104,7 @@ impl ContainerDirectory {
         Ok(())
     }
 
-    /// Removes the container's link, and leaves those of the image.
+    /// Removes the container's link, which is the file's first line, and leaves those of the image.
     pub fn remove_link(&self) -> Result<(), Failure> {
         let all = file::read(&self.path.join(container::LINKS))?;
         let (_, of_image) = all.split_once('\n').unwrap_or_default();
@@ -127,11 +131,11 @@ impl Drop for ContainerDirectory {
     }
 }
 
-/// Creates the directory, and returns it with a lock.
+/// Creates the directory, after removing abandoned ones. Returns an open handle that holds the directory's lock.
 fn create_locked(path: &Path) -> io::Result<File> {
     // The containers of a pod share /dev/shm and start together, so they take turns.
-    let turn = File::open(SHARED_MEMORY)?;
-    rustix::fs::flock(&turn, rustix::fs::FlockOperation::LockExclusive)?;
+    let shm_lock = File::open(SHARED_MEMORY)?;
+    rustix::fs::flock(&shm_lock, rustix::fs::FlockOperation::LockExclusive)?;
 
     // A killed container leaves its directory behind, without a lock.
     for other in glob(Path::new(&format!("{}*", container::PREFIX)))? {

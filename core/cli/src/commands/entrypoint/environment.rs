@@ -2,6 +2,9 @@
 //!
 //! The setting becomes a *link* for the whole container, by which PHP's extension gives the variables to every script.
 //! The command also gets them in its process environment, because it may not be PHP.
+//!
+//! A container *opts out* if the rules of links withhold the variables from it, for example because of its own
+//! `APP_ENV`.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -30,7 +33,7 @@ const OPTIONS: [&str; 4] = [CACHE_CONFIG, KEEP_CONFIG_CACHE, NO_CHILDREN, NO_RES
 
 pub type Variables = BTreeMap<String, String>;
 
-/// Parses the setting. Returns `None` if the container has no environment.
+/// Parses the setting, which is an environment's name with options. Returns `None` if the container has no environment.
 pub fn link(text: Option<&str>, is_standalone: bool) -> Result<Option<Link>, Failure> {
     let Some(link) = text.map(|text| Link::of_everything(text.trim())) else {
         return Ok(None);
@@ -131,7 +134,7 @@ pub fn for_application(
         stderr::say(&format!("warning: {problem}"));
     }
 
-    // The container's own variables win.
+    // The container's own variables win, so the stored ones of those names are dropped. All but APP_ENV get a warning.
     let mut own = Vec::from_iter(
         variables
             .keys()
@@ -145,15 +148,17 @@ pub fn for_application(
         Notice::AlsoSetByContainer { names }.log();
     }
 
-    // The mark lets PHP's extension tell these variables from the container's own.
+    // Add a marker variable, by which PHP's extension can tell the stored variables from the container's own.
     mark::add(&mut variables);
+    // This option keeps the variables out of process environments. PHP still gets them through the link.
     if link.has(NO_CHILDREN) {
         variables.clear();
     }
     Ok(Some(variables))
 }
 
-/// Applies the rules of links to the container as a whole. Fails if they would stop its commands.
+/// Returns whether the rules of links give the variables to the container as a whole. Fails if those rules would stop
+/// its commands.
 fn gets_variables(link: &Link, variables: &Variables) -> Result<bool, Failure> {
     let decision = decide(&ProgramFacts {
         program: Program::Container,

@@ -1,8 +1,9 @@
 //! Lets a new container start while its cluster is down, from a file that `cfgctl env export --outage-copy` has
 //! written.
 //!
-//! The variables are put where the container's programs look for a host's saved copy, and are removed once the cluster
-//! answers.
+//! An ordinary host keeps a *saved copy* of its variables on disk, to which its programs fall back during an outage.
+//! The exported variables are written to that same place, and are removed once the cluster answers. The *agent* is the
+//! container's `cfgstored`, and its *mirror* is the copy of the store in shared memory.
 
 use std::path::Path;
 use std::time::Instant;
@@ -22,7 +23,9 @@ use crate::input::read_file;
 use crate::steps::local::failed;
 use crate::{stderr, time};
 
+/// An exported copy that has been checked against the container's environment and token.
 pub struct OutageCopy {
+    /// The variables, in the form of a saved copy.
     pub saved: SavedEnvironment,
     name: Name,
     exported_unix_ms: u64,
@@ -91,10 +94,11 @@ impl OutageCopy {
         Ok(CommandValues::of(Variables::of_saved(&self.name, &self.saved)?)?)
     }
 
-    /// Makes the copy the agent's last one. If the agent then finds a store that was restored from a backup, it keeps
-    /// these values aside.
+    /// Also writes the copy among the agent's own saved copies. If the cluster returns as a store that was restored
+    /// from a backup, the agent then keeps these values for `env export --before-restore`.
     fn hand_to_agent(&self) {
         let mut copy = self.saved.clone();
+        // Unlike the programs' copy, this one must not be used in place of a current mirror.
         copy.stands_in = None;
 
         // This is tried twice, because a running agent may remove the first attempt's unfinished file as a leftover.
@@ -113,6 +117,8 @@ impl OutageCopy {
             return Ok(false);
         };
 
+        // The cluster has answered if the agent has published a mirror without an error, or has emptied it after a
+        // refusal.
         let has_answer = reader.status().is_some_and(|status| {
             status.mirror_generation > 0 && (status.last_error.is_empty() || reader.is_withdrawn())
         });
@@ -121,7 +127,8 @@ impl OutageCopy {
             return Ok(true);
         }
 
-        match reader.read(true) {
+        let is_current = true;
+        match reader.read(is_current) {
             Ok(_) if folder.remove(&self.name).is_ok() => {
                 stderr::say("the cluster has answered, so the exported copy is no longer used");
                 return Ok(false);

@@ -22,14 +22,15 @@ use crate::failure::Failure;
 use crate::stderr;
 use crate::sys::{init, send_signal};
 
-/// How long to wait for a signal while something is about to happen.
+/// The interval of polling while something is about to happen.
 const POLL: Duration = Duration::from_millis(5);
-/// The same, while a stop signal is held back for a running job.
+/// The interval while a stop signal is held back for a running job.
 const TASK_POLL: Duration = Duration::from_millis(50);
-/// The same, while the application just runs.
+/// The interval while the application just runs.
 const IDLE_POLL: Duration = Duration::from_millis(500);
-/// The remaining processes get this long to exit, and then the agent. Docker kills a container after ten seconds.
+/// The time between SIGTERM and SIGKILL, first for the application's processes, and then again for the servers.
 const GRACE: Duration = Duration::from_secs(4);
+/// Docker's default time between the stop signal and the killing of the container.
 const DOCKERS_GRACE: Duration = Duration::from_secs(10);
 /// An agent that finds no member tries to sign off until this time after the stop signal.
 const SIGN_OFF: Duration = Duration::from_secs(8);
@@ -67,8 +68,8 @@ impl Processes {
         self.servers.first()?.token()
     }
 
-    /// Waits for a moment before the application starts, and the longer the more has been `waited` already. Fails if
-    /// the container is told to stop, or a server has ended.
+    /// Runs one step of the wait before the application starts: it starts any due server, and sleeps. The sleep grows
+    /// with the time that has been `waited`. Fails if the container is told to stop, or a server has ended.
     pub fn poll(&mut self, waited: Duration) -> Result<(), Failure> {
         self.servers.iter_mut().try_for_each(Server::start_if_due)?;
 
@@ -90,6 +91,7 @@ impl Processes {
         Ok(())
     }
 
+    /// Waits for a signal, and notes whether it asks the container to stop. Returns `None` after the timeout.
     fn next_signal(&mut self, timeout: Duration) -> Option<c_int> {
         let signal = init::next_signal(timeout)?;
         if is_stop(signal) {
@@ -113,18 +115,20 @@ impl Processes {
         self.forwarder.is_stopping
     }
 
-    /// Ends what the command has left, which its next run would start again. The commands of `docker exec` go on.
+    /// Ends the processes that the command has left behind, because its next run would start them again. The commands
+    /// of `docker exec` go on.
     pub fn end_leftovers(&mut self) {
-        self.end(GRACE, |processes| {
+        self.terminate(GRACE, |processes| {
             let mut descendants = processes.non_servers();
             descendants.retain(|id| lineage(*id).any(|ancestor| ancestor == std::process::id()));
             descendants
         });
     }
 
-    /// Ends all processes but the servers, and so everything that could hold a lock in the store.
+    /// Ends all processes but the servers, and so everything that could hold a lock in the store. With `signs_off`, it
+    /// also waits a moment for a crashed agent to come back.
     pub fn finish(&mut self, signs_off: bool) {
-        self.end(GRACE, Processes::non_servers);
+        self.terminate(GRACE, Processes::non_servers);
 
         // The application may have ended because its agent crashed. The agent must run again in order to sign off.
         let deadline = Instant::now() + GRACE / 2;
@@ -133,7 +137,8 @@ impl Processes {
         }
     }
 
-    /// Passes on signals until the application has ended, and calls `meanwhile` about twice a second.
+    /// Passes on signals until the process `application` has ended, and returns its status. It calls `meanwhile` about
+    /// twice a second.
     pub fn wait_for(
         &mut self,
         application: u32,
@@ -145,6 +150,7 @@ impl Processes {
             last_signal: None,
             children_at_signal: Vec::new(),
         };
+        // Orphans may be awaited too, but the result is the status of the command, which ends first.
         let mut first_status = None;
 
         loop {
@@ -162,8 +168,8 @@ impl Processes {
 
             while let Some((process, status)) = init::reap() {
                 if let Some(server) = self.note_exit(process) {
-                    // The cluster has returned and refused the token. With restarts, the container would serve the
-                    // copy that it started with for ever.
+                    // An agent that exits with 1 before it has joined was refused by the cluster. If it were restarted,
+                    // the container would serve the copy that it started with for ever.
                     if server.awaits_join() && status.code() == Some(1) {
                         return Err(server_failure(status));
                     }
@@ -190,8 +196,10 @@ impl Processes {
         }
     }
 
-    /// A start script without `exec` dies of the signal that was meant for its command, which this process then adopts.
-    /// If `status` shows such a death, the orphans get the signal, and are awaited in the script's place.
+    /// Waits for the children of a start script that a forwarded signal has killed.
+    ///
+    /// A script without `exec` dies of the signal that was meant for its command, which this process then adopts. If
+    /// `status` shows such a death, the orphans get the signal, and are awaited in the script's place.
     fn await_orphans(&mut self, awaited: &mut Awaited, status: ExitStatus) {
         let Some(signal) = awaited.last_signal else {
             return;
@@ -246,7 +254,7 @@ impl Processes {
     }
 
     /// Sends SIGTERM to the listed processes, and SIGKILL to those that are listed after the grace period.
-    fn end(&mut self, grace: Duration, list: impl Fn(&Processes) -> Vec<u32>) {
+    fn terminate(&mut self, grace: Duration, list: impl Fn(&Processes) -> Vec<u32>) {
         for (signal, limit) in [(SIGTERM, grace), (SIGKILL, GRACE / 4)] {
             let deadline = Instant::now() + limit;
             for process in list(self) {
@@ -267,7 +275,7 @@ impl Drop for Processes {
     fn drop(&mut self) {
         let grace = self.allow_sign_off();
         for index in 0..self.servers.len() {
-            self.end(grace, |processes| {
+            self.terminate(grace, |processes| {
                 Vec::from_iter(processes.servers[index].process)
             });
         }

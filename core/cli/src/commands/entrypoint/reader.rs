@@ -1,5 +1,8 @@
 //! Reads a container's variables from the *mirror*: the copy of the store that the container's `cfgstored` publishes in
 //! shared memory.
+//!
+//! The server is usually an *agent*, which follows a cluster. An *environment* is a named set of variables in the
+//! store.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,7 +20,7 @@ use cfgstore_mirror::Snapshot;
 
 use super::environment::Variables;
 
-/// For this long, a slow cluster is preferred to an old copy, and a new host's permissions may still arrive.
+/// How long a slow cluster is preferred to an old copy, and how long a new host's permissions may take to arrive.
 pub const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The values for the container's command. Where the container itself sets a variable, its value outranks the stored one.
@@ -37,6 +40,7 @@ pub struct CommandValues {
 impl CommandValues {
     pub fn of(variables: local::Variables) -> Result<CommandValues, Error> {
         let container = Process::current();
+        // Resolve the references twice: here without the container's own values, and below with them.
         let stored = variables.clone().resolve(|_, _| None)?;
 
         let mut outranked = Vec::new();
@@ -115,11 +119,13 @@ impl VariableReader {
             .is_some_and(|snapshot| snapshot.ranges().is_empty())
     }
 
-    /// Returns whether the stored variables differ from those at the last call.
+    /// Returns whether the stored variables differ from those at the last call, and remembers them for the next. The
+    /// candidate values of a gradual release do not count.
     pub fn has_changed(&mut self) -> bool {
-        let digest = self
-            .snapshot()
-            .and_then(|snapshot| local::digest(&snapshot, &self.name.as_ref()?.folder(), false).ok());
+        let with_candidates = false;
+        let digest = self.snapshot().and_then(|snapshot| {
+            local::digest(&snapshot, &self.name.as_ref()?.folder(), with_candidates).ok()
+        });
         std::mem::replace(&mut self.digest, digest) != digest
     }
 
@@ -128,6 +134,7 @@ impl VariableReader {
     pub fn read(&self, is_current: bool) -> Result<CommandValues, Error> {
         let mut source = Source::with_options(self.client.options().clone(), Mode::NoThread)?;
         let snapshot = source.newest()?;
+        // The ranges are the parts of the store that the container may read.
         if snapshot.ranges().is_empty() {
             let message = cause!("the cluster lets this container read nothing");
             return Err(Error::new(
@@ -154,9 +161,10 @@ impl VariableReader {
         CommandValues::of(variables.overridden_by(&source.overrides(name)?)?)
     }
 
-    /// Returns whether a read of a current mirror has failed because the cluster withholds the environment. Missing
-    /// keys alone do not show that: members that were restored without the recovery key grant the secrets, but have no
-    /// keys to give.
+    /// Returns whether a read of a current mirror has failed because the cluster withholds the environment.
+    ///
+    /// Missing encryption keys (`Sealed`) count only if the container also lacks the role to decrypt. Members that were
+    /// restored without the recovery key grant that role, but have no keys to give.
     pub fn is_refusal(&self, error: &Error) -> bool {
         let lacks_grant = |name: &Name| {
             let identity = self.client.run(async |client| client.identity().await);

@@ -1,7 +1,7 @@
 //! Decides whether a starting container waits a little longer for its cluster, before it falls back to a copy.
 //!
-//! The passwords in a copy may have been dropped since. So if a member answers at all, the container's agent gets more
-//! time to join.
+//! That extra wait is the *respite*. A saved copy of the variables may have passwords that no longer work. So if a
+//! member of the cluster answers, the container's agent gets more time to join.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use cfgstore_join::{Token, enroll};
 
 use crate::stderr;
 
-/// A cluster that answers may still never admit the container, as after a restore that lacks its token.
+/// The longest respite. A cluster that answers may never admit the container, as after a restore that lacks its token.
 const MAX_WAIT: Duration = Duration::from_secs(20);
-/// An outage that drops packets or freezes the members delays a start by this much.
+/// How long to wait for a member. An outage that drops packets or freezes the members delays a start by this much.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub struct Respite {
-    /// `None` once the members have been asked.
+    /// The container's join token. It is `None` if there is none, and once the members have been asked.
     token: Option<Token>,
     is_cluster_up: bool,
 }
@@ -28,8 +28,8 @@ impl Respite {
         }
     }
 
-    /// Returns whether to go on waiting. With a token, the first call asks the members. It says yes whatever they
-    /// answer, because the agent may have joined while that took place.
+    /// Returns whether to go on waiting. With a token, the first call asks the members, which may block. That call
+    /// returns `true` whatever they answer, because the agent may have joined in the meantime.
     pub fn is_granted(&mut self, waited: Duration) -> bool {
         if waited >= MAX_WAIT {
             return false;
@@ -46,6 +46,7 @@ impl Respite {
     }
 }
 
+/// Returns whether a member answers, and has the leader that a join needs.
 fn could_join(token: &Token) -> bool {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
         return false;

@@ -19,10 +19,11 @@ use crate::steps::local::failed;
 use crate::sys::{self, init};
 use cfgstore_site::access::Account;
 
+/// The limits of the exponential backoff between two starts.
 const MIN_PAUSE: Duration = Duration::from_millis(250);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
-/// What an agent follows.
+/// The source from which an agent copies the store.
 pub enum Upstream {
     /// The cluster of a join token, which is kept both as its text and parsed.
     Token(Secret, Box<cfgstore_join::Token>),
@@ -30,12 +31,14 @@ pub enum Upstream {
     Members(Box<Options>),
 }
 
+/// The settings and the state of one `cfgstored` process.
 pub struct Server {
     /// The server's data directory.
     pub paths: HostPaths,
     /// The user as whom root runs the server.
     pub owner: Option<u32>,
-    /// For an agent: whom it follows, and where its socket and mirror are.
+    /// For an agent: its source, and the directory of its socket and of its mirror, the copy of the store in shared
+    /// memory. It is `None` for a standalone store.
     pub agent: Option<(Upstream, HostPaths)>,
     /// Whether it admits every user who can reach its socket.
     pub is_open: bool,
@@ -45,8 +48,9 @@ pub struct Server {
     pub process: Option<u32>,
     /// The id of the store from which the container's outage copy was exported.
     pub exported_from: Option<u64>,
-    /// Identifies this run of the container, by which the cluster tells a restarted container from a restarted agent.
+    /// Identifies this run of the container, so that the cluster can tell a restarted container from a restarted agent.
     run: u64,
+    /// When the server was last started.
     started: Instant,
     /// The least time from the last start to the next one.
     pause: Duration,
@@ -89,7 +93,8 @@ impl Server {
         self.token().is_some() && !self.paths.has_joined()
     }
 
-    /// Returns whether this is an agent that does not listen on its socket, and so cannot sign off from its cluster.
+    /// Returns whether this is an agent that does not listen on its socket, and so cannot tell its cluster that the
+    /// container ends.
     pub fn is_down(&self) -> bool {
         self.agent
             .as_ref()
@@ -118,6 +123,7 @@ impl Server {
         Ok(())
     }
 
+    /// Builds the command that starts the server.
     fn command(&self, binary: &Path) -> Result<Command, Failure> {
         let mut command = Command::new(binary);
         command.arg("--data-dir").arg(self.paths.data_dir());
@@ -130,6 +136,7 @@ impl Server {
             std::env::var_os("ETCD_LOG_LEVEL").unwrap_or("warn".into()),
         );
         if self.is_open {
+            // With this variable, only the mode of the socket's directory decides who may use the server.
             command.env(STARTED_BY_ENTRYPOINT, "1");
         }
         command.env(RUN_VARIABLE, self.run.to_string());

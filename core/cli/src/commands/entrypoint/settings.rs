@@ -3,6 +3,8 @@
 //!
 //! PHP expands those from the values that the entrypoint has given to its command, so not even a reload of php-fpm
 //! brings the new one. PHP's extension leaves notes of these names on a page of shared memory.
+//!
+//! In this file, the *agent* is the container's `cfgstored`, which passes such findings on to `cfgctl env status`.
 
 use std::collections::BTreeSet;
 
@@ -19,6 +21,7 @@ const MAX_LIST_CHARS: usize = 500;
 /// The page of notes holds this many names at a time, but any process may keep replacing them with new ones.
 const MAX_NAMES: usize = 1_024;
 
+/// Tracks which of the variables in PHP's configuration have changed since the command started.
 #[derive(Default)]
 pub struct PhpSettings {
     /// The variables with which the command was started.
@@ -38,26 +41,28 @@ pub struct PhpSettings {
 }
 
 impl PhpSettings {
-    /// Takes the variables with which the command starts.
-    pub fn begin(&mut self, values: &CommandValues) {
+    /// Remembers the variables with which the command starts.
+    pub fn record_start(&mut self, values: &CommandValues) {
         self.given = values.variables.clone();
         self.first_stored
             .get_or_insert_with(|| values.stored_values.clone());
-        self.compare(values);
+        self.compare_with(values);
     }
 
-    /// Returns whether PHP's configuration names any variable. A PHP that starts later may add some.
-    pub fn look_for_names(&mut self) -> bool {
+    /// Adds the names from PHP's notes to `expanded`, and returns whether there are any. A PHP that starts later may
+    /// add more.
+    pub fn collect_names(&mut self) -> bool {
         if self.expanded.len() < MAX_NAMES {
             self.expanded.extend(Notes::read().expanded().map(Into::into));
         }
         !self.expanded.is_empty()
     }
 
-    /// Takes the variables with which a command would start now.
-    pub fn compare(&mut self, values: &CommandValues) {
+    /// Updates `changed` and `outranked`. `values` are those with which a command would start now.
+    pub fn compare_with(&mut self, values: &CommandValues) {
         let present = &values.variables;
         let all = self.given.keys().chain(present.keys());
+        // The command gets only those stored variables that the container does not set itself.
         let passed_on = all.filter(|name| std::env::var_os(name).is_none());
         let changed = passed_on.filter(|name| self.given.get(*name) != present.get(*name));
         self.changed = changed.cloned().collect();

@@ -28,6 +28,7 @@ pub fn is_stop(signal: c_int) -> bool {
     STOPS.contains(&signal) || may_be_apaches_stop(signal) && is_apaches_image()
 }
 
+/// Returns whether a signal is a SIGWINCH that cannot come from a terminal of this process.
 fn may_be_apaches_stop(signal: c_int) -> bool {
     signal == SIGWINCH && !std::io::stdout().is_terminal()
 }
@@ -43,7 +44,7 @@ fn is_apaches_image() -> bool {
 /// Returns the processes at which a signal to `process` finally arrives, after wrappers have passed it on.
 fn receivers(process: u32) -> Vec<u32> {
     let program = |id: u32| fs::read_link(format!("/proc/{id}/exe")).ok();
-    // With --watch, cfgctl catches a signal only to pass it on.
+    // The wrappers are init programs, and cfgctl itself, which with --watch catches a signal only to pass it on.
     let passes_on =
         program(process) == program(std::process::id()) || INITS.contains(&program_name(process).as_str());
 
@@ -61,6 +62,7 @@ fn receivers(process: u32) -> Vec<u32> {
 /// A command in Apache's image gets that image's stop signal, and would ignore it until it is killed. In another image,
 /// the signal is most likely a resized window, so it may end only a queue worker, which finishes its job.
 fn takes_sigwinch_for_stop(process: u32) -> bool {
+    // `SigCgt` in `/proc` lists the signals for which a process has a handler.
     let would_miss_it = |receiver: u32| {
         let catches = |signal| has_signal(receiver, "SigCgt:", signal);
         catches(SIGTERM) && !catches(SIGWINCH)
@@ -81,6 +83,7 @@ struct HeldSignal {
     work: UnguardedCommand,
 }
 
+/// Passes signals on to the container's command, and keeps those that must wait.
 #[derive(Default)]
 pub struct Forwarder {
     /// Whether the container was asked to stop.

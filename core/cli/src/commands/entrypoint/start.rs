@@ -3,6 +3,9 @@
 //! The best source is the agent's mirror while the agent reaches the cluster. During an outage, the container starts
 //! with the newer of two copies: the one that the agent has kept in the volume, or an exported outage copy. If the
 //! cluster answers and refuses the container, neither is used.
+//!
+//! The *agent* is the container's `cfgstored`, and its *mirror* is the copy of the store that it publishes in shared
+//! memory. The outage copy is a file from `cfgctl env export --outage-copy`.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +25,8 @@ use crate::stderr;
 /// unless a machine is overloaded.
 const COPY_DELAY: Duration = Duration::from_secs(4);
 
-/// Returns the variables of the linked environment, or fails after `timeout`.
+/// Polls the agent until the variables of the container's environment can be read, and returns them. After `timeout`,
+/// it takes whichever copy is usable, or fails.
 pub fn wait(
     processes: &mut Processes,
     store: &ContainerStore,
@@ -31,7 +35,7 @@ pub fn wait(
     timeout: Duration,
 ) -> Result<CommandValues, Failure> {
     let began = Instant::now();
-    let mut serving_since = None;
+    let mut serving_since: Option<Instant> = None;
     let mut has_said_why = false;
     let mut respite = Respite::new(processes.token().cloned());
     // During an outage, the exported copy counts only if it is newer than the one in the volume.
@@ -45,13 +49,20 @@ pub fn wait(
         let is_late = began.elapsed() >= timeout;
         let status = reader.status();
 
-        // What a new agent says may change in its first seconds, as it reaches the cluster and gets its permissions.
-        let is_settled = is_late
-            || (status.is_some() && serving_since.get_or_insert_with(Instant::now).elapsed() >= PATIENCE);
+        // A new agent's answers may change in its first seconds, as it reaches the cluster and gets its permissions.
+        // They count as settled once it has answered for `PATIENCE`.
+        if status.is_some() {
+            serving_since.get_or_insert_with(Instant::now);
+        }
+        let has_served_long =
+            status.is_some() && serving_since.is_some_and(|since| since.elapsed() >= PATIENCE);
+        let is_settled = is_late || has_served_long;
+        // The mirror's generation is 0 until the agent has published one.
         let is_current = status
             .as_ref()
             .is_some_and(|status| status.mirror_generation > 0 && status.last_error.is_empty());
         let mut needs_export = exported_revision.is_some() && (is_late || began.elapsed() >= COPY_DELAY);
+        // Before a copy is used, a cluster that answers gets some extra time, the respite. Asking it may block.
         let mut may_use_copy = || is_late || is_current || !respite.is_granted(began.elapsed());
 
         // Return if the mirror decides. Otherwise, find the failure with which to end if the time is up.
@@ -63,7 +74,7 @@ pub fn wait(
 
             // The agent reaches the cluster.
             Some(_) if is_current => {
-                let error = match reader.read(true) {
+                let error = match reader.read(is_current) {
                     Ok(values) => return Ok(values),
                     Err(error) => error,
                 };
@@ -82,7 +93,8 @@ pub fn wait(
             }
 
             // The agent does not reach the cluster, and has published the copy that it had.
-            Some(status) if status.mirror_generation > 0 => match reader.read(false) {
+            Some(status) if status.mirror_generation > 0 => match reader.read(is_current) {
+                // The exported copy is newer, and is served below.
                 Ok(_) if exported_revision > Some(status.mirror_revision) => no_answer(store, timeout),
                 Ok(values) if is_settled && may_use_copy() => {
                     stderr::say(&format!(
@@ -138,7 +150,8 @@ fn no_answer(store: &ContainerStore, timeout: Duration) -> Failure {
     )
 }
 
-/// Replaces the error's hint. The usual one is meant for a host, which is still there after it has been given a grant.
+/// Replaces the error's hint with one for containers. The usual hint is to grant access to the host, but a container
+/// does not outlast its failed start.
 fn with_container_hint(error: Error, store: &ContainerStore) -> Failure {
     let hint = match &store.other_user_hint {
         Some(hint) => hint.clone(),
@@ -152,7 +165,8 @@ fn with_container_hint(error: Error, store: &ContainerStore) -> Failure {
     Error::new(error.kind, Message::new(error.exact().cause).hint(hint)).into()
 }
 
-/// Warns if the container has the keys of an environment, but names none. Its operator has then probably forgotten to.
+/// Warns if the container was granted an environment's encryption keys, but names no environment. Its operator has then
+/// probably forgotten that setting.
 pub fn warn_of_unused_grant(store: &ContainerStore) {
     if !store.is_standalone && container::file(container::LINKS).is_none() {
         let granted = cfgstore_mirror::all_offered_keys(&store.place.mirror_link()).unwrap_or_default();

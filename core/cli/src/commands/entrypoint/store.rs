@@ -3,6 +3,9 @@
 //! With a join token or endpoints, the container runs an agent that follows the cluster. Without either, it runs a
 //! standalone store in its volume. If another container with that volume runs the store already, this one runs an agent
 //! that follows it.
+//!
+//! An agent publishes a *mirror*, a copy of the store in shared memory from which programs read. It also keeps a copy
+//! in the volume, for a start during an outage. To *claim* a directory is to take the lock for running its server.
 
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
@@ -26,6 +29,7 @@ use crate::{clients, stderr};
 /// The variables, without their `CFGSTORE_`, with which a program would bypass the agent or start another.
 const MEMBER_VARIABLES: &str = "ENDPOINTS USER PASSWORD PASSWORD_FILE CACERT CERT KEY SERVER_NAME";
 
+/// The store as the container's programs see it.
 pub struct ContainerStore {
     /// Where the container's programs find the socket and the mirror.
     pub place: HostPaths,
@@ -58,7 +62,8 @@ impl ContainerStore {
         group: Option<&str>,
         directory: &ContainerDirectory,
     ) -> Result<(ContainerStore, Vec<Server>), Failure> {
-        let options = clients::options(&clients::with_host_settings(connection)?, false)?;
+        let autostart = false;
+        let options = clients::options(&clients::with_host_settings(connection)?, autostart)?;
         let wanted_dir = std::path::absolute(options.data_dir.clone().unwrap_or_else(default_data_dir))?;
         let cluster = take_upstream(options)?;
         let is_standalone = cluster.is_none();
@@ -95,7 +100,8 @@ impl ContainerStore {
             (Upstream::Members(options.into()), agent)
         };
 
-        // Use that agent, unless it has no copy and could get none.
+        // Run that agent. The exception is an agent without a copy whose upstream is the machine's own agent, while
+        // that is cut off from its cluster. The programs then use the machine's agent directly.
         let revision_in_volume =
             Snapshot::open_file(&agent.paths.last_copy()).map_or(0, |copy| copy.revision());
         let socket = if revision_in_volume == 0
@@ -128,6 +134,7 @@ impl ContainerStore {
     }
 }
 
+/// Prepares the volume for a standalone store, and returns its server, which is not started yet.
 fn standalone_server(volume: &mut Volume, group: Option<&str>) -> Result<Server, Failure> {
     check_standalone(volume)?;
     if group.is_some() {
@@ -143,8 +150,8 @@ fn standalone_server(volume: &mut Volume, group: Option<&str>) -> Result<Server,
     Ok(server)
 }
 
-/// A container may follow the agent of its machine, such as a Kubernetes node. Returns that agent's socket if it has
-/// lost its members. A second agent could then copy nothing from it, but programs can still read its mirror.
+/// Returns the upstream's socket if that is the agent of the container's machine, such as a Kubernetes node, and has
+/// lost its cluster. A second agent could copy nothing from it, but programs can still read its mirror.
 fn cut_off_agent(upstream: &Upstream) -> Option<PathBuf> {
     let Upstream::Members(options) = upstream else {
         return None;
@@ -154,7 +161,8 @@ fn cut_off_agent(upstream: &Upstream) -> Option<PathBuf> {
     };
     let reader = VariableReader::new(socket.clone(), None).ok()?;
     let is_cut_off = !reader.status()?.last_error.is_empty();
-    (is_cut_off && reader.read(false).is_ok()).then(|| socket.clone())
+    let is_current = false;
+    (is_cut_off && reader.read(is_current).is_ok()).then(|| socket.clone())
 }
 
 /// Returns a hint if the standalone store's lock file belongs to a user other than root and this container's.
@@ -169,7 +177,8 @@ fn advise_same_user(volume: &Volume) -> Option<String> {
     ))
 }
 
-/// Gives an agent its folder in the volume, or a temporary one if that is full.
+/// Returns the agent, with a claimed folder in the volume, or in a temporary directory if that fails, as on a full
+/// volume. `source` is the name from [`take_upstream`].
 fn claim_agent(
     volume: &Volume,
     upstream: &Upstream,
@@ -200,8 +209,11 @@ fn claim_agent(
     Ok(agent)
 }
 
-/// Returns the cluster that the container is to follow, with a name for that source which is no secret. The token, or
-/// the members and their credentials, are erased from the process environment, so that the application lacks them.
+/// Returns the cluster that the container is to follow, or `None` for a standalone store. The string names that source
+/// without revealing a secret: it is the token's id, or a hash of the endpoints, user and certificate.
+///
+/// The token, or the members and their credentials, are erased from the process environment, so that the application
+/// does not get them.
 fn take_upstream(options: Options) -> Result<Option<(Upstream, String)>, Failure> {
     let token_text = join_token::read().transpose()?;
     let urls = options.address.urls();
@@ -236,8 +248,8 @@ fn take_upstream(options: Options) -> Result<Option<(Upstream, String)>, Failure
     Ok(Some((Upstream::Token(token_text, token.into()), id)))
 }
 
-/// Without an entrypoint, PHP starts the agent, which keeps its identity and its copy at the top of the volume. Returns
-/// whether such an agent has joined with this container's token, so that its files can be used.
+/// Returns whether the top of the volume has the files of an agent that has joined with this container's token, so that
+/// they can be used. PHP leaves them there if it starts the agent itself, in a container without an entrypoint.
 fn has_joined_with(volume: &Volume, upstream: &Upstream) -> bool {
     let Upstream::Token(_, token) = upstream else {
         return false;
@@ -255,12 +267,14 @@ fn has_joined_with(volume: &Volume, upstream: &Upstream) -> bool {
 /// Refuses or warns if a standalone store is probably not what was meant. A container that has lost its token must not
 /// take an empty store for its cluster.
 fn check_standalone(volume: &Volume) -> Result<(), Failure> {
-    RequireEndpoints::Auto.check("", Some(&volume.path))?;
+    let no_endpoints = "";
+    RequireEndpoints::Auto.check(no_endpoints, Some(&volume.path))?;
     if !RequireEndpoints::Warn.warns(&volume.path) {
         return Ok(());
     }
 
     let hint = format!("set {VARIABLE}, or CFGSTORE_REQUIRE_ENDPOINTS=0 for a standalone store");
+    // Only agents have folders in the volume.
     if !volume.folders().is_empty() {
         let message = cause!("{VARIABLE} is not set, but containers with this volume have used a cluster");
         return Err(Failure::invalid(message.hint(hint)));

@@ -4,8 +4,10 @@ use std::fs;
 
 use cfgstore_os::{lineage, parent_process};
 
+/// Lists the ids of all visible processes. Whatever cannot be read is skipped.
 fn all() -> impl Iterator<Item = u32> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let listing = fs::read_dir("/proc").into_iter().flatten();
+    let entries = listing.filter_map(Result::ok);
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
@@ -28,6 +30,7 @@ pub fn remaining(servers: &[u32]) -> Vec<u32> {
     all().filter(is_remaining).collect()
 }
 
+/// Returns a process's arguments, separated by NUL bytes. It is empty if the process is gone.
 pub fn command_line(process: u32) -> String {
     String::from_utf8_lossy(&fs::read(format!("/proc/{process}/cmdline")).unwrap_or_default()).into_owned()
 }
@@ -51,8 +54,9 @@ pub fn program_name(process: u32) -> String {
 }
 
 /// Returns whether a process has been suspended, or has ended.
-pub fn is_still(process: u32) -> bool {
+pub fn is_stopped_or_ended(process: u32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
+    // The state follows the name in parentheses: T and t mean stopped, and Z is a zombie.
     stat.rsplit_once(") ")
         .is_none_or(|(_, fields)| fields.starts_with(['T', 't', 'Z']))
 }

@@ -15,11 +15,12 @@ use cfgstore_links::frameworks::laravel::{
 use cfgstore_os::{lineage, parent_process};
 use libc::{SIGCONT, SIGSTOP};
 
-use super::tree::{command_line, descendants, is_still, only_children, program_name};
+use super::tree::{command_line, descendants, is_stopped_or_ended, only_children, program_name};
 use crate::sys::send_signal;
 
 const SHELLS: [&str; 4] = ["ash", "bash", "dash", "sh"];
-/// A suspended listener runs for a moment this often, or its job would block once its output has filled the pipe.
+/// How often a suspended listener is resumed for a [`MOMENT`]. Otherwise its job would block once its output has filled
+/// the pipe.
 const RESUME_EVERY: Duration = Duration::from_millis(250);
 const MOMENT: Duration = Duration::from_millis(2);
 /// How long to wait for SIGSTOP to take effect.
@@ -110,12 +111,13 @@ impl UnguardedCommand {
     fn suspend(&mut self) {
         send_signal(self.process, SIGSTOP);
         self.suspended = Instant::now();
-        while !is_still(self.process) && self.suspended.elapsed() < MAX_SUSPENSION_DELAY {
+        while !is_stopped_or_ended(self.process) && self.suspended.elapsed() < MAX_SUSPENSION_DELAY {
             sleep(MOMENT);
         }
     }
 
-    /// Ends a suspended loop, and continues `su`, which suspends itself together with its child.
+    /// Resumes a suspended loop, so that the stop `signal` can end it. The caller has sent that signal to the outermost
+    /// process. The wrappers are resumed too, because `su` suspends itself together with its child.
     pub fn release(self, signal: c_int) {
         if self.kind == LaravelCommand::OneRun {
             return;
@@ -133,8 +135,8 @@ impl UnguardedCommand {
     }
 }
 
-/// A task with `runInBackground` is no child of the loop. Its shell's command line ends with the command that finishes
-/// it.
+/// Returns whether a scheduled task with `runInBackground` is running. Such a task is no child of the loop, but its
+/// shell's command line has the command that Laravel runs at a task's end.
 fn has_background_task() -> bool {
     let all = descendants(std::process::id());
     all.into_iter()

@@ -3,6 +3,9 @@
 //! A standalone store uses the volume itself. Each agent gets a numbered folder in it, where it keeps a copy of the
 //! store for a start during an outage. The folder's name has the unix user and the agent's *source*, which stands for
 //! its token or its members and credentials.
+//!
+//! An *agent* is a server that follows a cluster. To *claim* a directory is to lock a file in it, so that only one
+//! container runs a server there.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -39,6 +42,7 @@ impl Volume {
             Err(error) => error,
         };
         let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());
+        // A directory on another device than its parent is a mounted volume, which was meant to last.
         let is_mounted = device(wanted).is_some_and(|own| Some(own) != wanted.parent().and_then(device));
         let user = effective_user_id();
         let problem = format!("user {user} cannot write {}: {error}", wanted.display());
@@ -65,23 +69,25 @@ impl Volume {
     pub fn at(path: PathBuf) -> io::Result<Volume> {
         create_dirs(&path, 0o711)?;
         trust::check(&path)?;
+        // Creating a nameless file tests whether the directory is writable.
         tempfile::tempfile_in(&path)?;
         let metadata = path.metadata()?;
         let runs_as_owner = metadata.uid() != 0 && effective_user_id() == 0;
         let owner = runs_as_owner.then_some(metadata.uid());
-        // The image's directory is writable for all. Here it was given to one user, and clients would not trust that
-        // user's files while it stays so.
+        // The image ships the directory with mode 1777. Here it was given to one user, and clients would not trust that
+        // user's files while everybody can write to it.
         if runs_as_owner && metadata.mode() & 0o1777 == 0o1777 {
             fs::set_permissions(&path, Permissions::from_mode(0o711))?;
         }
         Ok(Volume { path, owner })
     }
 
-    /// Prepares the volume of a standalone store that root would run, so that PHP's pools, which run as other users, are
-    /// not locked out. Returns whether the server is to admit all users.
+    /// Prepares the volume of a standalone store that root would run, so that php-fpm's pools, which run as other
+    /// users, are not locked out. It either opens the store to all users, and returns `true`, or tries to give a new
+    /// volume to `www-data`.
     pub fn admit_pools(&mut self) -> bool {
         let set_mode = |mode| fs::set_permissions(&self.path, Permissions::from_mode(mode)).is_ok();
-        let mut files = self.path.read_dir().into_iter().flatten().flatten();
+        let mut files = self.entries();
         let is_new = files.all(|file| file.file_name() == AUTOSTART_LOCK || file.file_name() == "lost+found");
         let runs_as_root = self.owner.is_none() && effective_user_id() == 0;
         if !runs_as_root {
@@ -95,6 +101,7 @@ impl Volume {
             .metadata()
             .is_ok_and(|metadata| metadata.mode() & 0o1001 == 0o1001);
         if is_of_image {
+            // A new store's directory must first stop being writable for all.
             return !is_new || set_mode(0o1755);
         }
 
@@ -110,10 +117,17 @@ impl Volume {
         false
     }
 
+    /// Lists the volume's entries, without any that cannot be read.
+    fn entries(&self) -> impl Iterator<Item = fs::DirEntry> + use<> {
+        let listing = self.path.read_dir().into_iter().flatten();
+        listing.filter_map(Result::ok)
+    }
+
     /// Lists the folders of agents.
     pub fn folders(&self) -> Vec<PathBuf> {
-        let all = self.path.read_dir().into_iter().flatten().flatten();
-        let folders = all.filter(|entry| entry.file_name().to_string_lossy().starts_with(CONTAINER));
+        let folders = self
+            .entries()
+            .filter(|entry| entry.file_name().to_string_lossy().starts_with(CONTAINER));
         folders.map(|entry| entry.path()).collect()
     }
 
@@ -133,8 +147,11 @@ impl Volume {
             .partition(|folder| folder.to_string_lossy().contains(&stem))
     }
 
-    /// Claims a folder that only agents of this `source` have used, so that no container gets another's cluster or rights.
-    /// It gets the newest copy of that source, from this volume or from the `full` one that this replaces.
+    /// Claims a folder for an agent, and returns it with its lock. Only agents of this `source` have used the folder,
+    /// so that no container gets another's cluster or rights.
+    ///
+    /// The folder gets the newest copy of that source. If this volume is a temporary substitute for a `full` one, the
+    /// copy may come from there too.
     pub fn claim_folder(&self, source: &str, full: Option<&Volume>) -> io::Result<(PathBuf, File)> {
         let stem = self.stem(source);
         cfgstore_client::autostart::as_owner_of(&self.path, || {
@@ -163,6 +180,7 @@ impl Volume {
                         "warning: cannot take the newest copy in the volume: {error}"
                     ));
                 }
+                // An agent that has yet to join needs room for its identity.
                 if !role(&folder).has_joined {
                     check_room(&folder).map_err(|data_dir::Error(_, error)| error)?;
                 }
@@ -185,9 +203,10 @@ fn remove_oldest_unused(mut folders: Vec<PathBuf>) {
 /// Gives `folder` the newest copy of the store among `candidates`. The folder may be new, or unused since a deployment
 /// long ago, and the cluster may be down.
 fn take_newest_copy(folder: &Path, candidates: &[PathBuf]) -> io::Result<()> {
-    // A join sets aside the copy that it finds, so the one that was taken last time is still there.
+    // A join moves the copy that it finds into `set-aside`. Delete the one from last time, so that they do not pile up.
     let _ = fs::remove_dir_all(folder.join(SET_ASIDE));
 
+    // A folder without a readable copy has the time `None`, which is less than any other.
     let time_of = |folder: &Path| {
         let copy = Snapshot::open_file(&folder.join(LAST_COPY)).ok()?;
         Some(copy.published_unix_ms())

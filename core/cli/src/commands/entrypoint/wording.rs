@@ -7,8 +7,8 @@ use cfgstore_os::service_links;
 
 use crate::stderr;
 
-/// Something that does not stop the container, but that its operator should know. A field called `names` is a list of
-/// variables that is ready to be printed.
+/// A warning that does not stop the container. A field called `names` is a list of variables that is ready to be
+/// printed.
 pub enum Notice<'a> {
     /// The container sets variables that the environment has too.
     AlsoSetByContainer { names: String },

@@ -2,8 +2,9 @@
 //! variables.
 //!
 //! The exit code does not show that, and a script may have wrapped the worker. So PHP's extension leaves *notes* in
-//! shared memory about each worker's stage. The entrypoint announces its own facts there too, which the agent passes on
-//! to `cfgctl env status`.
+//! shared memory about each worker's [`Stage`]: `Starting`, `Working`, `Left` (for changed variables), or `Failed`. The
+//! entrypoint *announces* its own facts there too, which the container's server passes on to `cfgctl env status`. Those
+//! are only reports, so a failure to write one is ignored.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -17,9 +18,10 @@ use cfgstore_link_usage::{Fingerprint, Tag, ValuesId};
 
 use super::wording::Notice;
 
-/// A script that waits for a worker in its background ends within this time after it.
+/// The longest time from a background worker's exit to that of a script which waits for it.
 const MAX_BACKGROUND_DELAY: Duration = Duration::from_secs(2);
-/// A script that goes on for longer after its worker has left, or a supervisor, ends for another reason.
+/// The longest time from a worker's exit to the command's, if the one is to count as the cause of the other. A script
+/// that goes on for longer, or a supervisor, ends for another reason.
 const MAX_EPILOGUE: Duration = Duration::from_secs(30);
 
 /// How the container's command has ended.
@@ -85,7 +87,8 @@ impl WorkerPolicy {
         // because Laravel's worker exits with 0 if its database refuses the login.
         let has_given_up = self.restarts && matches!(stage, Some(Stage::Starting | Stage::Failed));
         let is_worker = self.restarts || stage.is_some();
-        if is_worker && exit.lifetime < TRIAL && (!exit.status.success() || has_given_up) {
+        let has_ended_early = exit.lifetime < TRIAL;
+        if is_worker && has_ended_early && (!exit.status.success() || has_given_up) {
             self.announce_end(exit.stored, |values| ContainerFact::WorkerFailed { values });
         }
 
@@ -95,6 +98,8 @@ impl WorkerPolicy {
         false
     }
 
+    /// Announces how the worker has ended. `fact` gets a number that identifies the environment and the worker's
+    /// values.
     fn announce_end(&self, fingerprint: Fingerprint, fact: fn(u64) -> ContainerFact) {
         if let Some(name) = &self.environment {
             let tag = Tag::of(name);
@@ -103,7 +108,8 @@ impl WorkerPolicy {
     }
 }
 
-/// Returns the stage of the worker that has ended a command: one that has just left, or else the last that it waited for.
+/// Returns the stage of the worker that explains why the process `command` has ended, or `None` if there is none. That
+/// is a worker which has just left, or else the foreground worker with the newest note.
 fn decisive_stage(command: u32) -> Option<Stage> {
     let notes = Notes::read();
     let all = notes
@@ -121,6 +127,7 @@ fn decisive_stage(command: u32) -> Option<Stage> {
 
     let awaited = own.iter().filter(|(_, worker)| !worker.is_in_background);
     let (age, last) = awaited.min_by_key(|(age, _)| *age)?;
+    // This worker left too long ago to be the cause, so the command's end counts as an ordinary one.
     if last.stage == Stage::Left && *age >= MAX_EPILOGUE {
         return Some(Stage::Working);
     }
