@@ -2,6 +2,9 @@
 //!
 //! There are two rights. A host or an agent that may *decrypt* gets the encryption keys, so that its programs can open
 //! the secrets themselves. A user who may *reveal* can ask the store for the plaintext.
+//!
+//! An environment is a named set of variables and secrets, and a *grant* gives one of these rights for one environment.
+//! An agent is a server that follows a cluster. An *access rule* gives roles to unix users of a host.
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Client, ErrorKind, cause};
@@ -57,7 +60,8 @@ impl AccessList {
         self.rows.push([right.to_owned(), who]);
     }
 
-    /// Adds a row for each name, and all names as one `field` of the JSON.
+    /// Adds holders of one `right`: a row "`kind` NAME" for each of the `names`, and all names as one `field` of the
+    /// JSON.
     fn add(&mut self, field: &str, right: &str, kind: &str, names: Vec<String>) {
         for name in &names {
             self.add_row(right, format!("{kind} {name}"));
@@ -130,6 +134,7 @@ impl AccessList {
             return Ok(output.json(&self.json)?);
         }
 
+        // The role root needs no grant.
         self.add_row("reveal", "role root".to_owned());
         self.rows
             .sort_by(|[right, _], [other_right, _]| right.cmp(other_right));
@@ -154,8 +159,14 @@ fn describe(reader: &pb::LocalReader) -> String {
     }
 }
 
-/// Adds or revokes `grants`, and returns all grants that then exist. With `None`, it only reads them.
-async fn grants_after(
+/// Returns the environment's grants, by sending a request that changes none.
+async fn read_grants(client: &Client, environment: &Name) -> Result<AccessList, Failure> {
+    let revoke = false;
+    update_grants(client, environment, None, revoke).await
+}
+
+/// Adds or revokes `grants`, if there are any, and returns all grants that then exist.
+async fn update_grants(
     client: &Client,
     environment: &Name,
     grants: Option<pb::SecretGrants>,
@@ -179,7 +190,7 @@ async fn grants_after(
 
 /// `cfgctl env access ENV`.
 pub async fn list(client: &Client, environment: &Name, output: &mut Output) -> Result<(), Failure> {
-    let mut listing = grants_after(client, environment, None, false).await?;
+    let mut listing = read_grants(client, environment).await?;
     let request = pb::ListReadersRequest {
         environment: environment.to_string(),
     };
@@ -202,10 +213,10 @@ pub async fn list(client: &Client, environment: &Name, output: &mut Output) -> R
     Ok(())
 }
 
-/// Warns of what a new environment has inherited. Grants, tokens and history outlive an environment, and so apply to a
-/// new one that has the name of a deleted one.
+/// Warns of the grants, tokens and old secrets that a new environment has inherited. These outlive a deleted
+/// environment, and so apply to a new one of the same name. Errors are ignored, because this only warns.
 pub async fn warn_of_inheritance(client: &Client, environment: &Name) {
-    let granted = grants_after(client, environment, None, false).await;
+    let granted = read_grants(client, environment).await;
     let mut rows = granted.unwrap_or_default().rows;
 
     let request = pb::ListReadersRequest {
@@ -236,6 +247,7 @@ pub async fn warn_of_inheritance(client: &Client, environment: &Name) {
 /// environment with that name may reveal the old ones too.
 pub async fn warn_of_old_secrets(client: &Client, environment: &Name) {
     let folder = environment.folder();
+    // A dry run of `cfgctl redact --secrets` counts the old secrets, and destroys nothing.
     let request = pb::RedactRequest {
         key: folder.clone().into(),
         dry_run: true,
@@ -249,13 +261,20 @@ pub async fn warn_of_old_secrets(client: &Client, environment: &Name) {
     }
 }
 
-/// `cfgctl env grant`, or with `revoke`, `cfgctl env revoke`.
-pub async fn change(
-    client: &Client,
-    asked: Grants,
-    revoke: bool,
-    output: &mut Output,
-) -> Result<(), Failure> {
+/// `cfgctl env grant`.
+pub async fn grant(client: &Client, asked: Grants, output: &mut Output) -> Result<(), Failure> {
+    let revoke = false;
+    change(client, asked, revoke, output).await
+}
+
+/// `cfgctl env revoke`.
+pub async fn revoke(client: &Client, asked: Grants, output: &mut Output) -> Result<(), Failure> {
+    let revoke = true;
+    change(client, asked, revoke, output).await
+}
+
+/// Adds or revokes the grants that the arguments name, and prints all grants.
+async fn change(client: &Client, asked: Grants, revoke: bool, output: &mut Output) -> Result<(), Failure> {
     let environment = &asked.environment;
     let host_users = asked.host.iter().map(|host| format!("{HOST_USER_PREFIX}{host}"));
     let mut grants = pb::SecretGrants {
@@ -269,7 +288,7 @@ pub async fn change(
     }
     let concerns_keys = !grants.agents.is_empty() || !grants.rule_roles.is_empty();
 
-    let list = grants_after(client, environment, Some(grants), revoke).await?;
+    let list = update_grants(client, environment, Some(grants), revoke).await?;
     list.print(client, output).await?;
 
     if revoke && concerns_keys {
@@ -279,7 +298,8 @@ pub async fn change(
     Ok(())
 }
 
-/// On a member of a cluster, a grant that names nobody is for the member's own host. Elsewhere it is an error.
+/// Returns the user for a grant that names nobody. On a member of a cluster, that is the member's own host. Elsewhere
+/// such a grant is an error.
 async fn own_host_user(client: &Client) -> Result<String, Failure> {
     if let Some(joined) = JoinedHost::of(client).await
         && joined.is_member()

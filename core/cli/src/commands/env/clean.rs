@@ -28,6 +28,7 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
         output.warn(&format!("note: {BACKUPS_STAY_HERE}; {}", advice_on_backups()));
     }
 
+    // A file that a container uses is never changed. `is_done` means that nothing else is left to remove.
     let for_containers = cleaning.left_for_containers();
     if cleaning.is_done() && !for_containers.is_empty() {
         return output.print(
@@ -42,8 +43,9 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
         return output.print("Nothing is left to remove.".into(), json!({"cleaned": true}));
     }
 
-    refuse_if_needed(connection, &client, &site, &cleaning, output).await?;
+    refuse_if_files_are_needed(connection, &client, &site, &cleaning, output).await?;
     warnings(cleaning.unlisted_tools().as_slice());
+    // Warn of other unix users who can read the site's secrets.
     if let Some(server) = HostServer::of(client.options()).await {
         for exposure in server.exposures_of(&site.environment, site.all.lines()) {
             output.warn(&format!("warning: {exposure}"));
@@ -64,7 +66,7 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
 }
 
 /// Fails while a program still reads the files, or no backup could bring their secrets back.
-async fn refuse_if_needed(
+async fn refuse_if_files_are_needed(
     connection: &Connection,
     client: &Client,
     site: &MovedSite,

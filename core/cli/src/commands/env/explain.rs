@@ -24,7 +24,7 @@ pub fn run(connection: &Connection, arguments: &Explain, output: &mut Output) ->
         };
         (Question::of_request(&request, timeout)?, arguments.name.clone())
     } else {
-        // A command has no directory, so the first argument is the name.
+        // With a command, no directory is given. So the first positional argument, `path`, is the variable's name.
         let name = arguments
             .path
             .as_ref()
@@ -41,6 +41,7 @@ pub fn run(connection: &Connection, arguments: &Explain, output: &mut Output) ->
         )));
     }
 
-    let answer = question.answer(name, || clients::options(connection, false).ok());
+    let autostart = false;
+    let answer = question.answer(name, || clients::options(connection, autostart).ok());
     print::env::explain::answer(&answer, output)
 }

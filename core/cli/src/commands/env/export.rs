@@ -1,8 +1,8 @@
 //! `cfgctl env export`: writes an environment as a dotenv file, with its secrets decrypted.
 //!
-//! The values come from the store, from this host's copy (`--host-copy`), or from what the host has kept of the time
-//! before a restore (`--before-restore`). `--outage-copy` writes another format, from which a container can start while
-//! the cluster is down.
+//! The values come from the store, from this host's copy (`--host-copy`), or from the values that the host had before a
+//! backup was restored (`--before-restore`). `--outage-copy` writes another format, from which a container can start
+//! while the cluster is down.
 
 mod before_restore;
 mod outage_copy;
@@ -39,6 +39,7 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
     }
 
     let variables = read_variables(client, environment, arguments).await?;
+    // With --without-secrets, the secrets are emptied before anything is decrypted.
     let mut stored = variables.stored.clone();
     let mut secrets = Vec::new();
     let mut omitted = Vec::new();
@@ -72,6 +73,7 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
             content.trim_end().to_owned(),
             json!({ "variables": values, "omitted": omitted }),
         ),
+        // A pipe gets the exact text, without escaping of control characters.
         None => Ok(output.styled_line(content.trim_end())?),
     }
 }
@@ -90,7 +92,8 @@ async fn read_variables<'a>(
         let displaced = before_restore::read(client.options(), environment).await?;
         ReadVariables::of_host(client, environment, displaced)
     } else {
-        ReadVariables::read(client, environment, 0, arguments.host_copy).await?
+        let newest_revision = 0;
+        ReadVariables::read(client, environment, newest_revision, arguments.host_copy).await?
     };
 
     if arguments.host_copy {
@@ -111,6 +114,7 @@ fn dotenv_lines(
     let mut without_references = Vec::new();
     for name in targets_first(texts) {
         let mut line = line_for(name, &texts[name], values, dialect);
+        // The dialect cannot express this line, so try the resolved value instead.
         if line.is_none() {
             without_references.push(name.clone());
             line = line_for(name, &Text::literal(&values[name]), values, dialect);
@@ -159,8 +163,10 @@ fn write_dotenv_file(
     save(&destination, content, replaces).map_err(unwritable)
 }
 
-/// Warns that an import of the file would store the secrets `names` in plaintext. Returns the file's first lines, which
-/// in an export for recovery mark these secrets for `env import --before-restore`.
+/// Keeps a later import from storing the secrets `names` in plaintext, and returns the file's first lines.
+///
+/// An export for recovery (--host-copy or --before-restore) gets a comment with the names, which `env import
+/// --before-restore` reads. Any other gets no such lines, and the user gets a warning.
 fn announce_secrets(names: &[String], arguments: &ExportVariables, output: &Output) -> String {
     if names.is_empty() {
         return String::new();
@@ -248,6 +254,7 @@ fn check_replaceable(
         ));
     };
 
+    // An entry without `pieces` is a name without a value.
     let lost = entries
         .into_iter()
         .filter(|entry| entry.pieces.is_some() && !values.contains_key(&entry.name));

@@ -3,6 +3,9 @@
 //!
 //! This file finds the sources and talks to the store and the user. `cfgstore_import` works out what the application
 //! sees in them, and what to encrypt. `env setup` imports through [`prepare`] too.
+//!
+//! An *environment* is a named set of variables in the store. The *documents* are keys with JSON objects, which PHP's
+//! setting `cfgstore.env` turns into variables. A *link* gives an environment's variables to a site's directory.
 
 mod documents;
 
@@ -64,6 +67,7 @@ pub async fn prepare(
     output: &Output,
 ) -> Result<PreparedImport, Failure> {
     let environment = &arguments.environment;
+    // A new environment has no declaration and no variables. Revision 0 is the newest.
     let (declared, stored) = match client.environment(environment).await {
         Err(error) if error.kind == ErrorKind::NotFound => Default::default(),
         declared => (declared?, client.variables(environment, 0).await?),
@@ -72,24 +76,26 @@ pub async fn prepare(
     let path = arguments.path.as_deref().unwrap_or(Path::new("."));
     let is_directory = path.is_dir();
 
-    // Read the documents, which outrank the files, and then the files.
+    // Read the documents, which outrank the files, and then the files. Unless documents are named, the usual ones are
+    // tried only for the first import of a directory, or if no path is given and there is no `.env` here.
     let choices = choices_of(arguments);
-    let mut reading = DotenvFiles::new(&choices, &stored);
+    let mut dotenv = DotenvFiles::new(&choices, &stored);
     let mut converts_documents = false;
     let may_have_documents =
         (is_directory && is_first) || (arguments.path.is_none() && !application::has(path, ".env"));
     if (may_have_documents && !arguments.no_documents) || !arguments.documents.is_empty() {
         for (name, seen) in documents::read(client, connection, arguments).await? {
-            reading.given.entry(name).or_insert(seen);
+            dotenv.given.entry(name).or_insert(seen);
             converts_documents = true;
         }
     }
-    let files = load_files(site, &mut reading, path, chosen_files)?;
+    let files = load_files(site, &mut dotenv, path, chosen_files)?;
 
-    if is_first || reading.reader != Some(Reader::Compose) {
+    // Warn where Docker Compose would read the files differently.
+    if is_first || dotenv.reader != Some(Reader::Compose) {
         let imported = Imported {
             site,
-            reading: &reading,
+            reading: &dotenv,
             path,
             files: &files,
         };
@@ -102,24 +108,25 @@ pub async fn prepare(
         ));
     }
 
-    // What the files contain adds to the user's choices of what to leave out and what to encrypt.
-    let values = reading.values()?;
+    // Extend the user's choices: leave out the names in Symfony's vault, and encrypt the secrets that an export has
+    // marked.
+    let values = dotenv.values()?;
     let vault = VaultVariables::find(&values, &stored, path);
     let mut choices = choices.clone();
     choices.except.extend(vault.left_out.clone());
     if arguments.before_restore {
-        encrypt_marked_secrets(&mut choices, &reading.marked_secrets, &values);
+        encrypt_marked_secrets(&mut choices, &dotenv.marked_secrets, &values);
     }
-    reading.choices = &choices;
-    let plan = ImportPlan::new(&reading, declared)?;
+    dotenv.choices = &choices;
+    let plan = ImportPlan::new(&dotenv, declared)?;
 
-    // Look for what the user may not expect.
+    // Collect the warnings.
     let has_production_file = is_directory && application::has(path, ".env.production");
-    let mut warnings = reading.surprises(environment, &plan.values, has_production_file)?;
+    let mut warnings = dotenv.surprises(environment, &plan.values, has_production_file)?;
     if is_directory {
         let imported = Imported {
             site,
-            reading: &reading,
+            reading: &dotenv,
             path,
             files: &files,
         };
@@ -156,7 +163,7 @@ pub async fn prepare(
         request.left_out.clear();
     }
 
-    let comments = Comments::of(&reading, &mut warnings);
+    let comments = Comments::of(&dotenv, &mut warnings);
     Ok(PreparedImport {
         request,
         warnings,
@@ -205,8 +212,8 @@ impl VaultVariables {
     }
 }
 
-/// An export for recovery marks which variables were encrypted. They are encrypted again, unless the user has chosen
-/// otherwise.
+/// Adds the `marked` names to the variables to encrypt, unless the user has chosen otherwise. An export for recovery
+/// marks the variables that were encrypted.
 fn encrypt_marked_secrets(choices: &mut Choices, marked: &BTreeSet<String>, values: &Values) {
     for name in marked {
         let is_decided = choices.plain.contains(name) || choices.except.contains(name);
@@ -246,6 +253,7 @@ fn check_complete(
     ))))
 }
 
+/// Runs `cfgctl env import`: prepares the import, writes it, and prints warnings and next steps.
 pub async fn run(
     connection: &Connection,
     arguments: &ImportVariables,
@@ -265,7 +273,16 @@ pub async fn run(
         Warning::OwnDotenvReader { framework }.print();
     }
 
-    let import = prepare(client, connection, arguments, &reader_for(path), &[], output).await?;
+    let chosen_files = &[];
+    let import = prepare(
+        client,
+        connection,
+        arguments,
+        &reader_for(path),
+        chosen_files,
+        output,
+    )
+    .await?;
     check::refuse_if(arguments.writing.intent.strict, &import.warnings)?;
     if import.request.variables.is_empty() {
         check::print(&import.warnings);
@@ -310,7 +327,7 @@ pub async fn run(
     store_descriptions(client, environment, &import.comments, &results, output).await
 }
 
-/// An import alone changes nothing for the application, so this names the command that links its `directory`.
+/// Prints the command that links `directory`, because an import alone changes nothing for the application.
 fn suggest_link(environment: &Name, directory: Option<&Path>, converts_documents: bool) {
     let directory = match directory.map(std::path::absolute) {
         Some(Ok(absolute)) => quoted(absolute.to_string_lossy().into_owned()),
@@ -382,22 +399,22 @@ fn reader_for(path: &Path) -> SiteReader {
         .unwrap_or_default()
 }
 
-/// Adds the files of a directory, one file or standard input to `reading`, and returns the names of the files.
+/// Adds the files of a directory, one file or standard input to `dotenv`, and returns the names of the files.
 fn load_files(
     site: &SiteReader,
-    reading: &mut DotenvFiles<'_>,
+    dotenv: &mut DotenvFiles<'_>,
     path: &Path,
     chosen: &[String],
 ) -> Result<Vec<String>, Failure> {
     if path.is_dir() {
-        return Ok(application::load_directory(site, reading, path, chosen)?);
+        return Ok(application::load_directory(site, dotenv, path, chosen)?);
     }
     let bytes = if path == Path::new("-") {
         Input::of_file(path)?.bytes
     } else {
         application::read_named(site, path)?
     };
-    Ok(vec![application::load_file(site, reading, path, &bytes)?])
+    Ok(vec![application::load_file(site, dotenv, path, &bytes)?])
 }
 
 /// Warns of this host's other unix users and sites that can read the imported secrets.
@@ -432,8 +449,10 @@ fn expected_link(environment: &Name, imported: &Path) -> Option<Link> {
     })
 }
 
-/// After the loss of a store, a site runs on this host's saved copy, which may be the only place of its secrets. The
-/// first import replaces that copy, so this warns of the variables that the import lacks, and asks if it can.
+/// Warns if a first import would lose variables that only this host's saved copy has, and asks the user if possible.
+///
+/// After the loss of a store, a site runs on that copy, which may be the only place of its secrets. The first import
+/// replaces it.
 fn warn_of_saved_copy(
     client: &Client,
     environment: &Name,
@@ -444,6 +463,7 @@ fn warn_of_saved_copy(
         source.saved_copy(environment).ok()?
     })
     .flatten();
+    // The copy matters only if it is in use because the store lacks the environment.
     let Some(saved) = saved.filter(|copy| copy.stands_in == Some(Lack::Environment)) else {
         return Ok(());
     };

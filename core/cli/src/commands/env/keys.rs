@@ -24,8 +24,8 @@ use crate::steps::way_back;
 
 pub async fn run(client: &Client, command: SecretsCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
-        SecretsCommand::Grant(grants) => access::change(client, grants, false, output).await,
-        SecretsCommand::Revoke(grants) => access::change(client, grants, true, output).await,
+        SecretsCommand::Grant(grants) => access::grant(client, grants, output).await,
+        SecretsCommand::Revoke(grants) => access::revoke(client, grants, output).await,
         SecretsCommand::Access {
             environment: Some(environment),
             reveals: false,
@@ -79,10 +79,11 @@ async fn rotate_environment_key(
 }
 
 async fn save_recovery_key(client: &Client, file: &Path, output: &mut Output) -> Result<(), Failure> {
+    // `way_back::watch` warns if the call makes a downgrade of cfgstore impossible.
     let key = way_back::watch(client, client.recovery_key(&pb::MasterKeysRequest {})).await?;
     save(file, &key.content)?;
 
-    // The store's status warns of an unsaved key until the members have seen what the file holds.
+    // Send the saved file back as proof. Until then, the store's status warns that the recovery key is unsaved.
     unlock(client, file).await?;
 
     let text = format!(
@@ -162,7 +163,7 @@ async fn rotate_master(client: &Client, file: &Path, output: &mut Output) -> Res
         save(file, &proposed.content)?;
     }
 
-    // The members get what the disk has, so they never use a key that was not saved.
+    // The key is read back from the file, so that the members never use one that was not saved.
     let saved = read_recovery_key(file).map_err(|error| error.with_hint("name a new file"))?;
     let request = pb::MasterKeysFile {
         content: saved.to_text().to_string(),

@@ -60,7 +60,7 @@ async fn link(connection: &Connection, arguments: NewLink, output: &mut Output) 
 
     // Scripts may rely on a single line of output for one plain directory. So the folders that the links cover are
     // listed only for several directories, or for a pattern.
-    let names_copies =
+    let lists_covered_folders =
         directories == arguments.directories && (directories.len() > 1 || is_pattern(&directories[0]));
 
     let options = LinkOptions {
@@ -81,6 +81,7 @@ async fn link(connection: &Connection, arguments: NewLink, output: &mut Output) 
         force: arguments.force,
     };
 
+    // Adding unix users may make a downgrade of cfgstore impossible, of which `way_back::watch` warns.
     let making = make(connection, &options, None, output);
     let adds_users = !options.users.is_empty() || !options.writers.is_empty();
     let made = if adds_users && !options.force {
@@ -90,7 +91,7 @@ async fn link(connection: &Connection, arguments: NewLink, output: &mut Output) 
     };
 
     let covered = Vec::from_iter(made.lines.new.iter().map(|link| link::covered(link, &made.all)));
-    print::linked(&made, &covered, names_copies, output)?;
+    print::linked(&made, &covered, lists_covered_folders, output)?;
     if !options.no_cache_config
         && !options.force
         && let Some(advice) = made.lines.new.iter().find_map(CacheAdvice::of)
@@ -100,7 +101,8 @@ async fn link(connection: &Connection, arguments: NewLink, output: &mut Output) 
     Ok(())
 }
 
-/// Checks and writes the links. `env setup` passes a `proof`, which tries the application before they are written.
+/// Checks and writes the links. `env setup` passes a `proof`, which tries the application before they are written. With
+/// --force, the variables are not read.
 pub async fn make(
     connection: &Connection,
     options: &LinkOptions,
@@ -118,8 +120,8 @@ pub async fn make(
     made.map_err(|refused| print::refusal(refused, output))
 }
 
-/// Reads the environment as this host's sites would. If the host has joined a cluster and lacks the grant for that,
-/// this grants the environment to it, provided that the caller may.
+/// Reads the environment as this host's sites would. A host in a cluster needs a *grant* to decrypt the secrets. If it
+/// lacks one, this creates the grant, provided that the caller may, and reads again.
 async fn read_with_grant(
     connection: &Connection,
     name: &Name,
@@ -166,7 +168,8 @@ fn restore(
     is_forced: bool,
     output: &mut Output,
 ) -> Result<Resolved, Failure> {
-    // Whoever cannot remove the link must not change the files.
+    // The lock is released at once. Taking it only tests the permission, because a user who cannot remove the link must
+    // not change the files.
     LinksFile::lock()?;
     let site = MovedSite::find_any(directory)?;
     let mut restoring = Restoring::new(
@@ -175,6 +178,7 @@ fn restore(
         seconds(connection.timeout),
     )?;
 
+    // Print the files that were written, even if a later one has failed.
     let written = restoring.write();
     print::restored(&restoring.restored, output)?;
     written?;
@@ -184,6 +188,7 @@ fn restore(
     Ok(restoring.variables)
 }
 
+/// Removes a link. `restored` has the variables that --restore-files has just written into the site's files.
 async fn unlink(
     connection: &Connection,
     directory: &Path,

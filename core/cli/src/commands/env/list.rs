@@ -17,7 +17,7 @@ use crate::stderr;
 /// Longer values are cut where they would push another column off the screen.
 const MAX_CELL_CHARS: usize = 40;
 
-/// What is shown of a variable.
+/// A variable as the table and the JSON show it.
 #[derive(Serialize)]
 struct ListedVariable {
     secret: bool,
@@ -48,7 +48,8 @@ pub async fn environments(client: &Client, output: &mut Output) -> Result<(), Fa
     Ok(())
 }
 
-/// Prints the variables of the environment `name`, or of all environments below it.
+/// Prints the variables of the environment `name`, or of all environments below it. `reveals` asks for the secrets in
+/// plaintext, and `from_host_copy` reads this host's copy instead of the store.
 pub async fn variables(
     client: &Client,
     name: &Name,
@@ -69,7 +70,8 @@ pub async fn variables(
     let mut columns = Vec::new();
     for environment in &all {
         if environment.prefix().starts_with(&name.prefix()) {
-            let variables = ReadVariables::read(client, environment, 0, from_host_copy).await?;
+            let newest_revision = 0;
+            let variables = ReadVariables::read(client, environment, newest_revision, from_host_copy).await?;
             columns.push(Column {
                 environment: environment.to_string(),
                 variables: listed_variables(&variables, reveals).await?,
@@ -124,6 +126,7 @@ fn cell(variable: Option<&ListedVariable>, cuts_values: bool) -> String {
     }
 }
 
+/// Prepares the variables for printing. Secrets are decrypted only with `reveals`.
 async fn listed_variables(
     variables: &ReadVariables<'_>,
     reveals: bool,

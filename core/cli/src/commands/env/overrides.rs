@@ -3,6 +3,9 @@
 //! An override changes a variable, such as a password, while the store is down. So the command works with the host's
 //! own copy of the environment, and writes an encrypted file in the data directory, which running processes check
 //! regularly.
+//!
+//! The file is *sealed*, that is, encrypted, with the environment's own keys. With `--when-current`, a removal first
+//! waits until the host's copy equals the store, and is refused if it would change a value.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -64,6 +67,7 @@ pub async fn run(connection: &Connection, arguments: &Override, output: &mut Out
     }
 
     let overrides = update_file(arguments, &options, &paths)?;
+    // Report success only once the running processes have had time to read the file.
     std::thread::sleep(READ_TIME);
     print(environment, &overrides, output)?;
 
@@ -91,8 +95,8 @@ fn update_file(arguments: &Override, options: &Options, paths: &HostPaths) -> Re
     let removes_all = arguments.remove && arguments.variables.is_empty();
     let (overrides, sealed) = if removes_all {
         // This needs no decryption, so it works for a damaged file, and after the host has lost its grant.
-        warn_of_return(options, paths, environment, &[]);
-        Default::default()
+        warn_of_changed_values(options, paths, environment, &[]);
+        (Overrides::default(), SealedOverrides::default())
     } else {
         changed_overrides(arguments, assigned, options, paths)?
     };
@@ -113,7 +117,8 @@ fn warn_of_old_processes(options: &Options, environment: &Name) {
     }
 }
 
-/// Waits until this host's copy has what a majority of the members has. An older copy may have a dropped password.
+/// Waits until this host's copy equals the store's newest variables. An older copy may have a password that no longer
+/// works.
 async fn wait_until_current(options: &Options, environment: &Name) -> Result<(), Failure> {
     let client = Client::new(options.clone())?;
     let deadline = Instant::now() + options.call_timeout;
@@ -183,7 +188,7 @@ fn changed_overrides(
                 ));
             }
         }
-        warn_of_return(options, paths, environment, &arguments.variables);
+        warn_of_changed_values(options, paths, environment, &arguments.variables);
     } else {
         for assignment in assigned {
             let name = assignment.name;
@@ -206,6 +211,8 @@ fn shared_keyring<'a>(
     variables: &'a Variables,
     paths: &HostPaths,
 ) -> Result<&'a Keyring, Error> {
+    // Readers with different rights have separate saved copies on this host. A usable copy without keys shows a reader
+    // that works now, and would fail on an encrypted override.
     let lacks_keys = |folder: &SavedFolder| match folder.read(environment) {
         Ok(Some(copy)) => copy.keys.is_empty() && copy.is_usable(),
         _ => false,
@@ -270,8 +277,11 @@ fn checked_text(
     Ok(Text::parse(&value).map_err(|error| Error::from(error.of(name)))?)
 }
 
-/// Returns the override as it is kept, which is encrypted if it may contain a secret. Its references are resolved now,
-/// because the store knows nothing of them, and would let somebody delete their targets.
+/// Returns an override in the form in which it is kept, which is encrypted if it may contain a secret. `earlier` has
+/// the host's other overrides.
+///
+/// Its references are resolved now, because the store knows nothing of them, and would let somebody delete their
+/// targets.
 fn stored_form(
     environment: &Name,
     name: &str,
@@ -300,8 +310,8 @@ fn stored_form(
     Ok(Stored::seal(environment.key(name).as_bytes(), text, keyring)?)
 }
 
-/// Lists the variables whose values would change on this host if the overrides in `removed` went. An empty `removed`
-/// stands for all overrides.
+/// Lists the variables whose values would change on this host without the overrides in `removed`, ready to be printed.
+/// The text is empty if there are none. An empty `removed` stands for all overrides.
 fn changed_by_removal(
     options: &Options,
     paths: &HostPaths,
@@ -320,8 +330,9 @@ fn changed_by_removal(
     Ok(listed(names))
 }
 
-/// Warns if removing these overrides returns the host to other values, and says whether those are known to be current.
-fn warn_of_return(options: &Options, paths: &HostPaths, environment: &Name, removed: &[String]) {
+/// Warns if removing these overrides changes any values, and says whether the host's copy is known to equal the store.
+/// An empty `removed` stands for all overrides.
+fn warn_of_changed_values(options: &Options, paths: &HostPaths, environment: &Name, removed: &[String]) {
     let names = changed_by_removal(options, paths, environment, removed).unwrap_or_default();
     if names.is_empty() {
         return;

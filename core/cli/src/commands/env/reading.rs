@@ -1,6 +1,7 @@
 //! Reads an environment for `env get`, `list`, `export` and `run`, either from the store or from this host's copy.
 //!
-//! The host's copy is what its sites get. It includes the host's overrides, and can be read while the store is down.
+//! An environment is a named set of variables. The host's copy has the values that its sites get, and can be read while
+//! the store is down. It includes the *overrides*, which are values that outrank the stored ones on this host alone.
 
 use std::collections::BTreeMap;
 
@@ -84,6 +85,7 @@ impl<'a> ReadVariables<'a> {
 
         let has_secrets = wanted.values().any(|stored| stored.is_secret());
         let revealing = self.client.reveal(self.environment, wanted);
+        // Revealing a secret may make a downgrade of cfgstore impossible, of which `way_back::watch` warns.
         let revealed = if has_secrets {
             way_back::watch(self.client, revealing).await
         } else {
@@ -113,7 +115,7 @@ pub fn suggest_override(error: Error) -> Error {
     )
 }
 
-/// Reads this host's copy with its overrides. The basis says whether that is the mirror or a saved copy on disk.
+/// Reads this host's copy with its overrides. The [`Basis`] says whether it comes from shared memory or from a file.
 pub fn read_host(options: &Options, environment: &Name) -> Result<(local::Variables, Basis)> {
     match with_source(options.clone(), |source| source.environment(environment)) {
         None => Err(no_copy(environment)),
@@ -129,6 +131,7 @@ pub fn has_overrides(options: &Options, environment: &Name) -> bool {
             .overrides(environment)
             .is_ok_and(|overrides| overrides.is_empty())
     });
+    // `None` means that this machine has no copy, and so no overrides.
     answer == Some(true)
 }
 

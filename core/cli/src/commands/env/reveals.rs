@@ -1,5 +1,8 @@
 //! `cfgctl env access --reveals`: prints the store's record of who has had secrets decrypted, and when. The record may
 //! have gaps, which are printed too, so that nobody takes it for complete.
+//!
+//! A *reveal* is a request that makes the store decrypt secrets. An empty environment in the record stands for an
+//! export of the recovery key, which opens all environments.
 
 use std::collections::BTreeSet;
 
@@ -21,6 +24,7 @@ pub async fn run(
     person: Option<String>,
     output: &mut Output,
 ) -> Result<(), Failure> {
+    // An empty environment or person matches all.
     let request = pb::ListRevealsRequest {
         environment: environment.iter().map(Name::as_str).collect(),
         person: person.unwrap_or_default(),
@@ -109,7 +113,7 @@ async fn name_others(client: &Client, asked: &pb::ListRevealsRequest, shown: &[p
     }
 }
 
-/// Formats a time. The server sends 0 for none.
+/// Formats a time, or returns `None` for 0, which the server sends for no time.
 fn time(unix_ms: i64) -> Option<String> {
     (unix_ms != 0).then(|| utc(unix_ms))
 }

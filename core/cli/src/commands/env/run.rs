@@ -2,6 +2,9 @@
 //!
 //! The values come from the store, together with this host's overrides. While the store is down, the program starts
 //! with the host's copy, unless `--fresh` forbids that.
+//!
+//! An *override* is a value that outranks the stored one on this host alone. A *link* makes PHP's extension give an
+//! environment's variables to the scripts in a directory, or in a whole container.
 
 mod recording;
 
@@ -37,11 +40,13 @@ pub async fn run(
     running: &Running,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
+    // In a container, as under `docker exec`, wait until the entrypoint has joined the cluster.
     container::await_start();
 
     // The program must not get the variables that a link has given to this process's parent.
     let process = Process::current();
     let withheld = Vec::from_iter(process.inherited.into_keys());
+    // This command may itself run below another `env run`, which has listed the names that it has set.
     let names_of_outer_run = process.run.map(|run| run.names).unwrap_or_default();
 
     // A container's own variables outrank its linked environment for every command, but were not meant for another one.
@@ -78,9 +83,16 @@ pub async fn run(
     if container::file(container::LINKS).is_some() {
         settings.push((RUN_ENVIRONMENT, environment.as_str().into()));
     }
-    let recording = RefCell::new(Recording::new(client.options(), environment, !running.watch));
+
+    // The recording tells `env status` which values the program has.
+    let is_replaced_by_program = !running.watch;
+    let recording = RefCell::new(Recording::new(
+        client.options(),
+        environment,
+        is_replaced_by_program,
+    ));
     let program = ProgramWithVariables {
-        starting: &|variables| recording.borrow_mut().starts_with(variables),
+        starting: &|variables| recording.borrow_mut().record_start(variables),
         client,
         running,
         settings,
@@ -90,7 +102,7 @@ pub async fn run(
 
     let prepare = |read: ProgramValues| {
         let variables = variables_for_program(environment, read.values, &names_of_outer_run);
-        recording.borrow_mut().has_read(&variables, read.fingerprint);
+        recording.borrow_mut().note_read(&variables, read.fingerprint);
         variables
     };
     let read_again = async || Ok(prepare(reader.read_store().await?));
@@ -124,6 +136,7 @@ impl ValueReader<'_> {
         (is_secret && self.blanks_secrets).then(String::new)
     }
 
+    /// Reads the newest variables from the store, applies overrides and replacements, and decrypts and resolves them.
     async fn read_store(&self) -> Result<ProgramValues, Error> {
         let ValueReader {
             client, environment, ..
@@ -163,6 +176,8 @@ impl ValueReader<'_> {
             Some(texts) => texts,
             None => client.reveal(environment, stored).await?,
         };
+        // If the container replaces a secret, the program does not have the stored values. A special fingerprint says
+        // so.
         if has_own_secret(environment, &texts, &secrets, &self.outranking) {
             fingerprint = Fingerprint::OWN_SECRET;
         }
@@ -233,6 +248,7 @@ fn variables_for_program(
 
     let environment = environment.to_string();
     values.insert(RUN_VARIABLES.into(), Run { environment, names }.text());
+    // Keep Symfony from overwriting these variables with those of its dotenv files.
     mark::protect_from_files(&mut values);
     values
         .into_iter()

@@ -3,6 +3,9 @@
 //! The command shows a plan, imports the files, proves that the application gets the same configuration from the store,
 //! and links the site's directory. Only that last step changes what the site gets. `cfgstore_site::setup` makes the
 //! decisions.
+//!
+//! A *link* makes PHP's extension give an environment's stored variables to the scripts in a directory. The *proof*
+//! loads the application's configuration with and without the link, and compares the two.
 
 use std::cell::RefCell;
 
@@ -45,7 +48,8 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
     let mut imported = Vec::new();
     if plan.needs_import(&options)? {
         let prepared = prepare_import(client, connection, arguments, &plan, output).await?;
-        imported = write(client, &plan, &prepared, true).await?;
+        let dry_run = true;
+        imported = write(client, &plan, &prepared, dry_run).await?;
         import = Some(prepared);
     }
     let proof = ConfigProof::new(&plan, &options)?;
@@ -56,14 +60,17 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
     if let Some(import) = &import {
         import::print_descriptions(&import.comments, &imported, output)?;
         warnings(&import.warnings);
-        check_older_readers(client, name, false).await?;
+        let is_strict = false;
+        check_older_readers(client, name, is_strict).await?;
     }
     if arguments.dry_run {
-        return foresee(&plan, &proof, &imported, &store, output);
+        return report_dry_run(&plan, &proof, &imported, &store, output);
     }
     question::confirm_unless(arguments.yes, "Move the application?")?;
 
-    // Linking calls `prove` just before it writes the links, with the variables that the site would get.
+    // Linking calls `prove` just before it writes the links, with the variables that the site would get. `prove`
+    // returns other options for the link if the proof shows that it needs them. It leaves its result, and the warnings
+    // about the variables (`gaps`), in `proof_results`.
     let proof_results = RefCell::default();
     let prove = |variables: &Resolved| {
         let proven = proof.run(variables)?;
@@ -75,7 +82,8 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
     let moving = async {
         if let Some(import) = &import {
             plan.record_import()?;
-            write(client, &plan, import, false).await?;
+            let dry_run = false;
+            write(client, &plan, import, dry_run).await?;
             // The move does not depend on the descriptions, so their failure is only a warning.
             let described =
                 import::store_descriptions(client, name, &import.comments, &imported, output).await;
@@ -84,6 +92,7 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
         }
         links::make(connection, &plan.link, Some(&prove), output).await
     };
+    // `way_back::watch` warns if the move makes a downgrade of cfgstore impossible.
     let made = way_back::watch(client, moving).await?;
     let (proven, gaps) = proof_results.take();
 
@@ -102,8 +111,8 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
     print::moved(&plan, &moved, output)
 }
 
-/// Prints what the real run would find before it asks PHP or runs the application.
-fn foresee(
+/// Ends a dry run. It prints the problems that can be found without asking PHP or running the application.
+fn report_dry_run(
     plan: &MovePlan,
     proof: &ConfigProof<'_>,
     imported: &[VariableResult],
@@ -169,7 +178,8 @@ fn options_of(arguments: &Setup) -> SetupOptions {
     }
 }
 
-/// Returns what the plan must know of the store.
+/// Returns the facts that the plan needs: the unix user of this host's server, the stored `APP_ENV`, and whether the
+/// environment is empty.
 async fn store_state(client: &Client, store: &StoreAccess, name: &Name) -> Result<StoreState, Failure> {
     let (is_empty, variables) = match client.variables(name, 0).await {
         Ok(variables) => (variables.is_empty(), variables),

@@ -3,6 +3,9 @@
 //!
 //! The cluster collects the reports of its hosts. This command adds what only it can see on its own host, and with
 //! `--wait` asks again until all are current.
+//!
+//! A host is *current* if all of its processes have the stored values. A *finding* keeps it from being current, and a
+//! *warning* does not. A *lost* host has been silent for longer than `--lost-after`, and is not waited for.
 
 use std::time::{Duration, Instant};
 
@@ -34,12 +37,13 @@ use cfgstore_site::wording::{other_php, without_extension};
 const PAUSE: Duration = Duration::from_millis(500);
 /// A host reports on a change within this time.
 const ARRIVAL_TIME: Duration = Duration::from_secs(5);
-/// Somebody may have to act, so --wait says after this time what it waits for.
+/// After this time, --wait says which hosts it waits for, because somebody may have to act.
 const QUIET_TIME: Duration = Duration::from_secs(10);
-/// What a verdict of "current" cannot cover.
+/// The limits of the verdict "current".
 const UNSEEN: &str = "Not seen: exported copies, other programs that a script or a container has started, and PHP without the extension or an edit of .env by hand, unless you ask with sudo on its host.";
 const UNSEEN_AFTER_RESTORE: &str = "This store comes from a backup. Not seen either: a host that has not reported since, unless it had joined with a token and the backup knew it, or a member that was running during the restore.";
 
+/// Polls the cluster until there is a verdict, and prints it. The command fails unless every host is current.
 pub async fn run(connection: &Connection, arguments: &Status, output: &mut Output) -> Result<(), Failure> {
     let name = &arguments.environment;
     let client = clients::connect(connection)?;
@@ -59,6 +63,7 @@ pub async fn run(connection: &Connection, arguments: &Status, output: &mut Outpu
     let mut own_host = OwnHostFindings::default();
     let mut examined_at: Option<Instant> = None;
     loop {
+        // This host is examined less often than the cluster is asked.
         if examined_at.is_none_or(|time| time.elapsed() > ARRIVAL_TIME) {
             own_host = examine_own_host(connection, name)?;
             examined_at = Some(Instant::now());
@@ -136,7 +141,7 @@ fn add_hint(error: Error) -> Error {
     }
 }
 
-/// What this command finds on its own host, and the host's server cannot see.
+/// The findings of this command on its own host, which the host's server cannot see.
 #[derive(Default)]
 struct OwnHostFindings {
     /// These keep the host from being current.
@@ -171,6 +176,7 @@ fn examine_own_host(connection: &Connection, name: &Name) -> Result<OwnHostFindi
         found
             .findings
             .extend(obstacles.map(|obstacle| without_extension(&link.directory, obstacle)));
+        // A PHP without the extension that probably does not run this site gets only a warning.
         let others = serving.ruled_out.union(&serving.of_other_kinds);
         found
             .warnings
@@ -232,6 +238,7 @@ async fn own_host_name(client: &Client) -> String {
 /// Returns how a host is called in the output. A container that has taken over an identity in its volume has the name
 /// of an earlier container, so its own name is added.
 fn title(host: &EnvironmentOnHost) -> String {
+    // This also holds on an ordinary host, whose `container` is empty.
     if host.name.starts_with(&host.container) {
         cell(&host.name)
     } else {

@@ -2,6 +2,9 @@
 //! which work on the environment itself.
 //!
 //! A value may be a secret, which the store encrypts, and may refer to other variables as `${NAME}`.
+//!
+//! An environment is a named set of variables, such as `shop/prod`. To *reveal* a secret is to have it decrypted. A
+//! *template* is a value's text with its references unresolved. In calls of the store, revision 0 is the newest.
 
 use std::collections::HashMap;
 use std::io::{self, IsTerminal};
@@ -71,7 +74,8 @@ pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output
 }
 
 async fn create(client: &Client, environment: &Name, output: &mut Output) -> Result<(), Failure> {
-    check_older_readers(client, environment, false).await?;
+    let is_strict = false;
+    check_older_readers(client, environment, is_strict).await?;
     let is_new = client.environment(environment).await.is_err();
 
     let request = DeclareEnvironmentRequest {
@@ -93,7 +97,7 @@ async fn allow(
     remove: bool,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    // The request below would create a missing environment.
+    // Fail if the environment does not exist, because the request below would create it.
     client.environment(environment).await?;
 
     let mut request = DeclareEnvironmentRequest {
@@ -130,7 +134,7 @@ async fn delete(
     Ok(output.written(revision)?)
 }
 
-/// A terminal gets the value with its control characters escaped, and a pipe gets it exactly.
+/// Prints a value. A terminal gets it with its control characters escaped, and a pipe gets it exactly.
 fn print_value(name: &str, value: &str, output: &mut Output) -> io::Result<()> {
     if output.is_json() {
         output.json(&json!({ "name": name, "value": value }))
@@ -165,6 +169,7 @@ async fn get(
 ) -> Result<String, Error> {
     let variables = ReadVariables::read(client, environment, revision, from_host_copy).await?;
     let stored = &variables.stored;
+    // Only this variable and the targets of its references are decrypted.
     let mut needed = needed_for(name, stored);
 
     // At an earlier revision, the variable itself or a target of its references may be missing.
@@ -201,6 +206,7 @@ async fn get(
     Ok(value.unwrap_or_default())
 }
 
+/// Checks the new values for likely mistakes, and writes them. A name that looks misspelt gets only a warning.
 async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> Result<(), Failure> {
     let SetVariables {
         environment,
@@ -282,6 +288,7 @@ pub struct Assignment<'a> {
 pub fn assignments(arguments: &[String]) -> Result<Vec<Assignment<'_>>, Failure> {
     // In `NAME VALUE`, the second word may be a password, so the message must not repeat it.
     let bare = Vec::from_iter(arguments.iter().filter(|argument| !argument.contains('=')));
+    // The only bare name that is allowed is a single one at the end.
     if !bare.is_empty() && bare != [&arguments[arguments.len() - 1]] {
         return Err(Failure::invalid(
             cause!("only the last NAME can lack a value, which then comes from the prompt or standard input")
@@ -337,6 +344,7 @@ async fn unset(
     writing: &Writing,
     output: &mut Output,
 ) -> Result<(), Failure> {
+    // Check that the names exist, unless this user may write the variables without reading them.
     if let Some(stored) = unless_refused(client.variables(environment, 0).await)? {
         names
             .iter()

@@ -1,6 +1,9 @@
 //! The sentences of the warnings and hints with which `cfgctl env` reads, writes and imports variables.
 //!
 //! The commands decide whether one applies. A field called `names` is a list that is ready to be printed.
+//!
+//! An *override* is a value that outranks the stored one on one host. A *saved copy* is the file from which a host's
+//! sites get their variables while the store is down or lost.
 
 use std::fmt;
 
@@ -84,7 +87,7 @@ impl fmt::Display for Warning<'_> {
     }
 }
 
-/// What the user should do after the command.
+/// A next step for the user, which is printed after the command.
 pub enum Hint<'a> {
     /// Variables are both in the environment and in Symfony's vault, whose values then have no effect.
     ResolveVaultConflict { environment: &'a Name, names: String },

@@ -1,5 +1,8 @@
 //! The common end of `env set`, `unset`, `copy` and `import`: checks a write of variables with a dry run, sends it, and
 //! reports what became of each variable. The report never shows a value.
+//!
+//! With --propose, the write becomes a *change set*, which is applied later. A response's `change_set` is its id, or 0
+//! for a direct write.
 
 use std::collections::HashMap;
 
@@ -43,6 +46,7 @@ pub async fn write(
         ));
     }
     let send = |dry_run| {
+        // The comment becomes the description of a proposal, or else the comment of the write itself.
         let mut request = WriteVariablesRequest {
             environment: environment.to_string(),
             dry_run,
@@ -78,7 +82,7 @@ pub async fn write(
         is_change_set: intent.proposes,
         ..WriteCheck::new(client, writes, intent.strict)
     };
-    let once_plaintext = encrypted_late(client, environment, &planned.results).await?;
+    let once_plaintext = newly_encrypted(client, environment, &planned.results).await?;
     let waiter = Waiter::prepare(client, &Range::prefix(environment.folder()), &writing.wait).await?;
 
     let done = if writing.dry_run {
@@ -115,8 +119,8 @@ pub async fn write(
     printed.map(|()| done.results)
 }
 
-/// An import keeps a stored secret that the user may not reveal. Returns a warning if that ignores a line from which
-/// the user expects an effect.
+/// Returns a warning about the lines that an import has ignored, if the user probably expects them to have an effect.
+/// An import keeps a stored secret that the user may not reveal.
 fn skipped_secrets(request: &WriteVariablesRequest, planned: &[VariableResult]) -> Option<Warning<'static>> {
     let mut names = Vec::new();
     for (asked, result) in request.variables.iter().zip(planned) {
@@ -142,7 +146,8 @@ fn looks_plain(variable: &VariableWrite) -> bool {
     }
 }
 
-/// Warns of what keeps the new values from a site: overrides on any host, and hindrances on this one.
+/// Warns if the new values will not reach a site: because some host overrides them with values of its own, or because
+/// of a problem on this host.
 fn warn_of_unreached_sites(
     client: &Client,
     environment: &Name,
@@ -161,8 +166,8 @@ fn warn_of_unreached_sites(
     }
 }
 
-/// Adds a hint if the denied user is one whom a link lets only read. That user could edit the site's `.env` before, and
-/// needs to learn why the variables cannot be changed.
+/// Adds a hint to a denial if a link, which gives the environment to a site, lets this unix user only read. That user
+/// could edit the site's `.env` before, and needs to learn why the variables cannot be changed.
 fn explain_denial(error: Error, environment: &Name) -> Failure {
     if error.kind != ErrorKind::Denied {
         return error.into();
@@ -181,8 +186,9 @@ fn explain_denial(error: Error, environment: &Name) -> Failure {
     }
 }
 
-/// Returns the variables that have a value in plaintext, and are going to be encrypted.
-async fn encrypted_late(
+/// Returns the names of the variables that are stored in plaintext now, and that this write encrypts. Their plaintext
+/// stays in the history.
+async fn newly_encrypted(
     client: &Client,
     environment: &Name,
     planned: &[VariableResult],
@@ -222,6 +228,7 @@ pub async fn check_older_readers(
     Ok(())
 }
 
+/// Prints what became of each variable, and the revision or the change set.
 fn report(
     done: &WriteVariablesResponse,
     is_dry_run: bool,

@@ -33,6 +33,7 @@ pub fn plan(cleaning: &Cleaning<'_>, output: &mut Output) -> Result<(), Failure>
     output.print(lines.join("\n"), json!({"files": files, "caches": caches}))
 }
 
+/// Groups the variables that stay in a file by the reason. A variable without a reason is removed.
 fn kept_by_reason(file: &DotenvFile) -> BTreeMap<KeptBecause, Vec<&str>> {
     let mut kept = BTreeMap::<KeptBecause, Vec<&str>>::new();
     for (name, reason) in &file.names {

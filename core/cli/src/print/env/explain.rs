@@ -1,5 +1,7 @@
 //! Prints the answer of `cfgctl env explain` as a table: the program, its link, whether it gets the variables, and from
 //! where it has its values.
+//!
+//! A *link* gives the variables of an environment in the store to the PHP scripts in a directory.
 
 use cfgstore_common::listed;
 use cfgstore_site::explain::{Answer, Gets, IgnoredLines, LinkOrigin, Source, Variable};
@@ -42,6 +44,7 @@ pub fn answer(answer: &Answer, output: &mut Output) -> Result<(), Failure> {
     Ok(output.table("", rows.into_iter().map(|(title, text)| [title.to_owned(), text]))?)
 }
 
+/// Describes a link, and the file and line, or else the setting, that defines it.
 fn origin(origin: &LinkOrigin) -> String {
     let target = format!("{} {}", origin.environment, origin.options.join(" "));
     match origin.file.as_ref().zip(origin.line) {
@@ -97,11 +100,13 @@ fn rows_of_variable<'a>(answer: &Answer, Variable { name, sources }: &'a Variabl
     if sources.is_empty() {
         return vec![(name, "none of the examined sources has it".into())];
     }
+    // If the environment could not be read, it is unknown which source wins.
     let has_unread_environment =
         answer.environment.is_some() && answer.names.is_empty() && answer.from_shell.is_empty();
     let is_uncertain = answer.outcome == Gets::Unknown || has_unread_environment;
 
     let row = |(index, source): (usize, &Source)| {
+        // Only the store's plain values are shown. Another source is at most compared with the stored value.
         let value = match (&source.value, source.equals_stored) {
             (Some(value), _) => format!(": {value}"),
             (None, Some(true)) => ": the stored value".into(),

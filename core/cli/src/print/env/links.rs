@@ -1,4 +1,6 @@
 //! Prints the results of `cfgctl env link`, `unlink` and `links`, as text or as JSON.
+//!
+//! A link gives the variables of an environment in the store to the PHP scripts in a directory.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -18,12 +20,12 @@ use crate::output::Output;
 
 const NAMES_PER_LINE: usize = 5;
 
-/// Prints the new links. `covered` has the copies of the application, such as releases, that each of them covers. The
-/// text names these only with `names_copies`.
+/// Prints the new links, of which there is at least one. `covered` has, for each link, the copies of the application
+/// that it applies to, such as releases. The text names these only with `lists_covered_folders`.
 pub fn linked(
     made: &WrittenLinks,
     covered: &[Vec<PathBuf>],
-    names_copies: bool,
+    lists_covered_folders: bool,
     output: &mut Output,
 ) -> Result<(), Failure> {
     let links = &made.lines.new;
@@ -40,7 +42,7 @@ pub fn linked(
             link.environment()
         ));
 
-        if names_copies && copies[..] != [link.directory.clone()] {
+        if lists_covered_folders && copies[..] != [link.directory.clone()] {
             let copies = if copies.is_empty() {
                 "no folder".into()
             } else {
@@ -90,7 +92,8 @@ fn tools_and_users(link: &Link) -> Vec<String> {
     lines
 }
 
-/// Names what `--restore-files` has written. With `--json`, the command's only line is that of [`unlinked`].
+/// Lists the variables that `--restore-files` has written to each file. With `--json`, it only warns, because the
+/// command's one line of output is that of [`unlinked`].
 pub fn restored(files: &Restored, output: &mut Output) -> Result<(), Failure> {
     for (file, restored) in files {
         if !output.is_json() {
@@ -119,6 +122,7 @@ pub fn restored(files: &Restored, output: &mut Output) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Prints a removed link. The site now gets the environment of a link further up, if there is one, or its own files.
 pub fn unlinked(unlinked: &Unlinked, output: &mut Output) -> Result<(), Failure> {
     let link = &unlinked.link;
     warn_of(&sentences(&unlinked.warnings), output);
@@ -154,10 +158,12 @@ fn warn_of(warnings: &[String], output: &mut Output) {
     }
 }
 
+/// A link with its state on this host, for `cfgctl env links`.
 pub struct ListedLink<'a> {
     pub link: &'a Link,
     /// The running commands that keep their variables after a change.
     pub not_following: Vec<String>,
+    /// The reasons why its site may lack the stored values.
     pub findings: Vec<UsageFinding>,
 }
 

@@ -1,5 +1,7 @@
 //! Prints the plan and the result of `cfgctl env setup`, which moves a site's variables from its dotenv files into the
 //! store.
+//!
+//! The move ends with a *link*, which gives the stored variables to the PHP scripts in the site's directory.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -123,6 +125,7 @@ fn lines_of_users(plan: &MovePlan) -> Vec<String> {
     lines
 }
 
+/// Names the PHP servers that the plan does not count as serving the site.
 fn left_out(plan: &MovePlan) -> Vec<String> {
     if plan.servers.left_out.is_empty() {
         return Vec::new();
@@ -139,10 +142,13 @@ fn wrapped(words: &[&str]) -> Vec<String> {
     words.chunks(WORDS_PER_LINE).map(|line| line.join(" ")).collect()
 }
 
-/// What a dry run has found.
+/// The problems that a dry run has found.
 pub struct Foreseen {
+    /// The findings about the planned link.
     pub verdict: LinkVerdict,
+    /// The error with which the check of the application would stop the move.
     pub refusal: Option<Error>,
+    /// The warnings from comparing the site with the variables that it would get.
     pub gaps: Vec<MoveWarning>,
 }
 
@@ -178,6 +184,7 @@ pub fn foreseen(foreseen: Option<&Foreseen>, output: &mut Output) -> Result<(), 
 /// The result of a finished move.
 pub struct Moved {
     pub made: WrittenLinks,
+    /// The result of checking the application, and of checking that a change of a variable reaches it.
     pub proven: Proven,
     pub gaps: Vec<MoveWarning>,
     /// The warnings about the application's other environments.
@@ -185,6 +192,7 @@ pub struct Moved {
     pub next_steps: Vec<NextStep>,
 }
 
+/// Prints the warnings, the result and the numbered next steps of a finished move.
 pub fn moved(plan: &MovePlan, moved: &Moved, output: &mut Output) -> Result<(), Failure> {
     let all_warnings = [
         sentences(&moved.made.warnings),

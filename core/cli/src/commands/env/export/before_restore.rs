@@ -2,6 +2,8 @@
 //!
 //! Restoring a backup takes the store's variables back to older values. A host that notices this keeps the newer values
 //! on its disk for some days. They are called *displaced*, and an administrator can export and import them again.
+//!
+//! A *saved copy* is the file in which a host keeps an environment's present values for an outage.
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
@@ -14,6 +16,7 @@ use cfgstore_site::host_server::{HostServer, with_source};
 
 use crate::steps::check;
 
+/// Returns the displaced values of an environment, or fails if this host has none.
 pub async fn read(options: &Options, environment: &Name) -> Result<Variables> {
     let displaced = find(options, environment).await?;
     let displaced = displaced.ok_or_else(|| nothing_kept(environment))?;
@@ -54,6 +57,8 @@ async fn find_host(options: &Options) -> (Option<HostPaths>, Option<u64>) {
             status: Some(_),
         }) => {
             let newest = with_source(options.clone(), |source| source.newest().ok()).flatten();
+            // A snapshot is "restored" if it was loaded from disk, and no member has confirmed it. Its id may be the
+            // old one.
             let confirmed = newest.filter(|snapshot| !snapshot.is_restored());
             (Some(paths), confirmed.map(|snapshot| snapshot.cluster_id()))
         }
@@ -61,6 +66,7 @@ async fn find_host(options: &Options) -> (Option<HostPaths>, Option<u64>) {
     }
 }
 
+/// Returns the displaced values in one folder of saved copies. `followed_store` is the id from [`find_host`].
 fn in_folder(
     folder: &SavedFolder,
     environment: &Name,

@@ -15,7 +15,9 @@ use cfgstore_proto::etcdserverpb::RangeRequest;
 use crate::failure::{Failure, is_outage};
 use crate::steps::check;
 
+/// Reads and decrypts the environment, and returns it as a copy that is ready to be written.
 pub async fn read(client: &Client, environment: &Name) -> Result<ExportedCopy, Failure> {
+    // This fails if the environment does not exist.
     client.environment(environment).await?;
     let authorities = authorities(client).await?;
 

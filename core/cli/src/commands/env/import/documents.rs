@@ -45,11 +45,13 @@ pub async fn read(
 
         let is_secret = is_envelope(&document.value);
         if is_secret {
+            // The document is encrypted, so read it again with a client that has the keyring.
             document = get(&connect_with_keyring(connection)?, key).await?;
             check_opened(&document)
                 .map_err(|error| Failure::from(error).with_hint("--no-documents imports only the files"))?;
         }
 
+        // Each document is converted alone, so its position is 0. No name is refused here.
         let mut variables = Variables::default();
         variables.add_for_php(0, key, &document.value)?;
         for (name, variable) in variables.checked(|_| None)? {

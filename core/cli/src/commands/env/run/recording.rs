@@ -11,6 +11,7 @@ use cfgstore_links::Role;
 use crate::steps::restart::ProcessVariables;
 use cfgstore_site::host_server::with_source;
 
+/// Keeps the record up to date while the program starts and restarts. A [`Fingerprint`] identifies a set of values.
 pub struct Recording {
     /// The folder of the records, or `None` on a machine without a server.
     folder: Option<PathBuf>,
@@ -22,7 +23,7 @@ pub struct Recording {
     last_read: (ProcessVariables, Fingerprint),
     /// The variables with which the program was last started.
     running: Option<ProcessVariables>,
-    /// The record counts for as long as it is held.
+    /// The present record, which is valid until it is dropped.
     record: Option<Record>,
 }
 
@@ -38,18 +39,19 @@ impl Recording {
         }
     }
 
-    /// Takes the variables after each read from the store.
-    pub fn has_read(&mut self, variables: &ProcessVariables, fingerprint: Fingerprint) {
+    /// Remembers the variables and their fingerprint. It must be called after each read from the store.
+    pub fn note_read(&mut self, variables: &ProcessVariables, fingerprint: Fingerprint) {
         self.last_read = (variables.clone(), fingerprint);
         // If the same values were only encrypted anew, the program does not restart. Its record needs the new
         // fingerprint all the same.
         if self.running.as_ref() == Some(variables) {
-            self.starts_with(variables);
+            self.record_start(variables);
         }
     }
 
-    /// Records that the program runs with these variables.
-    pub fn starts_with(&mut self, variables: &ProcessVariables) {
+    /// Records that the program runs with these variables. Their fingerprint is known only if they were the last to be
+    /// read.
+    pub fn record_start(&mut self, variables: &ProcessVariables) {
         let (read, fingerprint) = &self.last_read;
         let values = ValuesId {
             tag: self.tag,
