@@ -12,9 +12,9 @@ use crate::DotenvFiles;
 pub struct Comments(BTreeMap<String, String>);
 
 impl Comments {
-    /// Leaves out each comment that is too long, and adds a warning about it.
-    pub fn of(reading: &DotenvFiles<'_>, warnings: &mut Vec<String>) -> Comments {
-        let comments = reading.comments.clone().into_iter();
+    /// Collects the comments of the files. It leaves out each one that is too long, and adds a warning about it.
+    pub fn of(files: &DotenvFiles<'_>, warnings: &mut Vec<String>) -> Comments {
+        let comments = files.comments.clone().into_iter();
         let (fitting, too_long): (BTreeMap<_, _>, BTreeMap<_, _>) =
             comments.partition(|(_, text)| text.len() <= MAX_DESCRIPTION_BYTES);
         if !too_long.is_empty() {
@@ -34,7 +34,7 @@ impl Comments {
         self.0.get(&variable.name)
     }
 
-    /// Returns what to store once the variables are written or proposed.
+    /// Returns the descriptions to store once the variables are written or proposed.
     pub fn descriptions(&self, environment: &Name, variables: &[VariableResult]) -> Vec<Description> {
         let describe = |variable: &VariableResult| {
             Some(Description {

@@ -21,6 +21,7 @@ pub fn mark_secrets(names: &[String]) -> String {
     format!("{SECRETS_MARK}{}\n\n", names.join(","))
 }
 
+/// Returns the names in the comments that [`mark_secrets`] has written.
 fn marked_secrets(bytes: &[u8]) -> Vec<String> {
     let decoded = cfgstore_common::text::decode_or_keep(bytes);
     let text = String::from_utf8_lossy(&decoded);
@@ -47,6 +48,7 @@ impl DotenvFiles<'_> {
     pub fn add_file(&mut self, source: &str, bytes: &[u8]) -> Result<(), String> {
         let dialect = Reader::dialect(self.reader);
         let entries = env_entries(bytes, dialect).map_err(|error| {
+            // If the user has named no library, and one of them accepts the file, the error suggests naming it.
             let accepts = |dialect| env_entries(bytes, dialect).is_ok();
             let needs_reader =
                 self.reader.is_none() && (accepts(Dialect::Phpdotenv) || accepts(Dialect::Symfony));

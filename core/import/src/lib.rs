@@ -1,7 +1,7 @@
 //! Turns `.env` files into a write of variables, for `cfgctl env import` and the console. It reads no file and no store.
 //!
-//! A [`DotenvFiles`] collects the files' lines and resolves them as the application does. A [`ImportPlan`] says what to store. The
-//! server merges that with the edits in the store.
+//! [`DotenvFiles`] collects the files' lines and resolves them as the application does. An [`ImportPlan`] says what to
+//! store. The server merges that with the edits in the store.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]

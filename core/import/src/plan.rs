@@ -3,7 +3,8 @@
 //! A variable is stored with its references, such as `${DB_HOST}`, where they mean the same in the store. It stays in
 //! its file if its name is invalid or reserved, or if only the application can compute its value.
 //!
-//! Planning has two steps. Between [`ImportPlan::new`] and [`ImportPlan::finish`], the caller has some stored secrets decrypted.
+//! Planning has two steps. Between [`ImportPlan::new`] and [`ImportPlan::finish`], the caller has the server reveal
+//! (decrypt) some stored secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,19 +19,19 @@ use crate::values::ImportedVariable;
 use crate::wording;
 use crate::{ABOVE_FILES, Choices, DUMP, DotenvFiles, SeenVariable, Tool, Values, invalid};
 
-/// Symfony's notes about its own work, which are never imported. With the first, it would let the files override the
-/// store.
+/// Variables that Symfony's Dotenv sets for its own use, which are never imported. If the first were stored, Symfony
+/// would let the files override the store.
 const BOOKKEEPING: [&str; 2] = ["SYMFONY_DOTENV_VARS", "SYMFONY_DOTENV_PATH"];
 
 /// The variables of an import.
 pub struct ImportPlan {
-    /// What the application sees.
+    /// The variables as the application gets them from the files.
     pub values: Values,
     /// The stored variables whose texts [`ImportPlan::finish`] needs. The user may reveal them.
     pub to_reveal: Variables,
     /// The variables to store.
     imports: Imports,
-    /// What the files would give if the environment had no variables yet.
+    /// The variables that would be stored if the environment were still empty.
     without_store: Imports,
     /// The reserved names that the environment allows nevertheless.
     allowed: Vec<String>,
@@ -66,15 +67,15 @@ pub(crate) enum Remark {
 
 impl ImportPlan {
     /// Plans the import into the `declared` environment. For a new environment, pass the default.
-    pub fn new(reading: &DotenvFiles<'_>, declared: Environment) -> Result<ImportPlan, Error> {
-        let choices = reading.choices;
+    pub fn new(files: &DotenvFiles<'_>, declared: Environment) -> Result<ImportPlan, Error> {
+        let choices = files.choices;
         let allowed = declared.allowed;
-        let mut values = reading.values()?;
+        let mut values = files.values()?;
         values.retain(|name, _| !BOOKKEEPING.contains(&name.as_str()));
-        check_chosen_names(choices, &values, reading.stored)?;
+        check_chosen_names(choices, &values, files.stored)?;
         // The console reads no dump, and a file's name must not cause this quadratic search in a server.
         if choices.tool == Tool::Cfgctl {
-            reading.find_dumped_secrets(&mut values);
+            files.find_dumped_secrets(&mut values);
         }
 
         let is_wanted = |name: &String| {
@@ -82,17 +83,18 @@ impl ImportPlan {
                 && !is_reserved(name, &allowed)
                 && !choices.except.contains(name)
         };
-        let imports = reading.imports(&values, is_wanted);
-        check_chosen_secrets(choices, &imports, reading.stored)?;
+        let imports = files.imports(&values, is_wanted);
+        check_chosen_secrets(choices, &imports, files.stored)?;
 
-        // A reference that found nothing at an earlier import may now find a stored variable. If the stored references
-        // fit only the result without the store, that may have happened, and `finish` must compare the texts.
+        // Repeating an import must not change a variable. But a reference that found no target the first time may now
+        // find a stored one. So plan a second time, as if the store were empty. A stored variable whose references
+        // (`uses`) match only that second plan may be such a case, and `finish` needs its text to decide.
         let files_alone = DotenvFiles {
             stored: &Variables::new(),
-            ..reading.clone()
+            ..files.clone()
         };
         let without_store = files_alone.imports(&files_alone.values().unwrap_or_default(), is_wanted);
-        let mut to_reveal = reading.stored.clone();
+        let mut to_reveal = files.stored.clone();
         to_reveal.retain(|name, stored| {
             let (Some(alone), Some(import)) = (without_store.get(name), imports.get(name)) else {
                 return false;
@@ -108,7 +110,7 @@ impl ImportPlan {
             imports,
             without_store,
             allowed,
-            stored_names: reading.stored.keys().cloned().collect(),
+            stored_names: files.stored.keys().cloned().collect(),
         })
     }
 
@@ -134,7 +136,8 @@ impl ImportPlan {
         (request(choices, self.imports, left_out), warnings)
     }
 
-    /// Lists the valid names that are not imported, for the server to remember.
+    /// Lists the valid names that are not imported. The server remembers each with a precedence, so that no later
+    /// import adds it from a file of a lower rank.
     fn left_out(&self, choices: &Choices) -> Vec<LeftOutVariable> {
         let mut left_out = Vec::new();
         for name in self.values.keys().chain(&choices.except) {
@@ -255,6 +258,7 @@ fn check_chosen_secrets(choices: &Choices, imports: &Imports, stored: &Variables
     Ok(())
 }
 
+/// Builds the write. The user's choice of secret or plain comes first, and the server decides where nothing is known.
 fn request(choices: &Choices, imports: Imports, left_out: Vec<LeftOutVariable>) -> WriteVariablesRequest {
     let variables = imports.into_iter().map(|(name, import)| {
         let secrecy = if choices.plain.contains(&name) {

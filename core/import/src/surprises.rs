@@ -19,7 +19,8 @@ impl DotenvFiles<'_> {
         }
     }
 
-    /// Returns whether somebody has chosen this `APP_ENV`, now or before.
+    /// Returns whether the `APP_ENV` is deliberate: it was given from outside the files, or the store has it already. A
+    /// value from Symfony's dump, `.env.local.php`, does not count as given.
     pub fn is_settled(&self, app_env: &str) -> bool {
         self.given
             .get(APP_ENV)
@@ -27,7 +28,8 @@ impl DotenvFiles<'_> {
             || self.stored_app_env().as_deref() == Some(app_env)
     }
 
-    /// Returns warnings, or fails if the files are probably the wrong ones.
+    /// Returns warnings, or fails if the files are probably the wrong ones. `has_production_file` says whether the
+    /// application also has a dotenv file for production.
     pub fn surprises(
         &self,
         environment: &Name,
@@ -47,6 +49,7 @@ impl DotenvFiles<'_> {
             // Symfony's committed .env says dev on every server.
             let is_symfony = Reader::dialect(self.reader) == Dialect::Symfony;
             let is_default = is_symfony && values[APP_ENV].line.precedence <= precedence(".env");
+            // For production, this is an error if there is any sign that the real `APP_ENV` is another one.
             if is_production && (is_default || self.stored.contains_key(APP_ENV) || has_production_file) {
                 return Err(invalid(message));
             }

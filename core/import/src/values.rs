@@ -1,8 +1,8 @@
 //! Works out what an application sees in its `.env` files, and how to store the same in an environment.
 //!
-//! A line such as `URL=https://${HOST}/` has a reference, whose target is `HOST`. Each library resolves references in
-//! its own way, which [`DotenvFiles::values`] imitates. `Reading::imports` then keeps each reference that gives the same
-//! text in the store, and turns the others into text.
+//! A line such as `URL=https://${HOST}/` has a reference, whose target is `HOST`. Each dotenv library (a [`Reader`])
+//! resolves references in its own way, which [`DotenvFiles::values`] imitates. `DotenvFiles::imports` then keeps each
+//! reference that gives the same text in the store, and turns the others into text.
 //!
 //! The dump is Symfony's `.env.local.php`. It has the resolved values of all files, and outranks them.
 
@@ -19,7 +19,7 @@ use crate::{ABOVE_FILES, APP_ENV, Choices, DUMP, MAX_FILE_BYTES, Reader, invalid
 
 /// Stands for text that only the running application knows. No file contains it.
 const UNKNOWN: &str = "\0";
-/// A shorter secret, such as `null` or `root`, is part of other values by chance.
+/// The shortest secret that is searched for in other values. A shorter one, such as `root`, occurs there by chance.
 const MIN_SECRET_BYTES: usize = 6;
 
 /// One line `NAME=value`.
@@ -35,12 +35,12 @@ pub struct Assignment {
     pub(crate) precedence: u32,
 }
 
-/// What the application sees of a variable.
+/// A variable as the application gets it from the files, with its references resolved.
 #[derive(Clone, Default)]
 pub struct SeenVariable {
     /// The assignment that counts.
     pub line: Assignment,
-    /// What each piece of the line gave.
+    /// The resolved text of each piece of the line, in the same order.
     resolved: Vec<ResolvedPiece>,
     /// Whether its origin was encrypted.
     pub is_secret: bool,
@@ -130,7 +130,7 @@ pub struct DotenvFiles<'a> {
     pub marked_secrets: BTreeSet<String>,
     /// The variables that exist before the files are read, and so outrank them.
     pub given: Values,
-    /// What the environment has now.
+    /// The variables that the environment has in the store now.
     pub stored: &'a Variables,
 }
 
@@ -152,7 +152,7 @@ impl<'a> DotenvFiles<'a> {
         }
     }
 
-    /// Returns what the application sees.
+    /// Resolves all lines, and returns the variables as the application gets them.
     pub fn values(&self) -> Result<Values, Error> {
         let mut values = self.given.clone();
         let mut size_bytes = 0;
@@ -168,6 +168,7 @@ impl<'a> DotenvFiles<'a> {
 
             match self.given.get(&line.name) {
                 Some(given) => values.insert(line.name.clone(), combine_with_given(seen, given)),
+                // A line with only a name unsets the variable.
                 None if line.pieces.is_none() => values.remove(&line.name),
                 None => values.insert(line.name.clone(), seen),
             };
@@ -175,7 +176,8 @@ impl<'a> DotenvFiles<'a> {
         Ok(values)
     }
 
-    /// If a file repeats a name, CodeIgniter replaces only a value that PHP calls empty.
+    /// Returns whether the library ignores a line. If a file repeats a name, CodeIgniter replaces only a value that PHP
+    /// calls empty.
     fn is_ignored(&self, line: &Assignment, values: &Values) -> bool {
         if self.reader != Some(Reader::Codeigniter) {
             return false;
@@ -185,8 +187,8 @@ impl<'a> DotenvFiles<'a> {
         })
     }
 
-    /// Most libraries resolve line by line. Symfony resolves only the last line of each name, whose targets may come
-    /// later, so there each line waits for its targets.
+    /// Returns the lines in the order in which to resolve them. Most libraries resolve line by line. Symfony resolves
+    /// only the last line of each name, whose targets may come later, so its lines are sorted topologically.
     fn lines_in_order_of_resolution(&self) -> Result<Vec<&Assignment>, Error> {
         if self.reader != Some(Reader::Symfony) {
             return Ok(self.lines.iter().collect());
@@ -224,7 +226,7 @@ impl<'a> DotenvFiles<'a> {
             let resolved = match piece {
                 ValuePiece::Text(text) => ResolvedPiece::plain(text),
                 ValuePiece::Command => ResolvedPiece::plain(UNKNOWN),
-                // In `$$NAME`, Symfony's next pass takes the value for a name.
+                // In `$$NAME`, Symfony's next pass takes `$` and the value of `NAME` for another reference.
                 ValuePiece::Reference(name, _)
                     if self.reader == Some(Reader::Symfony)
                         && follows_dollar
@@ -262,7 +264,8 @@ impl<'a> DotenvFiles<'a> {
             || is_secret_variable(name, &Text::literal(text))
     }
 
-    /// Marks the new values that contain a secret and come from a dump alone, where no line shows the reference.
+    /// Marks each new value from the dump as a secret if it contains the text of another secret. The dump has resolved
+    /// its references, so only the text shows that, say, a URL includes a password.
     pub(crate) fn find_dumped_secrets(&self, values: &mut Values) {
         let mut secrets = Vec::new();
         for (name, seen) in values.iter() {
@@ -323,8 +326,8 @@ impl<'a> DotenvFiles<'a> {
         None
     }
 
-    /// Symfony substitutes unresolved text in several passes. This returns whether that could matter for a reference
-    /// to `name`, in which case its line is left to Symfony.
+    /// Returns whether a reference to `name` is too hard to predict, because Symfony substitutes unresolved text in
+    /// several passes. Its line is then not imported, and is left to Symfony.
     fn depends_on_symfony_passes(
         &self,
         name: &String,
@@ -356,8 +359,8 @@ impl<'a> DotenvFiles<'a> {
                 .any(assigns_target)
     }
 
-    /// With Symfony, a line that refers to its own name finds the value from the first file with that name, if that is
-    /// another file. Only simple text can be predicted there.
+    /// Returns the value that Symfony finds for a line that refers to its own name. It comes from the first file with
+    /// that name, and is `None` if that is the line's own file. Anything but simple text is [`UNKNOWN`].
     fn value_in_first_file(&self, line: &Assignment) -> Option<String> {
         let mut definitions = self.lines.iter().filter(|other| other.name == line.name);
         let first_file = &definitions.clone().next()?.source;
@@ -441,7 +444,8 @@ impl<'a> DotenvFiles<'a> {
     }
 }
 
-/// Decides what counts if a line of the files sets a variable that is `given` already, and so outranks the files.
+/// Returns the variable that counts if a line of the files (`of_line`) sets one that is `given` already. The given one
+/// wins, with the two exceptions below.
 fn combine_with_given(mut of_line: SeenVariable, given: &SeenVariable) -> SeenVariable {
     let line = &of_line.line;
     let is_dumped = line.name != APP_ENV && given.line.source == DUMP;
@@ -457,7 +461,8 @@ fn combine_with_given(mut of_line: SeenVariable, given: &SeenVariable) -> SeenVa
         return of_line;
     }
 
-    // The dump has what one machine or the vault once gave, which must not outrank the next dump.
+    // Only the application can compute this line. The dump has the result of one machine at one time, perhaps from
+    // Symfony's vault. Storing that would outrank the next dump, so the unknown value stays, and is not imported.
     if is_dumped && of_line.value().contains(UNKNOWN) {
         return of_line;
     }
@@ -479,6 +484,8 @@ pub(crate) struct ImportedVariable {
 }
 
 impl ImportedVariable {
+    /// Converts a variable for the store. A reference is kept if it will give the same text there, and if
+    /// `can_be_target` accepts its target. Otherwise it is replaced by its present text.
     fn of(seen: &SeenVariable, values: &Values, can_be_target: impl Fn(&String) -> bool) -> ImportedVariable {
         let mut import = ImportedVariable {
             precedence: seen.line.precedence,
