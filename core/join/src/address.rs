@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use crate::{invalid, pb};
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
-/// This file holds an address once an interface has had it, which never happens behind NAT.
+/// The file that records an address once an interface of this machine has had it. Behind NAT it is never written.
 const OWN_ADDRESS_FILE: &str = "own-address";
 
 /// A member's address, as the others reach it.
@@ -39,7 +39,7 @@ impl Default for Address {
 }
 
 impl Address {
-    /// Fails unless others could connect to it.
+    /// Fails unless the host and the ports are ones that others could connect to.
     pub fn check(&self) -> Result<()> {
         let is_wildcard = self.host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
         if is_wildcard || ServerName::try_from(self.host.as_str()).is_err() {
@@ -55,18 +55,18 @@ impl Address {
         Ok(())
     }
 
-    /// Returns whether one of this machine's interfaces has it. This may wait for DNS.
+    /// Returns whether one of this machine's interfaces has the address. This may wait for DNS.
     pub fn is_local(&self) -> bool {
         TcpListener::bind((self.host.as_str(), 0)).is_ok()
     }
 
-    /// Returns whether it is a name, for which DNS may give an outdated answer.
+    /// Returns whether the host is a DNS name, for which a lookup may give an outdated answer.
     pub fn is_name(&self) -> bool {
         self.host.parse::<IpAddr>().is_err()
     }
 
-    /// Returns whether this machine had the address, and has it no longer. If it has it, that is recorded in `folder`.
-    /// This may wait for DNS.
+    /// Returns whether this machine once had the address, and has lost it. While the machine has the address, this
+    /// records that fact in `folder`. It may wait for DNS.
     pub fn track_absence(&self, folder: &Path) -> bool {
         let had = self.was_local(folder);
         let has = self.is_local();
@@ -81,13 +81,15 @@ impl Address {
         std::fs::read_to_string(folder.join(OWN_ADDRESS_FILE)).is_ok_and(|host| host == self.host)
     }
 
-    /// Returns whether a connection to the client port is accepted, while this machine listens for it.
+    /// Tests whether the address leads to this machine, as through NAT, by connecting to its client port.
     pub async fn is_forwarded_here(&self) -> bool {
-        // A member that has moved still listens on its old address alone, so it would not answer.
+        // A member whose machine has a new address still listens only on the old one, and would not answer. So a
+        // temporary listener accepts the connection.
         let _listener = self.listen_on_outgoing_interface();
         dial(&self.endpoint()).await.is_ok()
     }
 
+    /// Listens on the client port of the interface through which this machine reaches the address, if that is possible.
     fn listen_on_outgoing_interface(&self) -> Option<TcpListener> {
         let target = self.endpoint().to_socket_addrs().ok()?.next()?;
         let socket = UdpSocket::bind(if target.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
@@ -116,7 +118,7 @@ impl Address {
         self.with_port(self.client_port)
     }
 
-    /// Returns the URL in the membership.
+    /// Returns the URL at which other members reach this one, as the cluster's list of members has it.
     pub fn peer_url(&self) -> String {
         format!("https://{}", self.with_port(self.peer_port))
     }
@@ -126,7 +128,8 @@ impl Address {
         let ip = match self.host.parse() {
             Ok(ip) if TcpListener::bind((ip, 0)).is_ok() => ip,
             Ok(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
-            // A name may lead to either family. Only a socket that serves both can bind a mapped address.
+            // A name may resolve to IPv4 or IPv6, so a dual-stack socket is best. Binding an IPv4-mapped address tests
+            // whether the system has those.
             Err(_) if TcpListener::bind((Ipv4Addr::LOCALHOST.to_ipv6_mapped(), 0)).is_ok() => {
                 Ipv6Addr::UNSPECIFIED.into()
             }
@@ -135,8 +138,9 @@ impl Address {
         self.ports().map(|port| SocketAddr::new(ip, port))
     }
 
-    /// Like [`Address::to_bind`], but keeps to an IP address that [`Address::track_absence`] has recorded in `folder`.
-    /// An address that is late at boot looks like one behind NAT, and all interfaces may include a public one.
+    /// Like [`Address::to_bind`], but never falls back to all interfaces for an IP address that
+    /// [`Address::track_absence`] has recorded in `folder`. An address that comes up late at boot would look like one
+    /// behind NAT, and the fallback could open the ports on a public interface.
     pub fn to_bind_again(&self, folder: &Path) -> [SocketAddr; 2] {
         match self.host.parse() {
             Ok(ip) if self.was_local(folder) => self.ports().map(|port| SocketAddr::new(ip, port)),

@@ -3,6 +3,9 @@
 //! A token names some members and the cluster's CA. [`discover`] fetches that CA and checks it against the token.
 //! [`Cluster::join`] then sends the token with a public key, and gets a certificate. Later calls need neither the token
 //! nor a valid certificate: they carry a proof, which is the present time signed with the private key.
+//!
+//! The members are the servers that replicate the store. A proof also signs a text that says what it is for: the
+//! token's id for a join, [`LEAVE`] for leaving, and an empty text for a renewal.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -21,10 +24,11 @@ use crate::{Address, IdentityFolder, Node, Token, dial, internal, invalid, now, 
 const MAX_SKEW_SECS: u64 = 120;
 /// Proofs get more tolerance, because a clock that drifts after the join must not stop renewals before it stops TLS.
 const MAX_PROOF_AGE_SECS: u64 = cfgstore_tls::CLOCK_TOLERANCE.as_secs();
-/// This leaves time for the election of a leader.
+/// The timeout of a call to a member. It leaves time for the election of a leader.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long [`discover`] waits for a token's first member before it also asks the others.
 const HEAD_START: Duration = Duration::from_millis(500);
+/// How long [`working_cluster`] waits for each member.
 const QUICK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Takes the place of a token's id in the proof of [`leave`].
@@ -106,6 +110,7 @@ pub fn is_unregistered(error: &Error) -> bool {
     matches!(error.kind, ErrorKind::NotFound | ErrorKind::Denied)
 }
 
+/// Returns the bytes that a proof signs.
 fn proof_text(time: u64, token_id: &str) -> Vec<u8> {
     format!("cfgstore key proof {time} {token_id}").into_bytes()
 }
@@ -123,7 +128,7 @@ pub(crate) fn prove_key(key: &PrivateKey, token_id: &str) -> Result<pb::KeyProof
     })
 }
 
-/// Checks a proof on a member. Returns the key whose private half the caller has.
+/// Checks a proof's signature and age, on a member. Returns the public key whose private key the caller has.
 pub fn verify<'a>(proof: Option<&'a pb::KeyProof>, token_id: &str) -> Result<PublicKey<'a>> {
     let is_signed = |proof: &&pb::KeyProof| {
         PublicKey(&proof.public_key).has_signed(&proof_text(proof.time, token_id), &proof.signature)
@@ -194,8 +199,8 @@ async fn discover_at(token: &Token, endpoint: String, own_ip: IpAddr) -> Result<
         skip_verify: true,
         ..TlsOptions::default()
     };
-    let stranger = client(&endpoint, unverified)?;
-    let answer = match stranger.discover(&pb::DiscoverRequest::default()).await {
+    let unverified_client = client(&endpoint, unverified)?;
+    let answer = match unverified_client.discover(&pb::DiscoverRequest::default()).await {
         Err(error) if !is_transient(&error) => return Err(mismatch()),
         result => result?,
     };
@@ -228,9 +233,11 @@ impl Cluster {
         &self.token.endpoints
     }
 
-    /// Returns whether a member that the identity in `folder` trusts has the token's CA.
+    /// Returns whether the identity in `folder` belongs to this cluster: whether a member that the identity trusts has
+    /// the token's CA.
     pub async fn has_issued(&self, folder: &IdentityFolder) -> Result<bool> {
-        // A member that has got another one's address fails the check of its name, although it has the right CA.
+        // Usually only the member that has answered is asked. But a member that has got another one's address fails the
+        // check of its name, although it has the right CA. So if the identity trusts the token's CA, all are tried.
         let asked = if folder.trusts(&self.token) {
             self.endpoints()
         } else {
@@ -243,7 +250,8 @@ impl Cluster {
         }
     }
 
-    /// Creates the identity in `folder`, or completes an interrupted attempt. `wish` has the kind, name and address.
+    /// Joins the cluster, and saves the new identity in `folder`. It also completes an interrupted attempt. The
+    /// arguments are those of [`Cluster::use_token`].
     pub fn join<'a>(
         &'a self,
         folder: &'a IdentityFolder,
@@ -257,14 +265,21 @@ impl Cluster {
             let mut endpoints = self.token.endpoints.clone();
             // A machine that replaces a member may have one of these addresses, and must not ask itself.
             endpoints.retain(|endpoint| wish.address.iter().all(|own| *endpoint != own.endpoint()));
+            let is_registered = false;
             let enrolled = self
-                .use_token(folder, &wish, endpoints, checks_ports, (present, false))
+                .use_token(folder, &wish, endpoints, checks_ports, (present, is_registered))
                 .await?;
             folder.save_enrolled(enrolled, wish)
         })
     }
 
-    /// Presents the token, and saves nothing. `present` has the fields that describe what runs on the machine.
+    /// Sends the token to the first of `endpoints` that answers, and returns the response without saving it.
+    ///
+    /// - `wish` has the name, and for a member the address, that the machine asks for.
+    /// - `checks_ports` asks for a test of a future member's ports first.
+    /// - `present` supplies the request's other fields, which describe what runs on the machine now.
+    /// - `is_registered` says that the cluster knows the key already, so that the token only changes the machine's role
+    ///   and rights.
     pub async fn use_token(
         &self,
         folder: &IdentityFolder,
@@ -299,7 +314,7 @@ impl Cluster {
     }
 }
 
-/// Removes the machine with the identity in `folder` from its cluster.
+/// Removes the machine with the identity in `folder` from its cluster. `member_id` is 0 unless it runs a member.
 pub async fn leave(folder: &IdentityFolder, member_id: u64) -> Result<pb::RemoveNodeResponse> {
     let request = &pb::LeaveRequest {
         proof: Some(prove(folder, LEAVE)?),
@@ -376,10 +391,10 @@ pub async fn repair_certificate(folder: &IdentityFolder) -> Result<()> {
     Ok(())
 }
 
-/// Updates the members and the CAs, and the certificate if it is due.
+/// Refreshes the identity in `folder`: its list of members, its CAs, and its certificate if that is due.
 ///
-/// Fails with [`ErrorKind::NotFound`] if the cluster does not know the key, and with [`ErrorKind::Denied`] if it must
-/// not return by itself.
+/// Fails with [`ErrorKind::NotFound`] if the cluster does not know the key, and with [`ErrorKind::Denied`] if the
+/// machine must not join again automatically, as after its removal.
 pub fn renew(folder: &IdentityFolder) -> BoxFuture<'_, Result<Node>> {
     Box::pin(async move {
         let node = folder.node()?;
@@ -389,8 +404,11 @@ pub fn renew(folder: &IdentityFolder) -> BoxFuture<'_, Result<Node>> {
 
 /// Like [`renew`], but saves nothing.
 pub async fn check(folder: &IdentityFolder, endpoints: &[String]) -> Result<pb::Enrolled> {
+    // The cluster may forget an ephemeral machine. That one names no cluster, so that this does not count as a removal.
     let permanent = folder.node().ok().filter(|node| !node.is_ephemeral);
-    check_as_of(folder, endpoints, permanent.map_or(0, |node| node.cluster_id), 0).await
+    let cluster_id = permanent.map_or(0, |node| node.cluster_id);
+    let last_write = 0;
+    check_as_of(folder, endpoints, cluster_id, last_write).await
 }
 
 /// Returns the id of a cluster that has a majority and knows the key, without waiting for one that has none.
@@ -405,8 +423,11 @@ pub async fn working_cluster(folder: &IdentityFolder, endpoints: &[String]) -> O
     })
 }
 
-/// Like [`check`], but an unknown key is [`ErrorKind::Denied`] only for the store `cluster_id`, which has removed it,
-/// and for one that was restored since `last_write`.
+/// Like [`check`], but the caller chooses when an unknown key is [`ErrorKind::Denied`] instead of `NotFound`.
+///
+/// It is denied by the store with `cluster_id`, which once knew the key and so has removed it. It is also denied by a
+/// store that was restored after `last_write`, the time of this member's last write to its log. Either may be 0 for
+/// none.
 pub async fn check_as_of(
     folder: &IdentityFolder,
     endpoints: &[String],

@@ -8,6 +8,9 @@
 //! | `node.key` | The private key. It never changes, so a renewal replaces only one file. |
 //! | `node.crt`, `ca.crt` | The certificate, and the CAs of the members. |
 //! | `keychain.json`, `clients.crt` | On a member: the [`Keychain`], and all of its CAs. |
+//!
+//! A *member* is a server that replicates the store. An *application host* only runs an agent, which follows the
+//! members. A restore from a backup makes a new cluster, which begins with one member.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -34,9 +37,9 @@ pub struct Node {
     pub address: Option<Address>,
     /// The members as of the last contact.
     pub members: Vec<Address>,
-    /// When a login ends, or 0.
+    /// When a login expires, or 0 if it does not.
     pub ends: u64,
-    /// Whether the cluster forgets it when it is gone.
+    /// Whether the cluster may forget this host or login when it is gone.
     pub is_ephemeral: bool,
     /// Set from `cluster create` or a restore until this member has registered itself.
     pub is_founding: bool,
@@ -56,7 +59,8 @@ pub struct Node {
     pub has_joined: bool,
     /// The cluster's id as of the last contact. A restore changes it.
     pub cluster_id: u64,
-    /// The id of the token in the server's environment, once the host has followed it or `cfgctl join` has overruled it.
+    /// The id of the join token in the server's environment variables, once that token is dealt with: the host has used
+    /// it, or `cfgctl join` has overruled it. It is empty before that.
     #[serde(default)]
     pub environment_token: String,
 }
@@ -89,7 +93,7 @@ impl Node {
     }
 }
 
-/// A directory that only its owner can read.
+/// The directory with the files of one identity. Only its owner can read it.
 #[derive(Clone, Debug)]
 pub struct IdentityFolder(pub PathBuf);
 
@@ -134,7 +138,7 @@ impl IdentityFolder {
         Ok(())
     }
 
-    /// Creates the identity of the first member of a new or restored cluster.
+    /// Founds a new or restored cluster, by creating the identity of its first member.
     pub fn found(&self, name: &str, address: Address, keychain: &Keychain) -> Result<()> {
         crate::check_name(name)?;
         address.check()?;
@@ -151,7 +155,7 @@ impl IdentityFolder {
         self.save_node(&node)
     }
 
-    /// Copies the identity without a member's keychain.
+    /// Copies a member's identity to the folder `to` as that of an application host, without the keychain.
     pub fn copy_as_agent(&self, node: Node, to: &IdentityFolder) -> Result<()> {
         to.create_key()?;
         for name in ["node.key", "node.crt", "ca.crt"] {
@@ -164,7 +168,7 @@ impl IdentityFolder {
         })
     }
 
-    /// Saves a member's response, and returns `node` as that has changed it.
+    /// Saves the response to a join or a renewal, and returns `node` with the updates from that response.
     pub fn save_enrolled(&self, enrolled: pb::Enrolled, node: Node) -> Result<Node> {
         let node = Node {
             name: enrolled.name,
@@ -180,7 +184,8 @@ impl IdentityFolder {
         // Only a member gets the master keys, which belong into the data directory above this folder, and the keychain.
         if !enrolled.master_keys.is_empty() {
             let keys = MasterKeys::parse(enrolled.master_keys.as_bytes());
-            let saved = keys.and_then(|keys| keys.save(&self.0.with_file_name("")));
+            let data_dir = self.0.with_file_name("");
+            let saved = keys.and_then(|keys| keys.save(&data_dir));
             saved.map_err(|error| self.failed("save the master key beside", "", error))?;
         }
         if !enrolled.keychain.is_empty() {
@@ -217,7 +222,7 @@ impl IdentityFolder {
         self.trusted().iter().any(|pem| token.names_authority(pem))
     }
 
-    /// Returns the identities in the stores that were set aside.
+    /// Returns the identities of this host's earlier stores, which are kept in the folder `set-aside`.
     pub fn former(data_dir: &Path) -> impl Iterator<Item = IdentityFolder> {
         let listing = data_dir.join(SET_ASIDE).read_dir();
         let stores = listing.into_iter().flatten().filter_map(io::Result::ok);
@@ -278,6 +283,7 @@ impl IdentityFolder {
         serde_json::from_str(&self.read(name)?).map_err(|error| self.failed("read", name, error.into()))
     }
 
+    /// Replaces a file of the folder, unless it has this text already.
     pub(crate) fn write(&self, name: &str, text: &str) -> Result<()> {
         if self.read(name).is_ok_and(|present| present == text) {
             return Ok(());
@@ -286,6 +292,7 @@ impl IdentityFolder {
             .map_err(|(_, error)| self.failed("write", name, error))
     }
 
+    /// Returns the error for a file of the folder. An empty `name` stands for the folder itself.
     fn failed(&self, action: &str, name: &str, error: io::Error) -> Error {
         let message = format!("cannot {action} {}: {error}", self.0.join(name).display());
         Error::new(ErrorKind::Internal, message)

@@ -1,7 +1,11 @@
 //! The cluster's certificate authority (CA), with which members issue certificates, and the CAs that it has replaced.
 //!
-//! Each CA signs its successor, and every certificate carries these links. So hosts and tokens that know only an
-//! earlier CA still verify the members, and a rotation waits for no application host.
+//! A *rotation* replaces the CA. The old CA then cross-signs the new one, and every issued certificate comes with the
+//! chain of these cross-certificates. So hosts and tokens that know only an earlier CA still verify the members, which
+//! are the cluster's servers, and a rotation waits for no application host.
+//!
+//! A rotation begins with [`Keychain::prepare_rotation`] on one member. The members agree on the new [`Authorities`]
+//! through the store, and each applies them with [`Keychain::follow`]. All certificates and keys are in PEM.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -12,10 +16,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Address, internal};
 
-/// Only members have this name in their certificates, and the peer port requires it.
+/// A host name that only members have in their certificates. The port for other members requires it.
 pub const MEMBER_HOST: &str = "member.cfgstore.internal";
 
-/// rustls verifies at most six intermediate certificates.
+/// How many CAs are kept. rustls verifies at most six intermediate certificates.
 const MAX_AUTHORITIES: usize = 6;
 
 /// The public part of the [`Keychain`], on which the members agree through the store.
@@ -25,22 +29,24 @@ pub struct Authorities {
     pub certificate_secs: u64,
     /// Whether some member may still use the previous CA.
     pub is_rotating: bool,
-    /// The newest comes first.
+    /// The present CA, followed by those that it has replaced, the newest first.
     list: Vec<Authority>,
 }
 
+/// The public part of one CA.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Authority {
     /// The fingerprint of its key.
     fingerprint: String,
     /// Its self-signed certificate.
     certificate: String,
-    /// A certificate for the same key, signed by the previous CA.
+    /// The cross-certificate: a certificate for the same key, signed by the previous CA. It is empty for a cluster's
+    /// first CA.
     link: String,
 }
 
 impl Authorities {
-    /// Returns the fingerprint of the newest CA.
+    /// Returns the fingerprint of the newest CA. It is empty only for the default value, which has no CA.
     pub fn newest(&self) -> &str {
         self.list.first().map_or("", |newest| &newest.fingerprint)
     }
@@ -50,7 +56,8 @@ impl Authorities {
         self.list.iter().map(|authority| authority.certificate.as_str())
     }
 
-    /// Returns the certificates of the CAs that members may use.
+    /// Returns the certificates of the CAs that members may use: the newest, and during a rotation also the previous
+    /// one.
     pub fn trusted(&self) -> impl DoubleEndedIterator<Item = &str> {
         let count = if self.is_rotating { 2 } else { 1 };
         self.certificates().take(count)
@@ -62,7 +69,7 @@ impl Authorities {
 pub struct Keychain {
     /// The CAs as of the last contact with a leader.
     pub authorities: Authorities,
-    /// The private keys in PEM, by fingerprint.
+    /// The private keys of the CAs, by fingerprint. A new CA's key may arrive later than its entry in `authorities`.
     pub keys: BTreeMap<String, String>,
 }
 
@@ -76,7 +83,9 @@ impl Keychain {
         Ok(keychain)
     }
 
-    /// Adds a key, and returns what the authorities become once the members have agreed on it.
+    /// Creates a new CA, keeps its private key, and returns the list of CAs with the new one first.
+    ///
+    /// `self.authorities` does not change yet. The caller proposes the returned list to the other members.
     pub fn prepare_rotation(&mut self) -> Result<Authorities> {
         let (list, key) = self.issuer()?;
         let mut list = list[..list.len().min(MAX_AUTHORITIES - 1)].to_vec();
@@ -88,7 +97,7 @@ impl Keychain {
         })
     }
 
-    /// Creates a CA, and keeps its key.
+    /// Creates a CA, and keeps its private key. `previous` is the key that cross-signs it, or `None` for the first CA.
     fn generate(&mut self, previous: Option<&PrivateKey>) -> Result<Authority> {
         let key = PrivateKey::generate().map_err(internal)?;
         let signed_by = |issuer: &PrivateKey| issuer.certify_authority(key.public()).map_err(internal);
@@ -106,7 +115,8 @@ impl Keychain {
         Ok(fingerprint)
     }
 
-    /// Takes over what the members have agreed on, and drops the keys of replaced CAs.
+    /// Adopts the CAs on which the members have agreed. Once a rotation is over, and the new CA's key is here, it drops
+    /// the private keys of the replaced CAs.
     pub fn follow(&mut self, authorities: Authorities) {
         self.authorities = authorities;
         if self.has_newest() && !self.authorities.is_rotating {
@@ -116,12 +126,13 @@ impl Keychain {
         }
     }
 
-    /// Returns whether the newest CA issues the certificates.
+    /// Returns whether this keychain has the newest CA's private key, and so issues certificates with that CA.
     pub fn has_newest(&self) -> bool {
         self.keys.contains_key(self.authorities.newest())
     }
 
-    /// Returns the newest CA whose key is here, followed by its predecessors, and that key.
+    /// Finds the issuing CA, which is the newest one whose private key is here. Returns the list of CAs from that one
+    /// on, and its key.
     fn issuer(&self) -> Result<(&[Authority], PrivateKey)> {
         let list = &self.authorities.list;
         for (index, authority) in list.iter().enumerate() {
@@ -134,7 +145,8 @@ impl Keychain {
         ))
     }
 
-    /// Returns a certificate for a user, or for the member at `address`.
+    /// Issues a certificate for `key`, followed by its chain. With an `address` it is for the member there, and
+    /// otherwise for a client.
     pub fn issue(&self, user: &str, address: Option<&Address>, key: PublicKey<'_>) -> Result<String> {
         let mut subject = match address {
             Some(address) => Subject::member(user, &[&address.host, MEMBER_HOST]),
@@ -144,20 +156,21 @@ impl Keychain {
 
         let (list, issuer) = self.issuer()?;
         let mut chain = issuer.certify(&subject, key).map_err(internal)?;
-        // The links lead back to the oldest CA, whose own link nobody needs.
+        // Append the cross-certificates, which lead back to the oldest CA. That CA's own one is not needed.
         for authority in &list[..list.len() - 1] {
             chain.push_str(&authority.link);
         }
         Ok(chain)
     }
 
-    /// Signs a claim with the key of the CA, for [`verify`](crate::enroll::verify).
+    /// Signs the text `claim` and the present time with the issuing CA's private key. A restored cluster uses this to
+    /// prove that its announcement comes from a holder of that key. [`verify`](crate::enroll::verify) checks the proof.
     pub fn prove(&self, claim: &str) -> Result<crate::pb::KeyProof> {
         let (_, key) = self.issuer()?;
         crate::enroll::prove_key(&key, claim)
     }
 
-    /// Returns whether a certificate should be replaced, because it is getting old or comes from another CA.
+    /// Returns whether a certificate needs renewal, because half of its life is over, or it is not from the issuing CA.
     pub fn is_due(&self, pem: &str) -> bool {
         is_half_over(pem) || !self.is_from_present_issuer(pem)
     }

@@ -1,7 +1,8 @@
 //! How a host or a person comes to belong to a cluster.
 //!
-//! It exchanges a [`Token`] for a certificate, and keeps both its key and its role in a [`IdentityFolder`]. Members also keep
-//! the [`Keychain`] there, with which they issue certificates. The server's `features/join` is the other side.
+//! The host or person exchanges a [`Token`] for a certificate, and keeps its key and its role in an [`IdentityFolder`].
+//! Members, the servers that replicate the store, also keep the [`Keychain`] there, with which they issue certificates.
+//! The server's `features/join` is the other side.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 

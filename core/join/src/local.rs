@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Address, HOST_USER_PREFIX, Kind, Node, Token, internal, invalid};
 
-/// Fails if a single host has users that would gain access to its cluster. Each name comes with whether it has a password.
+/// Fails if a single host has users that would gain access once it becomes a cluster: those with a password, and those
+/// named like a host. Each item is a user's name, and whether that user has a password.
 pub fn check_users<'a>(users: impl Iterator<Item = (&'a str, bool)>) -> cfgstore_client::Result<()> {
     let gaining = users.filter(|(name, has_password)| *has_password || name.starts_with(HOST_USER_PREFIX));
     let names = Vec::from_iter(gaining.map(|(name, _)| name));
@@ -45,9 +46,9 @@ pub struct Join {
     pub name: Option<String>,
     /// The address, if the machine is to be a member. An empty host stands for this host's address towards the cluster.
     pub address: Option<Address>,
-    /// Whether to give up the host's own keys, or its present cluster.
+    /// Whether to give up the host's own store, or its present cluster. The old data moves to the folder `set-aside`.
     pub set_aside: bool,
-    /// Whether a machine that the cluster knows takes only the cluster's addresses.
+    /// Whether a machine that the cluster already knows keeps its rights, and takes only the addresses from the token.
     #[serde(default)]
     pub keep_rights: bool,
 }
@@ -59,19 +60,22 @@ pub struct Leave {
     pub force: bool,
 }
 
-/// Keeps the console that one cluster's administrator has enabled from opening on the next cluster.
+/// Disables the web console, so that one cluster's setting does not open it on the next cluster. `dir` is the data
+/// directory.
 pub fn close_console(dir: &Path) {
     let _ = std::fs::remove_dir_all(dir.join(data_dir::CONSOLE));
 }
 
 /// Makes the next server start as a single host. The directory must be locked, and no server may run.
 pub fn commit_leave(dir: &Path) -> cfgstore_client::Result<()> {
+    // Replace the store with an empty one, which has only a file that says that the host has left.
     let staged = data_dir::stage(dir, Stage::New)?;
     cfgstore_os::replace_file(&staged.join(data_dir::LEFT), b"", 0o600).map_err(internal)?;
     data_dir::commit(&staged, Replace::Store)?;
     close_console(dir);
 
-    // An agent's copies would only keep the cluster's secrets on this disk. A member has no such files.
+    // Delete an agent's cached copies of the store, which would only keep the cluster's secrets on this disk. Errors
+    // are ignored, because a member has no such files.
     for copy in [data_dir::LAST_COPY, data_dir::LAST_KEYS] {
         let _ = std::fs::remove_file(dir.join(copy));
     }
@@ -89,9 +93,9 @@ pub struct Changed {
     pub granted: Vec<String>,
     /// Those that they have lost.
     pub revoked: Vec<String>,
-    /// The environments whose data keys a host that has left had.
+    /// After `leave`: the environments for which the host had the keys to decrypt secrets.
     pub environments: Vec<String>,
-    /// What the call has left undone.
+    /// Warnings about steps that the call could not complete.
     pub warnings: Vec<String>,
 }
 
@@ -126,7 +130,7 @@ pub struct Role {
     /// Whether a host that has joined can use another token. An older server ignores such a token.
     #[serde(default)]
     pub can_rejoin: bool,
-    /// Which variables the server's flags have overridden, and what to do about that.
+    /// A warning about environment variables that the server ignores, as its cause and its remedy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ignored_variables: Option<(String, String)>,
 }

@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::now;
 
-/// The record `unheard/NAME`.
+/// A machine that may still serve old values. It is stored as `unheard/NAME`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Unheard {
     /// The environments that it could serve. `None` stands for any.
     pub environments: Option<Vec<String>>,
-    /// When it is given up, in Unix seconds.
+    /// When the cluster stops waiting for the machine, in Unix seconds.
     pub until: u64,
 }
 
