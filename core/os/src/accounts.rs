@@ -81,6 +81,7 @@ pub fn group_members(gid: u32) -> Vec<String> {
     look_up(gid, libc::getgrgid_r, members).unwrap_or_default()
 }
 
+/// Copies a C string from an entry. A null pointer gives an empty string.
 fn text(field: *mut c_char) -> String {
     if field.is_null() {
         return String::new();
@@ -89,11 +90,14 @@ fn text(field: *mut c_char) -> String {
     unsafe { CStr::from_ptr(field) }.to_string_lossy().into_owned()
 }
 
+/// The signature of `getpwuid_r` and its relatives: the key, the entry to fill, a buffer for its strings, the size of
+/// that buffer, and the place for a pointer to the result.
 type LookUp<K, T> = unsafe extern "C" fn(K, *mut T, *mut c_char, usize, *mut *mut T) -> c_int;
 
 /// Calls a function of the family of `getpwuid_r`, and converts its entry with `read` while the entry's strings exist.
 fn look_up<K: Copy, T, R>(key: K, call: LookUp<K, T>, read: fn(&T) -> R) -> Option<R> {
-    // The entry of a group lists all its members, so it may need the larger buffer.
+    // `ERANGE` means that the buffer is too small, so the call is retried once with a larger one. A group's entry may
+    // need that, because it lists all members.
     for size in [64 << 10, 4 << 20] {
         let mut strings: Vec<c_char> = vec![0; size];
         let mut entry = MaybeUninit::uninit();

@@ -9,7 +9,10 @@ pub fn is_inside() -> bool {
     is_of_podman_or_kubernetes() || Path::new("/.dockerenv").exists()
 }
 
-/// php-fpm clears the environment, so a pod is also recognised by the header that the kubelet writes into its hosts file.
+/// Returns whether this process runs in a container of Podman or Kubernetes.
+///
+/// php-fpm clears the environment, so a pod is also recognised by the header that the kubelet writes into its hosts
+/// file.
 pub(crate) fn is_of_podman_or_kubernetes() -> bool {
     std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
         || Path::new("/run/.containerenv").exists()

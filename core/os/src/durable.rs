@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, getxattr, syncfs};
 
+/// The extended attribute in which Linux keeps a file's access control list.
 const ACL: &str = "system.posix_acl_access";
 const MAX_ACL_BYTES: usize = 64 << 10;
 /// Each sync waits for the disk, so more files than this are flushed with their whole file system.
@@ -65,6 +66,8 @@ impl StagedFile {
             return StagedFile::fresh(path, mode);
         };
         let staged = StagedFile::fresh(path, 0o600)?;
+        // The group and the owner are set separately, because this user may be allowed only the first. A refusal is no
+        // error, and the permissions below allow for it.
         let _ = fchown(&staged.file, None, Some(old.gid()));
         let _ = fchown(&staged.file, Some(old.uid()), None);
         let keeps_group = staged.file.metadata()?.gid() == old.gid();
@@ -75,6 +78,7 @@ impl StagedFile {
             return Ok(staged);
         }
 
+        // Copy the ACL.
         let mut acl = vec![0; MAX_ACL_BYTES];
         match getxattr(path, ACL, &mut acl[..]) {
             // The ACL's entry for the owning group would apply to another group, so the file stays private.
@@ -84,6 +88,7 @@ impl StagedFile {
             Err(_) => _ = fremovexattr(&staged.file, ACL),
         }
 
+        // Copy the mode.
         let allowed = if keeps_group {
             0o777
         } else {
@@ -97,7 +102,8 @@ impl StagedFile {
         Ok(staged)
     }
 
-    /// Stages a file that is meant to be new. It takes nothing from one that another user may have put there for a moment.
+    /// Stages a file under a unique temporary name. Unlike [`StagedFile::new`], it copies no owner or mode from an
+    /// existing file, which another user may have planted.
     pub fn fresh(path: &Path, mode: u32) -> io::Result<StagedFile> {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -137,10 +143,12 @@ impl StagedFile {
     /// Like [`StagedFile::commit`], but fails with [`ErrorKind::AlreadyExists`] instead of replacing a file.
     pub fn commit_new(mut self) -> io::Result<()> {
         self.file.sync_all()?;
+        // Unlike a rename, a hard link fails if the target exists.
         match fs::hard_link(&self.names.temporary, &self.names.target) {
             Ok(()) => fs::remove_file(&self.names.temporary)?,
             Err(error) if error.kind() == ErrorKind::AlreadyExists => return Err(error),
-            // Not every file system has links.
+            // Some file systems have no hard links. The fallback is a rename, which does not check for an existing
+            // file.
             Err(_) => self.names.rename()?,
         }
         sync_dir(parent(&self.names.target))
@@ -167,6 +175,7 @@ pub fn write_files<'a>(
 
     // Write all temporary files, and flush them.
     let mut staged = Vec::new();
+    // For a bulk write, this holds one open file on each device, through which `syncfs` flushes that device.
     let mut file_systems = BTreeMap::new();
     for (path, content, mode) in files {
         let mut stage = || {
@@ -210,6 +219,7 @@ pub fn create_dirs(dir: &Path, mode: u32) -> io::Result<()> {
     missing.into_iter().try_for_each(|dir| sync_dir(parent(dir)))
 }
 
+/// Returns the folder of a path, which is `.` for a bare file name.
 fn parent(path: &Path) -> &Path {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     parent.unwrap_or(Path::new("."))

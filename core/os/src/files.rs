@@ -1,4 +1,7 @@
 //! Small helpers for files: locks on whole files and on single bytes, free space, and a place for temporary files.
+//!
+//! Both kinds of lock belong to an *open file description*: the result of one `open`, which duplicated descriptors and
+//! forked children share. The locks on bytes are Linux's OFD locks; see fcntl(2).
 
 use std::fs::File;
 use std::io;
@@ -50,7 +53,8 @@ pub fn set_byte_lock(file: impl AsFd, kind: ByteLock, offset: u64) -> io::Result
     byte_lock_call(file, libc::F_OFD_SETLK, kind, offset, 1).map(drop)
 }
 
-/// Returns whether another open file description has locked the byte.
+/// Returns whether another open file description has locked the byte. Every kind of lock counts, because the call asks
+/// the kernel for a conflict with an exclusive one.
 pub fn is_byte_locked(file: &File, offset: u64) -> io::Result<bool> {
     byte_lock_call(file, libc::F_OFD_GETLK, ByteLock::Exclusive, offset, 1)
         .map(|lock| lock.l_type != libc::F_UNLCK as libc::c_short)
@@ -94,6 +98,8 @@ pub fn locked_ranges(file: &File, range: Range<u64>, limit: usize) -> io::Result
     Ok(found)
 }
 
+/// Calls `fcntl` with a lock command for `length` bytes. After `F_OFD_GETLK`, the result describes a conflicting lock,
+/// or has the type `F_UNLCK` if there is none.
 fn byte_lock_call(
     file: impl AsFd,
     command: i32,

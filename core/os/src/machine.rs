@@ -19,8 +19,8 @@ use Machine::{Container, Host};
 impl Machine {
     /// Returns the kind of machine on which this process runs.
     pub fn this() -> Machine {
-        // Docker's mark also stays in a whole system that was made from an image. So it counts only if the first
-        // process is one of cfgstore's.
+        // Docker's marker file `/.dockerenv` also remains in a whole system that was made from an image. So it counts
+        // only if process 1 is a program of cfgstore.
         let first_command = std::fs::read_to_string("/proc/1/cmdline").unwrap_or_default();
         let is_our_program = |word: &str| {
             ["cfgctl", "cfgstored"]
@@ -87,7 +87,8 @@ impl Machine {
         }
     }
 
-    /// Returns what a member's `cfgctl join` needs beside its token.
+    /// Returns the options that `cfgctl join` needs beside its token, to add a member (a server with a replica of the
+    /// store).
     pub fn join_options(self) -> &'static str {
         match self {
             Host => "",
@@ -95,7 +96,7 @@ impl Machine {
         }
     }
 
-    /// Says what to do about a host that is silent.
+    /// Says what to do about a host that has stopped reporting to the cluster.
     pub fn revive(self) -> &'static str {
         match self {
             Host => {

@@ -61,11 +61,13 @@ impl AsFd for Event {
 
 /// Returns whether reading would not block now: data, end of stream, or an error to be read.
 pub fn is_readable(fd: BorrowedFd<'_>) -> bool {
+    // A timeout of zero makes the call return at once, with the number of ready descriptors.
     poll(&mut [PollFd::new(&fd, PollFlags::IN)], Some(&Timespec::default())) == Ok(1)
 }
 
 /// Sleeps until a descriptor is readable, a signal handler has run on this thread, or the time is over.
 pub fn wait_readable(fd: BorrowedFd<'_>, limit: Duration) {
+    // A limit that is too large for the kernel becomes `None`, which waits without a limit.
     let limit = Timespec::try_from(limit).ok();
     let _ = poll(&mut [PollFd::new(&fd, PollFlags::IN)], limit.as_ref());
 }

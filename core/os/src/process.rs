@@ -13,6 +13,7 @@ pub fn on_fork_in_child(handler: extern "C" fn()) -> io::Result<()> {
     }
 }
 
+/// A counter that each forked child increments in its own copy.
 static FORKS: AtomicU32 = AtomicU32::new(0);
 
 /// Makes [`forks`] differ between this process and its future children.
@@ -20,15 +21,16 @@ pub fn count_forks() {
     extern "C" fn in_child() {
         FORKS.fetch_add(1, Ordering::Relaxed);
     }
-    // Nobody waits for this flag, so a child cannot inherit a held lock. A second handler would do no harm.
+    // This is a plain flag and no `Once`, whose lock a forked child could inherit while it is held. Two threads may
+    // therefore both register the handler, which does no harm.
     static IS_COUNTING: AtomicBool = AtomicBool::new(false);
     if !IS_COUNTING.load(Ordering::Acquire) && on_fork_in_child(in_child).is_ok() {
         IS_COUNTING.store(true, Ordering::Release);
     }
 }
 
-/// Returns a number that changes in a forked child, once [`count_forks`] has been called. Unlike the process id, it costs
-/// no system call.
+/// Returns a number that changes in a forked child, once [`count_forks`] has been called. Unlike the process id, it
+/// costs no system call.
 #[inline]
 pub fn forks() -> u32 {
     FORKS.load(Ordering::Relaxed)
@@ -60,7 +62,8 @@ pub fn clock_ticks_per_sec() -> u64 {
 
 /// Returns the parent of a process that has not ended, or 0 if that is outside this namespace.
 pub fn parent_process(id: u32) -> Option<u32> {
-    field_of_living(id, 4)
+    const PARENT_FIELD: usize = 4;
+    field_of_living(id, PARENT_FIELD)
 }
 
 /// Returns a process and its ancestors. They end with 0, as soon as a parent is outside this namespace.
@@ -68,7 +71,8 @@ pub fn lineage(process: u32) -> impl Iterator<Item = u32> {
     std::iter::successors(Some(process), |child| parent_process(*child))
 }
 
-/// Returns whether a process has a signal in a mask. `mask` begins a line of its status, such as `SigIgn:`.
+/// Returns whether a signal is in one of the signal masks in `/proc/PID/status`. `mask` is the label of the line, such
+/// as `SigIgn:` for the ignored signals.
 pub fn has_signal(process: u32, mask: &str, signal: libc::c_int) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let bits = status
@@ -79,7 +83,8 @@ pub fn has_signal(process: u32, mask: &str, signal: libc::c_int) -> bool {
 
 /// Returns when a process that has not ended was started, in [ticks](clock_ticks_per_sec) since the boot.
 pub fn process_start(id: u32) -> Option<u64> {
-    field_of_living(id, 22)
+    const START_TIME_FIELD: usize = 22;
+    field_of_living(id, START_TIME_FIELD)
 }
 
 /// Returns a field of a process's `stat` file, unless the process has ended. They are numbered as in proc_pid_stat(5).
@@ -93,5 +98,6 @@ fn field_of_living<T: std::str::FromStr>(id: u32, number: usize) -> Option<T> {
     if is_zombie {
         return None;
     }
+    // The state was field 3, so the iterator is now at field 4.
     fields.nth(number - 4)?.parse().ok()
 }

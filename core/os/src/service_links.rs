@@ -3,7 +3,7 @@
 //!
 //! A process's own variable outranks a stored one, so these can replace an application's `REDIS_PORT` by accident.
 
-/// What to do if one of them outranks a stored variable.
+/// The advice for a pod in which such a variable outranks a stored one.
 pub const ADVICE: &str = "set `enableServiceLinks: false` in the pod's spec";
 
 /// Returns whether this process has the variable from a Service.
@@ -11,7 +11,7 @@ pub fn is_set_by_service(name: &str) -> bool {
     is_service_variable(name, |name| std::env::var(name).ok())
 }
 
-/// `variable` returns the value of a variable of the process.
+/// Returns whether Kubernetes has set the variable `name` for a Service. `variable` looks up a variable of the process.
 fn is_service_variable(name: &str, variable: impl Fn(&str) -> Option<String>) -> bool {
     let Some(value) = variable(name) else {
         return false;
@@ -24,12 +24,14 @@ fn is_service_variable(name: &str, variable: impl Fn(&str) -> Option<String>) ->
     name.match_indices('_').any(|(position, _)| {
         let (service, suffix) = name.split_at(position);
         let has_form = match suffix {
-            // The manifest's own variable outranks that of the Service, and is a plain number.
+            // A Service sets `NAME_PORT` to a URL. A plain number comes from the pod's manifest, whose variables
+            // outrank those of a Service.
             "_PORT" => value.contains("://"),
             "_SERVICE_HOST" | "_SERVICE_PORT" => true,
             _ => suffix.starts_with("_SERVICE_PORT_") || is_of_one_port(suffix),
         };
-        // No setting removes the variables of the API server.
+        // The Service `kubernetes` (the API server) does not count, because `ADVICE` would not remove its variables.
+        // Any other Service shows that it exists by its `NAME_SERVICE_HOST`.
         has_form && service != "KUBERNETES" && variable(&format!("{service}_SERVICE_HOST")).is_some()
     })
 }

@@ -1,7 +1,12 @@
 //! Names every file in the data directory of a host's server. [`commit`] replaces some of them in a crash-safe way.
 //!
 //! A restore or a move to another cluster sets aside what the store owns, and keeps what the host owns. So every file
-//! needs a line in the table below, which `tests/operations/join/test_data_directory.py` compares with directories in use.
+//! needs a line in the table below, which `tests/operations/join/test_data_directory.py` compares with directories in
+//! use.
+//!
+//! A *member* is a server that holds a replica of the store. An *agent* is the server of an application host, which has
+//! joined a cluster but holds no replica. Both publish a *mirror*, a copy of the store in shared memory that local
+//! programs read.
 
 mod switch;
 
@@ -77,6 +82,7 @@ files! {
 /// The file in [`CLUSTER`] that is written last.
 pub const NODE: &str = "node.json";
 
+/// Decides whether a file is set aside when the store is replaced (`Store`), or stays (`Host`).
 #[derive(Clone, Copy, PartialEq)]
 enum Owner {
     Store,
@@ -93,7 +99,7 @@ fn owner(name: &str) -> Option<Owner> {
         .map(|(owner, _)| *owner)
 }
 
-/// What a directory says about its host. A member that has joined has both properties.
+/// The role of a host, as its data directory shows it. A member that has joined has both properties.
 #[derive(Clone, Copy, Debug)]
 pub struct Role {
     /// Whether a member or a single host has started here.
@@ -108,21 +114,24 @@ pub fn role(data_dir: &Path) -> Role {
     let cluster = data_dir.join(CLUSTER);
     Role {
         has_store: data_dir.join(IDENTITY).exists(),
+        // The test for the file fails if this user may not enter the folder. The folder alone counts then.
         has_joined: cluster.is_dir() && cluster.join(NODE).try_exists().unwrap_or(true),
     }
 }
 
-/// Keeps older versions of the server from starting on an application host, which has joined a cluster and has no store.
+/// Keeps older versions of the server from starting on an application host, which has joined a cluster and has no
+/// store.
 ///
-/// They know no join tokens, and would start a private store there. An empty file in the place of the log's folder stops
-/// them. It is removed once the host has left its cluster.
+/// They know no join tokens, and would start a private store there. An empty file in the place of the log's folder
+/// stops them. It is removed once the host has left its cluster.
 pub fn guard_against_older_versions(data_dir: &Path, is_application_host: bool) {
     set_mark(&data_dir.join(WAL), is_application_host);
 }
 
-/// Creates or removes an empty file.
+/// Creates or removes a marker file: an empty file whose existence is a flag.
 pub fn set_mark(file: &Path, is_set: bool) {
-    // Errors are ignored, because a full disk must not stop the server. A log is a folder, and so is never removed.
+    // Errors are ignored, because a full disk must not stop the server. Only a regular file is removed, so
+    // `guard_against_older_versions` never deletes a real write-ahead log, which is a folder.
     if is_set {
         let _ = File::options()
             .write(true)
@@ -153,7 +162,8 @@ pub fn check_room(data_dir: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// Deletes a store that a [`commit`] would set aside. What cannot be deleted is still set aside.
+/// Deletes the files of a store that a [`commit`] would set aside, except for its master keys. Errors are ignored,
+/// because the switch still sets aside any file that remains.
 pub fn discard_store(data_dir: &Path) {
     for entry in data_dir.read_dir().into_iter().flatten().flatten() {
         let name = entry.file_name();

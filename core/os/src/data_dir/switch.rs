@@ -1,7 +1,19 @@
 //! Replaces files of a server's data directory in steps that survive a crash, as for a restore or a join.
 //!
-//! The new files are prepared in a folder below `staged/`. Renaming it to `ready` commits the switch. The next start
-//! moves the store's files to `set-aside/NUMBER/`, renames the folder to `moving`, and moves its files up.
+//! A *switch* has three steps: [`stage`] creates a folder for the new files, [`commit`] renames that folder, and
+//! [`finish`] moves the files into the data directory while no server runs. After a crash, the folders below `staged/`
+//! show how far the switch has come:
+//!
+//! | folder | state | recovery by [`finish`] |
+//! |---|---|---|
+//! | `new`, `join`, `restore` | The new files are not committed. | None. The present files stay in use. |
+//! | `ready` | The new files are committed. | Moves the store's files to `old`, then renames `ready` to `moving`. |
+//! | `old` | Holds the old store's files. | Once `moving` exists, renames it to `set-aside/NUMBER`. |
+//! | `moving` | Holds the new files that are not in place yet. | Moves them up, and deletes `moving`. |
+//! | `replaced` | Holds an overwritten folder that is being deleted. | Deletes it with the next replacement. |
+//!
+//! The *store's* files are those that the table in `mod.rs` gives to the store, such as its log and snapshots. The
+//! host's own files, such as its socket and access rules, are never set aside.
 
 use std::fs::{self, File};
 use std::io;
@@ -21,11 +33,11 @@ pub struct Error(pub PathBuf, pub io::Error);
 /// The purpose for which new files are prepared. Each has its own folder.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Stage {
-    /// What the server prepares in one step.
+    /// A change that starts from an empty folder, such as creating or leaving a cluster, or a host's change of role.
     New,
-    /// A join, whose folder keeps the key of an interrupted attempt.
+    /// Joining a cluster. The folder is not emptied, so that a retry reuses the private key of an interrupted attempt.
     Join,
-    /// The store that `cfgctl` restores.
+    /// Restoring a backup, from which `cfgctl` builds the new store.
     Restore,
 }
 
@@ -40,11 +52,12 @@ impl Stage {
     }
 }
 
-/// What gives way to the staged files.
+/// Selects which existing files of the data directory a switch replaces.
 pub enum Replace {
-    /// Everything that the store owns. It is set aside.
+    /// Replaces the whole store. All its files move to `set-aside/NUMBER/`, even those for which nothing is staged.
     Store,
-    /// Only the files and folders of the same names. They are deleted.
+    /// Keeps the store, and only overwrites the files and folders that have the name of a staged one. Nothing is set
+    /// aside. A single host that creates a cluster adds its new identity in this way.
     Staged,
 }
 
@@ -58,11 +71,13 @@ pub fn stage(data_dir: &Path, purpose: Stage) -> Result<PathBuf, Error> {
     Ok(staged)
 }
 
-/// Durably decides that [`finish`] moves the staged files into the data directory.
-pub fn commit(staged: &Path, what: Replace) -> Result<(), Error> {
-    match what {
-        // An earlier restore may still be waiting for the server.
+/// Commits a switch with an atomic, durable rename of the `staged` folder. From then on, [`finish`] completes the
+/// switch, even after a crash.
+pub fn commit(staged: &Path, scope: Replace) -> Result<(), Error> {
+    match scope {
+        // `ready` may exist already, if an earlier restore still waits for the server. The newer switch wins.
         Replace::Store => replace(staged, &staged.with_file_name(READY), staged),
+        // Skipping the state `ready` skips the step that sets the old store aside.
         Replace::Staged => rename(staged, &staged.with_file_name(MOVING)),
     }
 }
@@ -73,14 +88,18 @@ pub fn is_pending(data_dir: &Path) -> bool {
     staged.join(READY).exists() || staged.join(MOVING).exists()
 }
 
-/// Carries out what was committed, and returns where it has set a store aside. The directory must be locked, and no
-/// server may run.
+/// Completes the committed switches. Returns the folder in which it has last set a store aside, or `None` if it has set
+/// none aside.
+///
+/// The data directory must be locked, and no server may run. After a crash at any step, the next call resumes there.
 pub fn finish(data_dir: &Path) -> Result<Option<PathBuf>, Error> {
     let [ready, old, moving] = [READY, "old", MOVING].map(|name| data_dir.join(STAGED).join(name));
-    let mut aside = None;
-    // A restore may have been committed after an interrupted switch.
+    let mut set_aside_in = None;
+    // This loop runs at most twice. Both `moving` and `ready` exist if a restore was committed after a crash had
+    // interrupted an earlier switch. The first round then completes the earlier switch, and the second one the restore.
     while is_pending(data_dir) {
-        // Unless an interrupted attempt has done so, collect the files of the old store.
+        // Collect the old store's files in `old`. Once `moving` exists, this step is over or not wanted: the store's
+        // files in the data directory may then be the new ones.
         if !moving.exists() {
             for name in names(data_dir)? {
                 if name.to_str().and_then(owner) == Some(Owner::Store) {
@@ -90,11 +109,12 @@ pub fn finish(data_dir: &Path) -> Result<Option<PathBuf>, Error> {
             rename(&ready, &moving)?;
         }
 
-        // Keep them under the first free number.
+        // Set the old store aside, under the first free number.
         if old.exists() {
             let mut folders = (1..u32::MAX).map(|number| data_dir.join(format!("{SET_ASIDE}/{number}")));
             let unused = folders.find(|folder| !folder.exists()).unwrap_or_default();
-            rename(&old, aside.insert(unused))?;
+            rename(&old, &unused)?;
+            set_aside_in = Some(unused);
         }
 
         // Move the new files into their places.
@@ -103,16 +123,20 @@ pub fn finish(data_dir: &Path) -> Result<Option<PathBuf>, Error> {
         }
         remove(&moving)?;
     }
-    Ok(aside)
+    Ok(set_aside_in)
 }
 
+/// Lists the names of the entries of a folder.
 fn names(dir: &Path) -> Result<Vec<std::ffi::OsString>, Error> {
     let entries = dir.read_dir().map_err(failed(dir))?;
     let names: io::Result<_> = entries.map(|entry| Ok(entry?.file_name())).collect();
     names.map_err(failed(dir))
 }
 
-/// Renames `from` to `to`. A folder at `to` is first moved beside `staged`, so that a crash never leaves half of it in use.
+/// Renames `from` to `to`, even if `to` is a folder with content.
+///
+/// Such a folder is first renamed to `replaced`, beside the `staged` folder, and only deleted there. So a crash never
+/// leaves a half-deleted folder in use.
 fn replace(from: &Path, to: &Path, staged: &Path) -> Result<(), Error> {
     let replaced = staged.with_file_name("replaced");
     if to.is_dir() {
@@ -123,6 +147,7 @@ fn replace(from: &Path, to: &Path, staged: &Path) -> Result<(), Error> {
     remove(&replaced)
 }
 
+/// Deletes a folder with its content, if it exists.
 fn remove(dir: &Path) -> Result<(), Error> {
     if !dir.exists() {
         return Ok(());
@@ -144,6 +169,7 @@ fn rename(from: &Path, to: &Path) -> Result<(), Error> {
     Ok(())
 }
 
+/// Returns a function for `map_err` that attaches the path to an error.
 fn failed(path: &Path) -> impl Fn(io::Error) -> Error {
     move |error| Error(path.to_owned(), error)
 }
