@@ -2,6 +2,9 @@
 //!
 //! The document is edited as text, and every other byte stays. So its layout, its order and the digits of its numbers
 //! survive.
+//!
+//! A path consists of *segments*, which dots separate. The parser returns each part of the document as a slice of it,
+//! so the address of a slice gives the range of bytes to replace.
 
 use std::ops::Range;
 
@@ -31,7 +34,9 @@ pub enum EditError {
         /// The number of items.
         length: usize,
     },
-    /// A number follows a missing part. The result would be an object, and in merged layers would replace a list.
+    /// The path has a numeric segment below a value that does not exist. The edit would create an object there,
+    /// although the user probably means a list. Where documents are merged, that object would replace an inherited
+    /// list.
     #[error("there is no list or object that could contain {0:?}; set the whole list or object instead")]
     NoList(String),
     /// The result could not be decoded.
@@ -69,8 +74,8 @@ pub fn set(document: &[u8], path: &[u8], value: &[u8]) -> Result<Vec<u8>, EditEr
         }
         let wrap = |value, name: &String| json::object([(json::quote(name), value)]);
         let value = remaining.iter().rfold(value.to_owned(), wrap);
-        let (place, text) = append(document, current, &container, name, value)?;
-        return Ok(splice(document, place, &text));
+        let (range, text) = append(document, current, &container, name, value)?;
+        return Ok(splice(document, range, &text));
     }
     Ok(splice(document, span(document, current), value))
 }
@@ -88,7 +93,8 @@ pub fn remove(document: &[u8], path: &[u8]) -> Result<Vec<u8>, EditError> {
     let container = Container::of(current).ok_or(EditError::Missing)?;
     let position = container.position(name.as_bytes()).ok_or(EditError::Missing)?;
 
-    // Earlier members of the same name go too, because one of them would take the place of the removed one.
+    // An object may repeat a name, and decoders use the last member. So the earlier ones are removed too, or one of
+    // them would become visible.
     let items = &container.items;
     let is_kept = |&index: &usize| index != position && items[index].decoded_name().as_deref() != Some(name);
 
@@ -133,6 +139,7 @@ fn append(
     let is_next_index = !container.is_object && path::index(name.as_bytes()) == Some(length);
     let whole = span(document, text);
 
+    // An empty container has no layout to imitate.
     let Some(last) = container.items.last() else {
         let after_bracket = whole.start + 1..whole.start + 1;
         return if container.is_object {
@@ -148,9 +155,9 @@ fn append(
     };
 
     // The new item gets the indentation of the last one, and the same spaces around its colon.
-    let place = item_span(document, last);
+    let last_span = item_span(document, last);
     let between = |range: Range<usize>| &text[range.start - whole.start..range.end - whole.start];
-    let before = between(whole.start..place.start);
+    let before = between(whole.start..last_span.start);
     let indent = &before[before.trim_ascii_end().len()..];
     let item = match last.name {
         Some(last_name) => {
@@ -160,7 +167,7 @@ fn append(
         None if is_next_index => format!(",{indent}{value}"),
         None => return Err(outside(name, length)),
     };
-    Ok((place.end..place.end, item))
+    Ok((last_span.end..last_span.end, item))
 }
 
 fn outside(segment: &str, length: usize) -> EditError {
@@ -174,10 +181,12 @@ fn span(document: &[u8], part: &str) -> Range<usize> {
     start..start + part.len()
 }
 
+/// Returns the position of an item in `document`, including its name if it has one.
 fn item_span(document: &[u8], item: &Item) -> Range<usize> {
     span(document, item.name.unwrap_or(item.value)).start..span(document, item.value).end
 }
 
-fn splice(document: &[u8], place: Range<usize>, text: &str) -> Vec<u8> {
-    [&document[..place.start], text.as_bytes(), &document[place.end..]].concat()
+/// Returns the document with `text` in place of the bytes in `range`.
+fn splice(document: &[u8], range: Range<usize>, text: &str) -> Vec<u8> {
+    [&document[..range.start], text.as_bytes(), &document[range.end..]].concat()
 }

@@ -45,7 +45,8 @@ pub fn is_same(left: &[u8], right: &[u8]) -> bool {
     }
 }
 
-/// Splits valid JSON into its strings, each with the usual escapes, and its other characters, without white space.
+/// Splits valid JSON into tokens for a comparison, and drops the white space. Each string is one token, with its
+/// escapes normalized. Every other character is a token of its own.
 fn tokens(mut rest: &str) -> impl Iterator<Item = Cow<'_, str>> {
     std::iter::from_fn(move || {
         rest = rest.trim_ascii_start();
@@ -96,6 +97,7 @@ pub fn depth(text: &str) -> usize {
     while let Some(byte) = bytes.next() {
         match (byte, is_in_string) {
             (b'"', _) => is_in_string = !is_in_string,
+            // Skip the escaped character, which may be a quote.
             (b'\\', true) => drop(bytes.next()),
             (b'{' | b'[', false) => depth += 1,
             (b'}' | b']', false) => depth = depth.saturating_sub(1),
@@ -131,7 +133,7 @@ pub(crate) struct Container<'a> {
 }
 
 impl<'a> Container<'a> {
-    /// Returns `None` for a scalar.
+    /// Parses one level of an object or a list. Returns `None` for a scalar.
     pub fn of(value: &'a str) -> Option<Container<'a>> {
         let items = serde_json::Deserializer::from_str(value).deserialize_any(ItemsVisitor);
         Some(Container {

@@ -40,7 +40,8 @@ pub struct Layers {
 }
 
 impl Layers {
-    /// With `merge`, a document is a JSON merge patch (RFC 7396) for those of the later layers.
+    /// Checks the prefixes, and creates their layers. With `merge`, a document is a JSON merge patch (RFC 7396) for
+    /// those of the later layers.
     pub fn new(prefixes: Vec<Vec<u8>>, merge: bool) -> Result<Layers, LayersError> {
         if !(1..=MAX_LAYERS).contains(&prefixes.len()) {
             return Err(LayersError::Count(prefixes.len()));
@@ -105,7 +106,9 @@ impl Layers {
             return Some(Cow::Borrowed(first));
         }
 
-        // A value that is no object hides all later ones. So does a sealed one, which may override any of their members.
+        // Collect the values down to the first one that ends the merge. A value that is no object hides all later ones,
+        // and counts as `null` if it is the base. A sealed (encrypted) value ends the merge too, because it may
+        // override any member of the later ones.
         let mut documents = Vec::new();
         for value in std::iter::once(first).chain(values) {
             let object = json::parse(value).filter(|text| text.starts_with('{'));
@@ -129,7 +132,8 @@ impl Layers {
 
 /// Says that the caller may not read some layer of a key. It holds the refusal of the first such layer.
 pub enum Unreadable<R> {
-    /// No other layer has the key, so a path may pass over it.
+    /// No readable layer has the key. A reader that looks for a dotted path such as `db.host` may go on to the next
+    /// shorter key.
     Skippable(R),
     /// Another layer has the key. The refused layer might hide or change that value, so the read fails.
     Final(R),
@@ -137,9 +141,15 @@ pub enum Unreadable<R> {
 
 /// Reads a key in every layer, and adds the entries that make up its value to `found`, in the order of the layers.
 ///
-/// `read` returns a layer's entry, `None` if the layer lacks the key, or the layer's refusal. Its outer error ends the
-/// search. Its second argument is false if an earlier layer hides this one. The entry is then not needed, but the layer
-/// must be readable all the same.
+/// `read(layer, is_needed)` has four results:
+///
+/// - `Ok(Ok(Some(entry)))`: the layer has the key.
+/// - `Ok(Ok(None))`: the layer lacks the key.
+/// - `Ok(Err(refusal))`: the caller may not read the layer. The search goes on.
+/// - `Err(error)`: the read has failed. The search ends with that error.
+///
+/// `is_needed` is false if an earlier layer hides this one. The entry is then not used, but the layer must be readable
+/// all the same. The search returns `None` if no layer has refused.
 #[inline(always)]
 pub fn search<L, T, R, E>(
     layers: impl Iterator<Item = L>,
@@ -184,10 +194,10 @@ fn merge(target: &str, patch: &str) -> String {
 
     let mut text = String::from("{");
     // For each object that is being written, this has the members that are still to come.
-    let mut open = vec![members(target, patch).into_iter()];
-    while let Some(innermost) = open.last_mut() {
+    let mut unfinished = vec![members(target, patch).into_iter()];
+    while let Some(innermost) = unfinished.last_mut() {
         let Some(member) = innermost.next() else {
-            open.pop();
+            unfinished.pop();
             text.push('}');
             continue;
         };
@@ -199,9 +209,9 @@ fn merge(target: &str, patch: &str) -> String {
 
         text.extend([if text.ends_with('{') { "" } else { "," }, member.name, ":"]);
         let is_nested_patch = member.in_patch.is_some() && value.starts_with('{');
-        if is_nested_patch && open.len() < MAX_DEPTH {
+        if is_nested_patch && unfinished.len() < MAX_DEPTH {
             text.push('{');
-            open.push(members(member.in_target.unwrap_or("null"), value).into_iter());
+            unfinished.push(members(member.in_target.unwrap_or("null"), value).into_iter());
         } else {
             text.push_str(value);
         }

@@ -2,6 +2,8 @@
 //!
 //! A parser that returns one level must still read everything below it. Descending with such a parser would read a
 //! document once for each level.
+//!
+//! *Layers* are prefixes of keys whose JSON objects a reader merges member by member.
 
 use std::collections::HashMap;
 
@@ -15,6 +17,7 @@ pub(crate) struct Outline<'a> {
 
 /// An object whose end has not been read yet.
 struct OpenObject<'a> {
+    /// The offset of its opening brace.
     start: usize,
     members: Vec<Item<'a>>,
     /// The name of the member that is being read, and the offset after its colon.
@@ -22,12 +25,14 @@ struct OpenObject<'a> {
 }
 
 impl<'a> Outline<'a> {
-    /// `text` must be valid JSON.
+    /// Scans `text`, which must be valid JSON.
     pub fn of(text: &'a str) -> Outline<'a> {
         let mut by_first_byte = HashMap::new();
+        // The objects around the present byte, with the innermost last.
         let mut open = Vec::<OpenObject>::new();
         // Inside a list or a too deep object, brackets are only counted.
         let mut omitted_levels = 0_usize;
+        // At a colon, the last string is the name of the member.
         let mut last_string = "";
 
         let mut bytes = text.bytes().enumerate();
@@ -44,6 +49,7 @@ impl<'a> Outline<'a> {
                 (b'}' | b']', _) if omitted_levels > 0 => omitted_levels -= 1,
                 _ if omitted_levels > 0 => {}
                 (b':', Some(object)) => object.current = Some((last_string, at + 1)),
+                // Both characters end a member, and a brace also ends its object.
                 (b',' | b'}', Some(object)) => {
                     if let Some((name, start)) = object.current.take() {
                         object.members.push(Item {

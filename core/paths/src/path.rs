@@ -21,6 +21,8 @@ pub fn parent(mut name: &[u8]) -> Option<&[u8]> {
 }
 
 /// Returns the keys in which `name` may be a path, each with that path. The longest key comes first.
+///
+/// For `a.b.c`, these are the key `a.b` with the path `c`, and the key `a` with the path `b.c`.
 #[inline]
 pub fn documents(name: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     std::iter::successors(parent(name), |key| parent(key))
@@ -52,6 +54,7 @@ fn unescape_first(path: &[u8]) -> (Cow<'static, [u8]>, usize) {
     loop {
         match rest {
             [] | [b'.', ..] => return (name.into(), path.len() - rest.len()),
+            // An escape yields its second byte. Any other byte, including a lone backslash, stands for itself.
             [b'\\', byte @ (b'.' | b'\\'), tail @ ..] | [byte, tail @ ..] => {
                 name.push(*byte);
                 rest = tail;

@@ -19,8 +19,9 @@ pub fn is_open_ended(prefix: impl AsRef<[u8]>) -> bool {
     }
 }
 
-/// Returns whether a key lists what is not promoted, and so is no setting. Anything less exact may be an
-/// application's data. The key may lack the reader's prefix.
+/// Returns whether an entry is a promotion list, and so is no setting. Its key must end like a prefix, and its value
+/// must have exactly that shape, because a similar value may be an application's data. The key may lack the reader's
+/// prefix.
 #[inline]
 pub fn is_promotion_list(key: &[u8], value: &[u8]) -> bool {
     !is_open_ended(key) && promotion_names(value).is_some()

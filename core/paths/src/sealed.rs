@@ -11,7 +11,7 @@
 
 /// The member with the ciphertext.
 pub const MEMBER: &str = "$sealed";
-/// The member in which an environment's secret lists its references.
+/// The member in which an encrypted environment variable lists the other variables to which it refers.
 pub const USES: &str = "$uses";
 
 /// Returns whether an object with [`MEMBER`] has no other member, except for a list in [`USES`]. The caller counts the
@@ -21,6 +21,8 @@ pub fn is_opaque(member_count: usize, has_uses: bool) -> bool {
 }
 
 /// Like [`is_opaque`], and also checks the `text` of [`MEMBER`]. Stored schemas rely on this, so it never changes.
+///
+/// Only an envelope whose key id begins with `_env_`, which is that of an environment variable, may have [`USES`].
 pub fn satisfies_schema(text: &str, member_count: usize, has_uses: bool) -> bool {
     text.len() > 3
         && text.starts_with("v1.")
@@ -42,15 +44,18 @@ pub fn content(value: &[u8]) -> Option<&[u8]> {
     has_version(rest).then_some(rest)
 }
 
-/// Returns whether the text of a `$sealed` member is ours. An application's own document may have that member too.
+/// Returns whether the text of a `$sealed` member begins with a version such as `v1`, or is just `v`. An application's
+/// own document may have a member of that name too.
 #[inline]
 pub fn has_version(text: &[u8]) -> bool {
     text.first() == Some(&b'v') && text.get(1).is_none_or(u8::is_ascii_digit)
 }
 
-/// Returns whether the true value at a path is unknown without a keyring. `found` is what `document` has there.
+/// Returns whether the ciphertext of a sealed `document` may hide the true value at a path, so that a reader needs a
+/// keyring. `found` is the JSON that the document has at that path without decryption.
 ///
-/// A scalar or list that an earlier layer has merged into an envelope is certain, but an object may lack members.
+/// An envelope has plain members if a reader has merged an overriding document into it. A scalar or a list among those
+/// is final, but the ciphertext may add members to an object.
 #[inline]
 pub fn hides(document: &[u8], found: Option<&[u8]>) -> bool {
     found.is_none_or(|found| found.starts_with(b"{")) && content(document).is_some()

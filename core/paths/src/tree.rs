@@ -20,10 +20,10 @@ fn parts(key: &[u8]) -> impl Iterator<Item = &[u8]> {
     key.split(|&byte| byte == b'/').filter(|part| !part.is_empty())
 }
 
-/// A place in the tree.
+/// A node of the tree. Its name is one part of a key.
 ///
-/// If it has children, its result is an object: the members or items of its own value, of which the children
-/// replace those of the same name.
+/// A node with children becomes a JSON object. That has the members or items of the node's own value, and then the
+/// children, which replace those of the same name.
 pub struct Tree<'k, V> {
     /// The value of the key that ends here.
     pub value: Option<V>,
@@ -41,9 +41,10 @@ impl<'k, V> Tree<'k, V> {
             if parts(key).nth(MAX_PARTS).is_some() {
                 return Err(TooManyParts(String::from_utf8_lossy(key).into_owned()));
             }
-            let place = parts(key).fold(&mut root, Tree::child);
-            place.value = Some(value);
+            let node = parts(key).fold(&mut root, Tree::child);
+            node.value = Some(value);
         }
+        // A key without parts has stored its value in the root.
         root.value = None;
         Ok(root)
     }
@@ -74,8 +75,9 @@ impl<'k, V> Tree<'k, V> {
     }
 }
 
-/// Returns the tree of keys without their prefix as a JSON object. A value that is not JSON becomes a string, in
-/// which bytes that are not UTF-8 are replaced, as they are in names. Promotion lists are left out.
+/// Returns the tree of keys without their prefix as a JSON object. A value that is not JSON becomes a string, in which
+/// bytes that are not UTF-8 are replaced, as they are in names. [Promotion lists](crate::prefix) are left out, because
+/// they are no settings.
 pub fn to_json<'a>(entries: impl IntoIterator<Item = (&'a [u8], &'a [u8])>) -> Result<String, TooManyParts> {
     let settings = entries
         .into_iter()
@@ -83,7 +85,8 @@ pub fn to_json<'a>(entries: impl IntoIterator<Item = (&'a [u8], &'a [u8])>) -> R
     Ok(render(&Tree::of(settings)?, None).into_owned())
 }
 
-/// Returns the JSON of one place in the tree. `inherited` is what the document of a shorter key has at this place.
+/// Returns the JSON of one node. `inherited` is the value that the document of a shorter key has at this node, as the
+/// key `db` may have for `db/pool`. It counts only if the node has no value of its own.
 fn render<'a>(tree: &Tree<'a, &'a [u8]>, inherited: Option<&'a str>) -> Cow<'a, str> {
     let own = tree.value.map_or(inherited, json::parse);
     if let Some(value) = tree.value
@@ -95,7 +98,8 @@ fn render<'a>(tree: &Tree<'a, &'a [u8]>, inherited: Option<&'a str>) -> Cow<'a, 
         };
     }
 
-    // The members of the place's own value come first, except for those that a child replaces and inherits.
+    // The members of the node's own value come first. A member with the name of a child is left out here, and passed to
+    // that child as its inherited value.
     let items = own.and_then(Container::of).map_or(Vec::new(), |own| own.items);
     let mut members = Vec::new();
     let mut replaced = HashMap::new();
