@@ -1,5 +1,5 @@
-//! Runs child processes without blocking the async runtime. It stands in for `tokio::process`, which must stay off for the
-//! reason that `lib.rs` gives.
+//! Runs child processes without blocking the async runtime. It replaces `tokio::process`, whose process-wide socket
+//! pair breaks in a forked child that closes its descriptors (see `lib.rs`).
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -21,13 +21,16 @@ pub struct Child {
     pub stderr: Option<Receiver>,
     /// `None` only during `drop`.
     process: Option<process::Child>,
+    /// Whether `wait` has collected the exit status.
     is_reaped: bool,
+    /// SIGCHLD, which arrives when any child of this process exits.
     exits: Signal,
 }
 
 impl Child {
     /// Starts `command`. Call it inside a runtime.
     pub fn spawn(command: &mut Command) -> io::Result<Child> {
+        // Listen before the child starts, so that its exit cannot be missed.
         let exits = Signal::new(SIGCHLD)?;
         let mut process = command.spawn()?;
         let stdin = process.stdin.take().map(OwnedFd::from);

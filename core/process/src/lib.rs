@@ -1,4 +1,4 @@
-//! What `cfgstored` and `cfgctl` share as programs: signals, child processes, the version and manuals.
+//! Process support that the programs `cfgstored` and `cfgctl` share: signals, child processes, the version and manuals.
 //!
 //! This crate replaces tokio's features `signal` and `process`, which must stay off in the whole workspace. With
 //! either of them, the first runtime opens a socket pair for the life of the process, and every later runtime

@@ -43,6 +43,7 @@ pub fn write_manuals_if_asked(
     })
 }
 
+/// Writes the manual pages and the completion scripts below `share`.
 fn write(command: Command, own_script: Option<Script>, share: &Path) -> io::Result<()> {
     let create = |folder: &str| std::fs::create_dir_all(share.join(folder)).map(|()| share.join(folder));
     // The header of a page has room for one short line.

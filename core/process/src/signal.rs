@@ -1,5 +1,8 @@
-//! Lets async code wait for Unix signals. It stands in for `tokio::signal`, which must stay off for the reason that `lib.rs`
-//! gives. A signal's handler writes a byte into a socket pair, which the waiting task reads.
+//! Lets async code wait for Unix signals. A signal's handler writes a byte into a socket pair, which the waiting task
+//! reads.
+//!
+//! It replaces `tokio::signal`, whose process-wide socket pair breaks in a forked child that closes its descriptors
+//! (see `lib.rs`).
 
 use std::ffi::c_int;
 use std::io;

@@ -17,7 +17,11 @@ macro_rules! version {
     };
 }
 
-/// An archive may be unpacked in the repository of another project, so its own commit comes before git's.
+/// Formats the version with the first known commit: the one `given` in `CFGSTORE_COMMIT`, that of the source archive,
+/// or that `of_git`.
+///
+/// An archive may be unpacked in the repository of another project, so its own commit comes before git's. Outside of an
+/// archive, `ARCHIVED` is still the placeholder, which begins with `$`.
 #[doc(hidden)]
 pub fn version_text(given: Option<&str>, of_git: &str) -> &'static str {
     let commit = [given.unwrap_or_default(), ARCHIVED, of_git]

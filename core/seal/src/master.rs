@@ -5,6 +5,10 @@
 //!
 //! A store has one master key, and a further one for each time that it was replaced or lost. A file has a key in base64
 //! on each line, and `#` begins a comment. The recovery key is a copy of such a file.
+//!
+//! An *environment* is an application's set of variables, and a *member* is a server with a replica of the store. For
+//! each master key, the store holds a *check*: an envelope with empty content that only this key opens. It tells a
+//! member whether a key belongs to this store.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -15,8 +19,8 @@ use zeroize::Zeroizing;
 
 use crate::{Keyring, MAX_KEYS, SealError, managed_id};
 
-/// The store's key for the record that recognises the master keys. It has a [check](MasterKeys::check) of each on a
-/// line, the current one last.
+/// The key in the store whose value has the [check](MasterKeys::check) of each master key on a line, the current one
+/// last.
 pub const CHECKS_KEY: &str = "/_cfgstore/env/master";
 /// Followed by an environment's name, this is the store's key for its data keys. That record has the envelope of each
 /// on a line, the current one last.
@@ -28,7 +32,7 @@ const ID: &str = "master";
 const HEADING: &str =
     "# With a backup of its cfgstore, this key decrypts all secrets of environments. Keep them apart.\n";
 
-/// Returns the lines of a record.
+/// Returns the non-empty lines of a *record*: the value at [`CHECKS_KEY`], or one below [`DATA_KEYS_PREFIX`].
 pub fn lines(record: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
     record
         .split(|byte| *byte == b'\n')
@@ -56,6 +60,7 @@ impl MasterKeys {
         let keys: Option<Vec<_>> = text
             .lines()
             .flat_map(keys_in)
+            // One more than the limit suffices to detect a file with too many keys.
             .take(MAX_KEYS + 1)
             .map(|base64| Keyring::of_keys([(ID, base64)]))
             .collect();
@@ -140,7 +145,7 @@ impl MasterKeys {
         self.seal(CHECKS_KEY.as_bytes(), b"")
     }
 
-    /// Returns the keys that belong to one check, or to a record of them.
+    /// Returns the keys that open one of the `checks`, in the order of those. `checks` has one check on each line.
     pub fn matching(&self, checks: &[u8]) -> MasterKeys {
         let key_of = |check| {
             self.0
@@ -150,14 +155,14 @@ impl MasterKeys {
         MasterKeys(lines(checks).filter_map(key_of).cloned().collect())
     }
 
-    /// Returns the keys that belong to none of some checks.
+    /// Returns the keys that open none of the `checks`.
     pub fn except(&self, checks: &[u8]) -> MasterKeys {
         let is_new =
             |key: &&Keyring| lines(checks).all(|check| key.open(CHECKS_KEY.as_bytes(), check).is_err());
         MasterKeys(self.0.iter().filter(is_new).cloned().collect())
     }
 
-    /// Returns the envelope of a new data key for the record at `key`.
+    /// Generates a data key, and returns it in an envelope. That opens only for `key`, the record's key in the store.
     pub fn new_data_key(&self, key: &[u8]) -> io::Result<Vec<u8>> {
         let new = Keyring::generate(&managed_id(random()?), Vec::new()).map_err(io::Error::other)?;
         self.seal(key, new.to_line().as_bytes())
@@ -172,6 +177,7 @@ impl MasterKeys {
         lines(record).filter_map(open).reduce(Keyring::followed_by)
     }
 
+    /// Encrypts `plain` with the first master key, and binds the result to `key`, a key in the store.
     fn seal(&self, key: &[u8], plain: &[u8]) -> io::Result<Vec<u8>> {
         let first = self.0.first().ok_or(io::ErrorKind::NotFound)?;
         first.seal(key, plain).map_err(io::Error::other::<SealError>)

@@ -34,6 +34,7 @@ impl Keyring {
     pub fn from_line(line: &str) -> Option<Keyring> {
         Keyring::of_keys(
             line.split(' ')
+                // A word without a colon gets an empty id, which `of_keys` rejects.
                 .map(|word| word.split_once(':').unwrap_or_default()),
         )
     }
