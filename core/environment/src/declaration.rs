@@ -1,6 +1,7 @@
 //! The *declaration*: the entry in the store which says that the keys below it are an environment's variables.
 //!
-//! A host's copy of the store has no reserved keys, so the declaration cannot be one. Its key is the variables' own
+//! An *environment* is an application's set of variables. Hosts read it from their local copy of the store, which omits
+//! the store's reserved (internal) keys, so the declaration must be an ordinary key. Its key is the variables' own
 //! prefix, such as `/shop/prod/env/`. So it shares their permissions, and a listing meets it just before them.
 
 use serde::{Deserialize, Serialize};
@@ -10,12 +11,14 @@ use crate::name::FOLDER;
 /// Every declaration begins with these bytes, so a reader recognises one without parsing it.
 const START: &[u8] = br#"{"$environment":"#;
 
-/// What readers need to know about an environment.
+/// The content of a declaration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Declaration {
+    /// The version of the format.
     #[serde(rename = "$environment")]
     version: u32,
-    /// The reserved names that an administrator has allowed.
+    /// The reserved variable names that an administrator has allowed here. A name is reserved if it can control PHP or
+    /// other programs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allowed: Vec<String>,
 }
@@ -26,7 +29,10 @@ impl Declaration {
         Declaration { version: 1, allowed }
     }
 
-    /// Returns whether an entry is a declaration. Its key may lack a client's prefix.
+    /// Returns whether an entry is a declaration.
+    ///
+    /// The key ends with `/env/`. But a client may have stripped its own prefix from the key, and so have left only an
+    /// end of `/env/`, or nothing.
     #[inline]
     pub fn is_entry(key: &[u8], value: &[u8]) -> bool {
         value.starts_with(START) && (key.ends_with(FOLDER.as_bytes()) || FOLDER.as_bytes().ends_with(key))
@@ -46,7 +52,8 @@ impl Declaration {
     }
 }
 
-/// Returns a filter for keys and values in key order, which rejects declarations and their variables.
+/// Returns a filter that is false for declarations and their variables. It must get the entries in key order, because
+/// it recognises a variable by the last declaration before it.
 pub fn without_variables() -> impl FnMut(&[u8], &[u8]) -> bool {
     let mut last_declared: Option<Vec<u8>> = None;
     move |key, value| {

@@ -14,11 +14,11 @@ use crate::references::{
 pub struct Error {
     /// Its name, in printable form.
     pub subject: Box<str>,
-    /// What is wrong with it.
+    /// The problem with it.
     pub problem: Problem,
 }
 
-/// Each message follows the name of a variable or an environment.
+/// A reason for a refusal. Each message follows the name of a variable or an environment.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum Problem {
@@ -68,6 +68,7 @@ impl Problem {
     /// Attaches the problem to the name of a variable or an environment. If a user has given `NAME=VALUE` by mistake,
     /// the value is cut off.
     pub fn of(self, name: &str) -> Error {
+        // Only an empty name has no first part. It is shown as `""`.
         let name = name.split_inclusive('=').next().unwrap_or("\"\"");
         Error {
             subject: printable(&format!("{name:.200}")).into(),

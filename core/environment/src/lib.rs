@@ -13,7 +13,8 @@
 //! The state machine applies [`check_name`], [`Stored::parse`] and [`check`], so a change of what they accept needs a
 //! new feature level.
 //!
-//! Before a proposal, the server's `context/variables.rs` adds the rules that need a key or a list that grows.
+//! Before a write is proposed to Raft, the server's `context/variables.rs` checks further rules: those that need an
+//! encryption key, or a list that later versions may extend.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]

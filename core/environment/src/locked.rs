@@ -1,14 +1,17 @@
 //! Names the *locked* secrets, whose encryption key is missing, as after a restore without the master key.
 //!
-//! A member lists them in a warning, and `cfgctl` reads the environments from that text again.
+//! A member (a server of the cluster) lists them in a warning, and `cfgctl` parses the names of the environments out of
+//! that text again. An *environment* is an application's set of variables.
 
 use cfgstore_common::listed;
 use cfgstore_seal::{Keyring, key_id_of};
 
 use crate::name::Name;
 
-/// Takes the keys and values of an environment's variables. Returns text such as `shop/prod (APP_KEY, DB_PASSWORD)`, or
-/// `None` if its secrets can be read and written.
+/// Describes the locked secrets of an environment, as in `shop/prod (APP_KEY, DB_PASSWORD)`. Returns `None` if its
+/// secrets can be read and written.
+///
+/// `variables` are its keys and values in the store. `keyring` is `None` if none of its encryption keys is available.
 pub fn describe_locked<'a>(
     environment: &Name,
     variables: impl Iterator<Item = (&'a [u8], &'a [u8])>,
@@ -33,8 +36,10 @@ pub fn describe_locked<'a>(
     keyring.is_none().then(|| environment.to_string())
 }
 
-/// Returns the environments in a member's warning that lists the results of [`describe_locked`] after a colon. etcd's
-/// status has only text for its warnings.
+/// Returns the environments that a member's warning names. The text must be parsed, because etcd's status has no other
+/// form for warnings.
+///
+/// The warning has the form `TEXT: LIST; ADVICE`, where the list holds the results of [`describe_locked`].
 pub fn locked_environments(warning: &str) -> Vec<Name> {
     let list = warning.split_once(": ").map_or("", |(_, rest)| rest);
     let list = list.split_once(';').map_or(list, |(list, _)| list);

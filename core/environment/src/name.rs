@@ -9,7 +9,7 @@ use cfgstore_common::namespace::is_reserved;
 
 use crate::error::{Error, Problem};
 
-/// What separates the environment from the variable in a key.
+/// The separator between the environment and the variable in a key.
 pub(crate) const FOLDER: &str = "/env/";
 const MAX_NAME_BYTES: usize = 128;
 
@@ -41,6 +41,7 @@ impl FromStr for Name {
 impl Name {
     /// Returns the environment to which a key would belong if it was declared, and the rest of the key.
     pub fn of_key(key: &[u8]) -> Option<(Name, &[u8])> {
+        // Search only as far as the longest name reaches, after its leading slash.
         let mut windows = key.windows(FOLDER.len()).take(MAX_NAME_BYTES + 2);
         let end = windows.position(|window| window == FOLDER.as_bytes())?;
         let name: Name = str::from_utf8(&key[..end]).ok()?.parse().ok()?;

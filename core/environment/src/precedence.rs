@@ -15,7 +15,7 @@ pub const LOCAL: u32 = 20;
 pub const APP_ENV_FILE: u32 = 30;
 /// A file such as `.env.prod.local`, or one with any other name.
 pub const OTHER_FILE: u32 = 40;
-/// What `composer dump-env` writes.
+/// `.env.local.php`, which `composer dump-env` writes.
 pub const DUMP: u32 = 50;
-/// What outranks all files.
+/// A value that outranks those of all files.
 pub const ABOVE_FILES: u32 = 60;

@@ -3,6 +3,8 @@
 //! The store must refuse a write that would leave a missing target, a cycle or an oversized value. It cannot decrypt
 //! the secrets, so [`check`] needs only each variable's size and targets. [`resolve`] applies the same rules for a
 //! reader.
+//!
+//! The *target* of a reference is the variable that it names, which is `HOST` in that example.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +24,7 @@ pub(crate) const MAX_DEPTH: usize = 16;
 /// The limit for the references in one variable.
 pub(crate) const MAX_REFERENCES: usize = 32;
 
-/// What the limits need to know of a variable.
+/// The size and the references of a variable, which suffice to check the limits.
 struct Outline<'a> {
     /// The size of its value without that of its targets.
     own_bytes: usize,
@@ -78,7 +80,8 @@ fn targets_first<'a>(environment: &Name, outlines: &Outlines<'a>) -> Result<Vec<
         }
     }
 
-    // Each round places the variables whose targets all have their place, and so a known size.
+    // This is a topological sort. Each round appends the variables whose targets are all in `order`, and so have a
+    // known size. Round N handles the chains of N references, so the number of rounds limits their length.
     let mut order = Vec::new();
     let mut sizes = BTreeMap::new();
     let mut total_bytes = 0;
@@ -105,8 +108,8 @@ fn targets_first<'a>(environment: &Name, outlines: &Outlines<'a>) -> Result<Vec<
         }
     }
 
-    // Whatever still waits has a cycle or too long a chain. The first such variable may only lead to the cycle, so
-    // follow its references for long enough to name one that is a part of it.
+    // A variable that still waits depends on a cycle, or on too long a chain. The first one may only lead to the cycle,
+    // so follow its references for long enough to name a variable inside it. If none waits, the chain is empty.
     let first_waiting = waiting.first().map(|(name, _)| **name);
     let waiting_target = |name: &&str| {
         let mut targets = outlines[name].uses.iter().copied();

@@ -1,7 +1,8 @@
 //! A variable's value as the store holds it, and its encryption.
 //!
-//! The value is JSON in one of three forms: a string, `{"$template":…}` for a text with references, or `{"$sealed":…}`
-//! for a secret. A secret is one of the first two forms in an encrypted *envelope*, which opens only under its own key.
+//! The value is JSON in one of three forms: a string, `{"$template":…}` for a text with references such as `${HOST}`,
+//! or `{"$sealed":…}` for a secret. A secret is one of the first two forms in an encrypted *envelope*. That is bound to
+//! the variable's key in the store, so it cannot be copied to another variable.
 
 use cfgstore_seal::{Keyring, SealError, is_envelope, is_managed};
 use serde::{Deserialize, Serialize};
@@ -13,7 +14,7 @@ use crate::text::Text;
 /// The length in base64 of an encrypted empty string, which is its two quotes and the authentication tag.
 const EMPTY_CIPHERTEXT_BYTES: usize = 24;
 
-/// What a reader without the encryption key knows of a variable.
+/// A variable's value, parsed but not decrypted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stored {
     /// It is not encrypted.
@@ -22,7 +23,7 @@ pub enum Stored {
     Secret {
         /// The text of the envelope.
         sealed: String,
-        /// [`Text::uses`]. They are outside the envelope, so that the store can check them.
+        /// The variables to which it refers (its *targets*). They are not encrypted, so that the store can check them.
         uses: Vec<String>,
     },
 }
@@ -151,6 +152,7 @@ impl Stored {
     pub(crate) fn own_bytes(&self) -> usize {
         match self {
             Stored::Plain(text) => text.own_texts().map(String::len).sum(),
+            // Base64 has four characters for three bytes.
             Stored::Secret { sealed, .. } => sealed.len() * 3 / 4,
         }
     }

@@ -13,7 +13,7 @@ pub struct Text(Vec<Part>);
 /// A piece of a [`Text`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// It arrives as written.
+    /// Text that is used as it is.
     Literal(String),
     /// The value of another variable, which must exist.
     Reference {
@@ -60,7 +60,7 @@ impl Text {
         Ok(Text::from_iter(parts))
     }
 
-    /// Returns what [`Text::parse`] reads.
+    /// Writes the text as a template. This is the inverse of [`Text::parse`].
     pub fn template(&self) -> String {
         String::from_iter(self.0.iter().map(|part| match part {
             Part::Literal(text) => text.replace("${", "${$}{"),
