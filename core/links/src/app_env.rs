@@ -1,6 +1,7 @@
 //! Interprets `APP_ENV`, by which a PHP application knows whether it runs in production, in development or in a test.
 //!
-//! A program that asks for another value than the stored one must not get the stored database.
+//! An *environment* is an application's set of variables in the store, and may include `APP_ENV`. A program that asks
+//! for another value, as a test does, must not get those variables, which name the real database.
 
 use crate::{is_in, words};
 

@@ -1,6 +1,7 @@
 //! Splits a PHP command line into PHP's own options, the script, and the script's arguments.
 //!
-//! The rules of links need these parts to recognise test runners and tools. `frameworks` says what the words mean.
+//! These parts show whether a command is a test runner or a tool, which decides whether it gets an application's stored
+//! variables. The module `frameworks` knows the names of those programs.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -38,10 +39,17 @@ impl Invocation {
     pub fn parse(line: &[&str], directory: &Path) -> Option<Invocation> {
         let mut rest = line.iter().copied().peekable();
         let program = name_of(Path::new(rest.next()?));
-        // A version, as in `php8.3`, leaves only empty words.
+        // `words` splits at everything but letters, so `php8.3` gives `php` and some empty words.
         let is_php = words(program).all(|word| ["php", "phpdbg", ""].contains(&word));
-        if !(is_php || program == "frankenphp" && rest.next() == Some("php-cli")) {
-            return None;
+        if !is_php {
+            // The only other such program is `frankenphp php-cli`.
+            if program != "frankenphp" {
+                return None;
+            }
+            let subcommand = rest.next();
+            if subcommand != Some("php-cli") {
+                return None;
+            }
         }
 
         let mut invocation = Invocation::default();
@@ -155,7 +163,8 @@ impl Command {
         })
     }
 
-    /// Returns whether the script is one of these programs, as `composer2` and `phpunit-nightly.phar` are.
+    /// Returns whether the script is one of these programs. A version or a suffix is ignored, so `composer2` counts as
+    /// `composer`, and `phpunit-nightly.phar` as `phpunit`.
     pub(crate) fn is_program(&self, programs: &[&str]) -> bool {
         if let Some(phar) = self.name().strip_suffix(".phar") {
             return words(phar).next().is_some_and(|first| is_in(programs, first));

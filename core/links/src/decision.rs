@@ -5,7 +5,11 @@
 //! the variables of the site on which it works.
 //!
 //! Some rules only guess from names. A user overrules those with the *switch* `CFGSTORE_LINK=on`, and turns a link off
-//! with `CFGSTORE_LINK=off`. The rules have the numbers of the list in `docs/links.md`.
+//! with `CFGSTORE_LINK=off`. The rules have the numbers of the list in `docs/links.md`. The first one that applies
+//! decides, except that [`apply_last_rules`] can still withdraw a grant.
+//!
+//! A [`Place`] is a path together with the link that covers it. A *site* is one application with its database. The PHP
+//! setting `cfgstore.environment` acts as a link of every script.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -16,10 +20,10 @@ use crate::{
     Command, Link, LinkOutcome, Links, NO_CHILDREN, Place, Process, Reason, Switch, app_env, sites, tools,
 };
 
-/// What is known of a program when it starts.
+/// The inputs of the decision about a starting program.
 #[derive(Clone, Copy)]
 pub struct ProgramFacts<'a> {
-    /// What runs.
+    /// The kind of program, with its script or command line.
     pub program: Program<'a>,
     /// The variables of its process. For a request, that is the web server.
     pub process: &'a Process,
@@ -38,7 +42,7 @@ pub enum Program<'a> {
     Request(Request<'a>),
     /// PHP on the command line.
     Command(&'a Command),
-    /// Whatever `cfgctl entrypoint` starts.
+    /// A container's main program, which `cfgctl entrypoint` starts.
     Container,
 }
 
@@ -53,15 +57,15 @@ pub struct Request<'a> {
     pub is_built_in_server: bool,
 }
 
-/// What a program gets, and why.
+/// The result of [`decide`]: whether a program gets variables, from which link, and why.
 #[derive(Clone, Debug)]
 pub struct Decision {
     /// The rule that applies.
     pub reason: Reason,
     /// The link that concerns the program. It is never `None` if the outcome is [`LinkOutcome::Variables`].
     pub place: Option<Rc<Place>>,
-    /// Rule 8 needs the stored `APP_ENV`, which is not known yet. For each `APP_ENV` that the program asks for, this
-    /// list has the reason that applies unless the environment turns out to have that value.
+    /// The pending part of rule 8, with one reason for each `APP_ENV` that the program asks for. The stored `APP_ENV`
+    /// is not known yet, so [`Decision::overruled_by`] compares them later.
     app_env_conditions: Vec<Reason>,
 }
 
@@ -105,6 +109,8 @@ fn for_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision {
 
     // Rule 2: Tests get nothing, and neither does a command whose link is switched off.
     if let Some(reason) = reason_to_exclude(command, could_get_variables, facts) {
+        // Composer is the exception. Without a link in its decision it stays untouched, so that Laravel's scripts in it
+        // can delete the real configuration cache.
         let place = if is_composer(command) {
             None
         } else {
@@ -113,7 +119,7 @@ fn for_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision {
         return Decision::new(reason, place);
     }
 
-    // Rule 3: What looks like a test gets nothing, unless the link is switched on.
+    // Rule 3: A command that looks like a test gets nothing, unless the link is switched on.
     let has_path_of_test = |place: &Place| test_runners::may_be_test(command, &place.rest);
     let looks_like_test = test_runners::may_start_runner(command)
         || (could_get_variables && has_app_env_for_tests(command, facts))
@@ -147,7 +153,7 @@ fn for_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision {
         return Decision::new(Reason::Linked, Some(place));
     }
 
-    // Rule 7: What looks like a tool gets nothing, unless the link is switched on.
+    // Rule 7: A script that looks like a tool gets nothing, unless the link is switched on.
     let reason = if may_guess {
         Reason::LooksLikeTool(tools::name(command).into())
     } else {
@@ -197,7 +203,8 @@ fn for_container(facts: &ProgramFacts<'_>) -> Decision {
 /// Decides again for a tool without variables, once a file that it loads has shown its site.
 pub(crate) fn for_loaded_site(command: &Command, site: Rc<Place>, facts: &ProgramFacts<'_>) -> Decision {
     let may_guess = facts.process.switch != Switch::On;
-    let reason = if let Some(reason) = reason_to_exclude(command, true, facts) {
+    let could_get_variables = true;
+    let reason = if let Some(reason) = reason_to_exclude(command, could_get_variables, facts) {
         reason
     } else if may_guess && (has_app_env_for_tests(command, facts) || phinx::asks_for_tests(command)) {
         Reason::LooksLikeTest
@@ -232,6 +239,7 @@ fn reason_to_exclude(
     could_get_variables: bool,
     facts: &ProgramFacts<'_>,
 ) -> Option<Reason> {
+    // `cfgctl env run` has given the command its variables itself, so that reason comes first, even for a test runner.
     if facts.process.switch == Switch::Off && facts.process.run.is_some() {
         Some(facts.reason_for_switch_off())
     } else if test_runners::is_runner(command) {
@@ -335,6 +343,8 @@ fn for_child_of_tool(
 
 /// Chooses the most helpful reason for a command that no link covers. It gets no variables in any case.
 fn for_unlinked_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision {
+    // The command drops the variables of its linked parent. That is worth a line in the log, unless it has a `.env` of
+    // its own.
     if facts.process.has_linked_parent
         && let Ok(script) = command.script.canonicalize()
         && !script.ancestors().any(|folder| folder.join(".env").is_file())
@@ -353,8 +363,11 @@ fn for_unlinked_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision
     Decision::new(Reason::NoLink, None)
 }
 
-/// Checks a program whose parent has `cfgstore.environment`. Only the user knows whether the child belongs to that
-/// environment, so the child stops unless its own link agrees. Returns `None` if it may have its variables.
+/// Returns the decision that replaces a grant, for a program whose parent has `cfgstore.environment`. Returns `None` if
+/// the grant stands.
+///
+/// The child does not inherit that setting, and only the user knows whether it belongs to the parent's environment. So
+/// it stops with an error, unless its own link names the same environment.
 #[cold]
 fn conflict_with_parent(place: &Place, facts: &ProgramFacts<'_>) -> Option<Decision> {
     let parent = facts.place_under_parent(&place.path)?;
@@ -366,6 +379,7 @@ fn conflict_with_parent(place: &Place, facts: &ProgramFacts<'_>) -> Option<Decis
     let parent_environment = parent.link.environment();
     let has_no_file = matches!(facts.program, Program::Command(command) if !command.script.is_file());
     match facts.links.around(&place.path) {
+        // Code without a file, as in `php -r`, has no link of its own. It runs without variables, and does not stop.
         None if has_no_file => Some(Decision::new(Reason::NoLink, None)),
         Some(own_place) if own_place.link.environment() == parent_environment => None,
         own_place => Some(Decision::new(
@@ -384,9 +398,9 @@ fn app_env_conditions(place: &Place, facts: &ProgramFacts<'_>) -> Vec<Reason> {
         Program::Command(command) => requested_app_envs(command, facts.process)
             .map(other_app_env)
             .collect(),
-        // A forgotten line in a web server's configuration must not send a site back to its defaults. So only a value
-        // for tests counts there. php-fpm hides its process's variables from a request, but in a container they count
-        // too.
+        // A web server's `APP_ENV` counts only if it is one for tests, because a forgotten line in its configuration
+        // must not take a site's variables away. For the built-in server, any value counts, as for a command. php-fpm
+        // hides the variables of its process from a request, but in a container a value for tests counts there too.
         Program::Request(request) => match (request.app_env, of_process) {
             (Some(value), _) if request.is_built_in_server || app_env::is_for_tests(value) => {
                 vec![other_app_env(value)]
@@ -405,6 +419,7 @@ fn app_env_conditions(place: &Place, facts: &ProgramFacts<'_>) -> Vec<Reason> {
 }
 
 impl ProgramFacts<'_> {
+    /// Returns the path of the script. A container has none, and a request may have none.
     fn script(&self) -> Option<&Path> {
         match self.program {
             Program::Request(request) => request.script,
@@ -459,7 +474,7 @@ impl Decision {
         }
     }
 
-    /// Returns what the program gets.
+    /// Returns the effect of the decision on the program.
     #[inline]
     pub fn outcome(&self) -> LinkOutcome {
         match self.reason.outcome() {
@@ -469,7 +484,7 @@ impl Decision {
         }
     }
 
-    /// Returns the place whose variables the program gets.
+    /// Returns the place whose variables the program gets, or `None` if it gets none.
     #[inline]
     pub fn granted(&self) -> Option<&Rc<Place>> {
         match self.reason.outcome() {

@@ -1,7 +1,16 @@
-//! Knows the folders of a deployment, so that a link keeps covering an application after its next release.
+//! Resolves the directory of a link in a deployment, so that the link keeps covering the application after its next
+//! release. A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of
+//! variables in the store. A symbolic link is always called that here.
 //!
 //! A deployment keeps several *copies* of an application, usually in `releases/`, and points the symbolic link
 //! `current` to the live one. A link's directory may follow that symbolic link, or have a `*` that stands for any copy.
+//!
+//! ```text
+//! /srv/shop/current -> releases/8    the live copy
+//! /srv/shop/releases/7               an older copy
+//! /srv/shop/releases/8
+//! /srv/shop/shared                   the files that all copies use
+//! ```
 
 use std::collections::BTreeSet;
 use std::io;
@@ -28,7 +37,7 @@ pub struct LinkDirectory {
 }
 
 impl LinkDirectory {
-    /// Turns what a user has named into a directory that survives deployments.
+    /// Turns the path that a user has typed into a directory that survives deployments.
     pub fn named(named: &Path) -> io::Result<LinkDirectory> {
         let named = PathBuf::from_iter(&std::path::absolute(named)?);
         if named.as_os_str().as_encoded_bytes().contains(&b'*') {
@@ -166,15 +175,16 @@ pub fn is_same(one: &Path, other: &Path) -> bool {
     one == other || matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
 }
 
-/// Like [`is_same`], but a site cannot use a symbolic link to make a path of its own equal to a neighbour's.
+/// Like [`is_same`], but follows no symbolic link that leads out of its site to another user's files. So a site cannot
+/// make a path of its own equal to a neighbour's.
 pub fn is_same_in_site(one: &Path, other: &Path) -> bool {
     one == other || matches!((real_path(one), real_path(other)), (Ok(one), Ok(other)) if one == other)
 }
 
 /// Returns the entries of a directory, or none if it cannot be read.
 pub fn children(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let entries = directory.read_dir().into_iter().flatten().flatten();
-    entries.map(|entry| entry.path())
+    let entries = directory.read_dir().into_iter().flatten();
+    entries.filter_map(Result::ok).map(|entry| entry.path())
 }
 
 /// A symbolic link that deployments may point to another copy.
@@ -234,18 +244,21 @@ pub fn copies(directory: &Path) -> BTreeSet<PathBuf> {
     }
 
     // `current` may also switch between folders such as `blue` and `green`.
-    if let Some(pointer) = LiveSymlink::of(directory) {
-        let as_copy = |folder: PathBuf| after_switch(&pointer.application(), &folder);
-        paths.extend(pointer.candidates().filter_map(as_copy));
+    if let Some(live_symlink) = LiveSymlink::of(directory) {
+        let as_copy = |folder: PathBuf| after_switch(&live_symlink.application(), &folder);
+        paths.extend(live_symlink.candidates().filter_map(as_copy));
     }
+    // This drops the paths that do not exist, or that lead to another user's files.
     paths.iter().flat_map(|copy| real_path(copy)).collect()
 }
 
 /// Returns the [`copies`] of a link's application: the live one, and then the others from the newest on.
 pub fn live_first(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let pointer_target = LiveSymlink::of(directory).and_then(|pointer| pointer.symlink.canonicalize().ok());
-    // A `current` may also be a real folder, or lead into a release. Neither is a `Pointer`.
-    let live_folder = pointer_target.or_else(|| {
+    let symlink_target =
+        LiveSymlink::of(directory).and_then(|live_symlink| live_symlink.symlink.canonicalize().ok());
+    // Without a `LiveSymlink`, try a `current` in the directory or its parent. That may be a real folder, or lead to a
+    // folder inside a release.
+    let live_folder = symlink_target.or_else(|| {
         let fixed = fixed_part(directory);
         let mut folder_and_parent = fixed.ancestors().take(2);
         folder_and_parent.find_map(|folder| folder.join(CURRENT).canonicalize().ok())

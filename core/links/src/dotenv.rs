@@ -1,7 +1,8 @@
 //! Reads an application's dotenv files (`.env` and its relatives), and finds what a link changes about them.
 //!
-//! A link's variables outrank those files. That surprises users in three ways, which this module detects: an edited
-//! line is [`ignored`], the application's code is [`overwriting`] the link's values, or `.env` is
+//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
+//! in the store. A link's variables outrank those files. That surprises users in three ways, which this module detects:
+//! an edited line is [`ignored`], the application's code is [`overwriting`] the link's values, or `.env` is
 //! [displaced](displaced_by_laravel) by another file.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,15 +17,17 @@ use crate::{document_roots, file, name_of, wording};
 
 /// The files that most applications load, under any `APP_ENV`.
 ///
-/// In PHP, only `.env` ends a link at a nested application. So `cfgctl env link` refuses a nested application that has
-/// only the others.
+/// An application inside a linked one is exempt from the outer link only if it has a `.env`. So `cfgctl env link`
+/// refuses a directory with a nested application that has only the other two files.
 pub const USUAL: [&str; 3] = [".env", symfony::LOCAL, symfony::DUMP];
 /// With one of these parts in its name, as in `.env.example`, a file is only a sample.
 const SAMPLES: [&str; 4] = ["dist", "example", "sample", "template"];
 /// With one of these parts in its name, a file is meant for tests.
 const FOR_TESTS: [&str; 2] = ["test", "testing"];
 
-/// `cfgctl env clean` begins a comment with this. The names after it have outranked Symfony's committed defaults.
+/// The start of a comment that `cfgctl env clean` leaves in a dotenv file, followed by the names whose lines it has
+/// removed. Those lines had already overridden Symfony's committed defaults, so [`ignored`] does not report these
+/// defaults.
 pub const MOVED: &str = "Moved from here, and so not taken from the defaults:";
 
 /// Names with their values.
@@ -32,7 +35,7 @@ pub type Values = BTreeMap<String, String>;
 
 /// Reads a site's files. `cfgctl` must not do that with root's rights.
 pub trait ReadText {
-    /// Returns the text of a small regular file, or nothing.
+    /// Returns the text of a small regular file, or an empty string for anything else.
     fn text_of(&self, file: &Path) -> String;
 }
 
@@ -105,6 +108,8 @@ pub fn assignments(reader: &dyn ReadText, file: &Path) -> Values {
     let assignment = |line: &str| {
         let (name, value) = line.trim().trim_start_matches("export ").split_once('=')?;
         let name = check_name(name.trim_matches([' ', '\'']).as_bytes()).ok()?;
+        // Drop a comment and the quotes. A line of Symfony's dump has the form `'NAME' => 'value',`, hence the `>` and
+        // the comma.
         let value = value.split(" #").next()?.trim_matches([' ', '>', ',', '"', '\'']);
         Some((name.into(), value.into()))
     };
@@ -208,7 +213,8 @@ fn expand<'a>(
     Some(value)
 }
 
-/// Returns the names in each file whose lines have no effect, because the link gives another value.
+/// Returns the names in each file whose lines have no effect, because the link gives another value. `stored` has the
+/// link's variables, and `secrets` names the encrypted ones.
 pub fn ignored(
     reader: &dyn ReadText,
     files: &[PathBuf],
@@ -226,7 +232,9 @@ pub fn ignored(
             continue;
         }
 
-        // Nobody expects an effect from an emptied password, or from the dummy and the `dev` that Symfony commits.
+        // A placeholder is not reported, because nobody expects it to have an effect. That is an emptied secret, or a
+        // default that Symfony projects commit: a dummy secret, `APP_ENV=dev`, or a value that a moved line had
+        // overridden.
         let is_default = dialect_of(&file) == Dialect::Symfony && symfony::is_committed(name_of(&file));
         let is_placeholder = if secrets.contains(&name) {
             is_default || ["", "null"].contains(&value.as_str())
@@ -254,7 +262,7 @@ fn moved_names(reader: &dyn ReadText, files: &[PathBuf]) -> BTreeSet<String> {
     names
 }
 
-/// What to do about the lines that [`describe_ignored`] names.
+/// The advice for the lines that [`describe_ignored`] names.
 pub const IGNORED_ADVICE: &str =
     "to apply an edit, use `cfgctl env set` or `cfgctl env import`; an outdated line can be deleted";
 
@@ -324,8 +332,10 @@ fn turns_overwriting_on(line: &str) -> bool {
     !is_comment && calls.any(|call| code.contains(call))
 }
 
-/// Once `APP_ENV` comes from a link, Laravel loads a file such as `.env.production` in place of `.env`. Returns a
-/// sentence with the variables that this changes, apart from those for which the link's value `is_set`.
+/// Returns a warning if linking would make Laravel load another dotenv file, with other values.
+///
+/// Once `APP_ENV` comes from a link, Laravel loads a file such as `.env.production` in place of `.env`. The warning
+/// names the variables that this changes, except those that the link sets (`is_set`).
 pub fn displaced_by_laravel(
     reader: &dyn ReadText,
     application: &Path,

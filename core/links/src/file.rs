@@ -1,4 +1,5 @@
-//! Finds and reads the host's file of links, in which each line gives an environment to a directory.
+//! Finds and reads the host's file of links. A *link* gives the PHP scripts in a directory the variables of an
+//! *environment*, an application's set of variables in the store. Each line is one link.
 //!
 //! The file belongs to the administrator and lies outside of the store. So PHP finds that a script has no link even
 //! while the store is down.
@@ -22,7 +23,8 @@ pub const MAX_FILE_BYTES: usize = 1 << 20;
 /// Running processes read the file again after this time.
 pub const CHECK_EVERY_MS: u64 = 1_000;
 
-/// Returns the path of the file for this process.
+/// Returns the path of the file for this process: the one in [`VARIABLE`], or else the one that a container's
+/// entrypoint has written, or else the default.
 pub fn path() -> PathBuf {
     let named = container::own_variable(VARIABLE).and_then(|value| std::path::absolute(value).ok());
     named
@@ -36,14 +38,15 @@ pub fn read(file: &Path) -> Result<String> {
         return Ok(String::new());
     }
 
-    let read = || {
+    let read_text = || {
         // Without `O_NONBLOCK`, a pipe in the file's place would block the process.
         let opened = File::options()
             .read(true)
             .custom_flags(libc::O_NONBLOCK)
             .open(file)?;
         let mut bytes = Vec::new();
-        if opened.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)? > MAX_FILE_BYTES {
+        let length = opened.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+        if length > MAX_FILE_BYTES {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         text::decode(&bytes)
@@ -51,7 +54,7 @@ pub fn read(file: &Path) -> Result<String> {
             .map_err(|error| io::Error::other(error.to_string()))
     };
 
-    read().map_err(|error| {
+    read_text().map_err(|error| {
         let message = cause!("cannot read the links in {}: {error}", file.display());
         Error::new(
             ErrorKind::InvalidArgument,

@@ -4,12 +4,12 @@
 //! PHP scripts in one directory of a host.
 //!
 //! [`decide`] has the rules for a program that starts, and [`OpenedFiles`] those for the files that a command opens
-//! later. The PHP extension, `cfgctl env explain`, `env links`, `doctor` and the entrypoint only collect [`ProgramFacts`] and
-//! obey the result. [`resolve`] says where a site's symbolic links may lead. The crate reads directories and `/proc`,
-//! but no store, and it runs no code of an application.
+//! later. The PHP extension, `cfgctl env explain`, `env links`, `doctor` and the entrypoint only collect
+//! [`ProgramFacts`] and obey the result. [`resolve`] says where a site's symbolic links may lead. The crate reads
+//! directories and `/proc`, but no store, and it runs no code of an application.
 //!
-//! Released programs rely on the guesses that are here, so they stay. Do not add one: cure a wrong result with a
-//! [`Reason`], or with an option that is written into the link.
+//! Some rules guess from names, as that a script in `tests/` is a test. Users rely on these heuristics, so they stay.
+//! Do not add another: correct a wrong result with a [`Reason`], or with an option in the link.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]
@@ -67,7 +67,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !letter.is_ascii_alphabetic())
 }
 
-/// Returns the last part of a path, or nothing if that is not text.
+/// Returns the file name of a path. It is empty if there is none, or if it is not UTF-8.
 fn name_of(path: &std::path::Path) -> &str {
     path.file_name()
         .and_then(|name| name.to_str())

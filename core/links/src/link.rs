@@ -6,8 +6,9 @@
 //! /srv/shop/releases/* = shop/prod keep-config-cache no-restart
 //! ```
 //!
-//! A mistake in a line fails only the scripts of its directory. Unknown options are ignored, for later versions.
-//! Every version splits a line at its last `=`, so an option must never contain one.
+//! An *environment* is an application's set of variables in the store. A mistake in a line fails only the scripts of
+//! its directory. Unknown options are ignored, for later versions. Every version splits a line at its last `=`, so an
+//! option must never contain one.
 
 use std::path::{Path, PathBuf};
 
@@ -23,11 +24,12 @@ pub const NO_RESTART: &str = "no-restart";
 pub const NO_CHILDREN: &str = "no-children";
 /// The option for a directory that is named through a symbolic link, which readers must resolve.
 pub const SYMLINK: &str = "symlink";
-/// The start of an option that says where the application has the cache of [`KEEP_CONFIG_CACHE`], if not in the usual file.
+/// The start of an option that says where the application has the cache of [`KEEP_CONFIG_CACHE`], if not in the usual
+/// file.
 pub const CACHE_FILE_PREFIX: &str = "cache-file:";
-/// What follows [`CACHE_FILE_PREFIX`] if a line cannot hold the path.
+/// The placeholder after [`CACHE_FILE_PREFIX`] for a path that an option cannot hold, such as one with a space.
 pub const UNKNOWN_FILE: &str = "?";
-/// The start of an option that names a pool which serves the site, as `--pool` does. PHP ignores it.
+/// The start of an option that names a php-fpm pool which serves the site, as `--pool` does. PHP ignores it.
 pub const POOL_PREFIX: &str = "pool:";
 /// The start of an option that names a tool, as in `tool:wp`.
 pub const TOOL_PREFIX: &str = "tool:";
@@ -63,6 +65,7 @@ impl Link {
     /// Parses a line of the file. Returns `None` for a comment, and for any other line that begins with no absolute
     /// path.
     pub fn parse(line: &str) -> Option<Link> {
+        // A line without `=` becomes a link without an environment, which fails the scripts of its directory.
         let (directory, target) = line.rsplit_once('=').unwrap_or((line, ""));
         let link = Link {
             directory: directory.trim().into(),
@@ -71,7 +74,7 @@ impl Link {
         link.directory.is_absolute().then_some(link)
     }
 
-    /// Returns what [`Link::parse`] reads.
+    /// Formats the link as a line of the file. This is the inverse of [`Link::parse`].
     pub fn line(&self) -> String {
         format!("{} = {}", self.directory.display(), self.target)
     }
@@ -102,7 +105,8 @@ impl Link {
         !word.is_empty() && !word.contains(is_special)
     }
 
-    /// Returns what follows [`CACHE_FILE_PREFIX`].
+    /// Returns the value of the option [`CACHE_FILE_PREFIX`]: a path below the application, or [`UNKNOWN_FILE`]. `None`
+    /// stands for the usual file.
     pub fn cache_file(&self) -> Option<&str> {
         self.options()
             .find_map(|option| option.strip_prefix(CACHE_FILE_PREFIX))
@@ -116,8 +120,8 @@ impl Link {
         }
     }
 
-    /// Returns whether `file` is the configuration cache that the link lets Laravel keep. The status examines that
-    /// file.
+    /// Returns whether `file` is the configuration cache that [`KEEP_CONFIG_CACHE`] lets Laravel use. If the link does
+    /// not know its path, any file may be that cache.
     pub fn keeps_cache_at(&self, file: &Path) -> bool {
         let is_kept_file = match self.cache_file() {
             Some(UNKNOWN_FILE) => true,

@@ -4,6 +4,10 @@
 //! a script sets `APP_ENV=testing` itself. But each command loads a dotenv file, `wp-config.php` or the like before it
 //! connects to a database. At that moment PHP can still give it the variables, warn, or stop it before it mixes the
 //! settings of two sites. Web requests are not checked.
+//!
+//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
+//! in the store. A *site* is one application with its database, and a *tool* is a program such as wp-cli, which works
+//! on a site but may be installed outside of it.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -40,20 +44,20 @@ pub struct CommandState<'a> {
     pub facts: &'a ProgramFacts<'a>,
     /// The decision that applies to it so far.
     pub decision: &'a Decision,
-    /// The variables of its link, if it has them.
+    /// The variables of its link. It is empty if the command has got none.
     pub stored: &'a dotenv::Values,
     /// The present `APP_ENV` in `getenv()`, `$_ENV` and `$_SERVER`.
     pub app_envs: &'a [String],
-    /// The function of PHP that opens the file, or nothing for `require`.
+    /// The function of PHP that opens the file. It is empty for `require`.
     pub function: &'a str,
-    /// The class that has called that function, or nothing.
+    /// The class that has called that function. It is empty if the caller is no method.
     pub class: &'a [u8],
 }
 
-/// What PHP must do before the command reads the file.
+/// The action that PHP must take before the command reads the file.
 #[derive(Debug)]
 pub enum FileVerdict {
-    /// Nothing.
+    /// Let the command read the file.
     Proceed,
     /// Write this line to the log.
     Log(String),
@@ -117,6 +121,7 @@ impl OpenedFiles {
                 self.check_foreign_file(file, &place.link, running)
             }
             Some(place) if dotenv::is_dotenv(file) => self.check_own_dotenv(file, &place.link, running),
+            // The file is the site's own `wp-config.php` or the like.
             Some(_) => {
                 self.has_own_settings = true;
                 FileVerdict::Proceed
@@ -125,7 +130,8 @@ impl OpenedFiles {
             None => self.check_without_variables(file, running),
         };
 
-        // Remember what the checks of later files need.
+        // Update the state for later files. Only the first `Log` verdict is kept. A `Decide` means that this file has
+        // revealed the site, and so is one of its own.
         if self.first_dotenv.is_none() && dotenv::is_dotenv(file) && file.is_file() {
             self.first_dotenv = Some(file.clone());
         }
@@ -138,11 +144,12 @@ impl OpenedFiles {
         verdict
     }
 
-    /// The command has the variables of a link, and opens a file that does not belong to that link's site.
+    /// Judges a file outside of the site whose variables the command has.
     fn check_foreign_file(&self, file: &Path, link: &Link, running: &CommandState<'_>) -> FileVerdict {
         let links = running.facts.links;
 
-        // A plugin may bring a dotenv file of its own, which the site's requests load as well.
+        // A plugin may bring a dotenv file of its own, which the site's requests load as well. Such a file is loaded
+        // after the site's settings, belongs to no linked site, and contradicts no linked variable but APP_ENV.
         let is_of_plugin = self.has_own_settings
             && dotenv::is_dotenv(file)
             && site_of(file, links).is_none()
@@ -152,7 +159,10 @@ impl OpenedFiles {
         }
 
         let must_stop = match running.decision.reason {
+            // A tool stops at any foreign file that exists. A missing one counts only in a linked site, which may have
+            // deleted its `.env`.
             Reason::Tool(_) | Reason::ChildOfTool => file.exists() || place_of(file, links).is_some(),
+            // The user has asked for the link with CFGSTORE_LINK=on, so only a file of another site stops the command.
             Reason::SwitchedOnTool => is_in_other_site(file, link, links),
             // A script that is no known tool may include another application, and keeps its link.
             _ => tools::is_known(running.command) && is_in_other_site(file, link, links),
@@ -164,10 +174,12 @@ impl OpenedFiles {
         }
     }
 
-    /// The command opens a dotenv file of its own site. It may expect other values from that than the link gives.
+    /// Judges a dotenv file of the site whose variables the command has. The script may have chosen another `APP_ENV`
+    /// or another file, and then expects other values than the link gives.
     fn check_own_dotenv(&self, file: &Path, link: &Link, running: &CommandState<'_>) -> FileVerdict {
         let stored_app_env = running.stored.get(APP_ENV).map(String::as_str);
-        // Symfony's dump of a test's files sets APP_ENV too, but connects to nothing.
+        // CFGSTORE_LINK=on keeps the link in any case. Symfony's command that dumps a test's dotenv files sets APP_ENV
+        // too, but connects to no database.
         if running.facts.process.switch == Switch::On || symfony::dumps_variables(running.command) {
             return FileVerdict::Proceed;
         }
@@ -209,7 +221,8 @@ impl OpenedFiles {
         FileVerdict::Log(LoadProblem::OutrankedFile { file, names }.log_line(link))
     }
 
-    /// The command has no variables so far. It gets them if the file belongs to a site whose link names it as a tool.
+    /// Judges a file for a command that has no variables so far. It gets them if the file belongs to a site whose link
+    /// names it as a tool.
     fn check_without_variables(&self, file: &Path, running: &CommandState<'_>) -> FileVerdict {
         let CommandState { command, facts, .. } = running;
         let Some(site) = site_of(file, facts.links) else {
@@ -217,6 +230,7 @@ impl OpenedFiles {
         };
 
         if !tools::is_listed(command, &site.link) {
+            // The line in the log suggests naming the command as a tool, but only if a link could name it.
             let reason = match tools::check_name(tools::name(command)) {
                 Ok(name) if command.script.is_file() => Reason::UnlistedTool(name),
                 _ => Reason::NoLink,
@@ -265,8 +279,7 @@ fn stop_for_mixed_sites(command: &Command, link: &Link, file: &Path, links: &Lin
     FileVerdict::Stop(problem.log_line(link))
 }
 
-/// What is wrong with a command that has the variables of a link, and opens a settings file. `wording` has the
-/// sentences.
+/// A problem of a command that has the variables of a link, and opens a settings file. `wording` has the sentences.
 pub(crate) enum LoadProblem<'a> {
     /// The script has set another `APP_ENV` than the stored one.
     OwnAppEnv { app_env: &'a str },

@@ -1,4 +1,5 @@
-//! Marks the linked variables that a process passes on to its children.
+//! Marks the linked variables that a process passes on to its children. *Linked* variables are those that cfgstore has
+//! given to a PHP process from the store, because its script lies in a linked directory.
 //!
 //! A PHP child may belong to another site, or be a test, so it must drop those variables and follow its own link. It
 //! recognises them by the *mark*: one more variable, with a short hash of each name and its value. A value that the
@@ -22,8 +23,8 @@ pub type Variables = BTreeMap<OsString, OsString>;
 
 /// Returns the hash by which the mark names one variable.
 ///
-/// Its key is the id of this boot. Parent and child both know that, but no dump of their variables has it. So the mark
-/// does not help to guess a password.
+/// The hash is keyed with the kernel's boot id. Parent and child can both read that, but no dump of their variables
+/// contains it. So the mark does not help to guess a password.
 #[allow(
     deprecated,
     reason = "the algorithm of its successor may differ between two builds"
@@ -48,8 +49,11 @@ pub fn add(variables: &mut BTreeMap<String, String>) {
     variables.insert(MARK.into(), hashes.join(","));
 }
 
-/// Symfony lists the variables that it has loaded from files, and overwrites those when it loads the files again. If
-/// this process has inherited such a list, this adds a copy of it that names none of the `variables`.
+/// Keeps Symfony from overwriting the `variables` with values from its dotenv files.
+///
+/// Symfony lists the names that it has loaded from files in `SYMFONY_DOTENV_VARS`, and overwrites those when it loads
+/// the files again. If this process has inherited that list, a copy without the names of the `variables` is added to
+/// them.
 pub fn protect_from_files(variables: &mut BTreeMap<String, String>) {
     if let Ok(list) = env::var(FROM_FILES) {
         let others = Vec::from_iter(list.split(',').filter(|name| !variables.contains_key(*name)));
@@ -65,8 +69,8 @@ pub fn inherited(variables: &Variables) -> Variables {
     };
     let hashes = BTreeSet::from_iter(mark.split(','));
 
-    // What a Symfony parent has loaded from its files counts as inherited too. APP_ENV does not, because the parent may
-    // have changed it for a test.
+    // The variables that a Symfony parent has loaded from its files count as inherited too, although they have no hash.
+    // APP_ENV does not, because the parent may have changed it for a test.
     let mut unmarked_names = BTreeSet::from_iter(text(FROM_FILES).unwrap_or_default().split(','));
     unmarked_names.remove(APP_ENV);
     unmarked_names.extend([MARK, FROM_FILES]);

@@ -1,8 +1,12 @@
 //! Finds an application inside a linked one, such as `shop/staging`, which must not get the outer one's database.
 //!
-//! A link ends at a folder that has its own `.env` and its own code. But some such folders are the linked application
-//! itself, and must keep the link: its releases, the target of its `current`, and on shared hosting the folder that
-//! `public_html/index.php` loads.
+//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
+//! in the store. It does not cover a subfolder that has its own `.env` and its own code. But some such folders are the
+//! linked application itself, and must stay covered: its releases, the target of its `current`, and on shared hosting
+//! the folder that `public_html/index.php` loads.
+//!
+//! Below, `inner` is the folder that may be a nested application, and `outer` is a folder above it, up to the linked
+//! directory.
 
 use std::fs::File;
 use std::io::Read;
@@ -92,6 +96,7 @@ fn is_only_document_root(outer: &Path, inner: &Path) -> bool {
     let named_folder = deployment.unwrap_or(inner);
     let folder_name = named_folder.file_name().unwrap_or_default().to_string_lossy();
 
+    // With a `.env` or code of its own, `outer` is an application.
     if real_dotenv(outer).is_some() || has_root_file(outer) || outer.join("index.php").is_file() {
         return false;
     }
@@ -152,8 +157,10 @@ fn has_other_application(outer: &Path, inner: &Path) -> bool {
 /// Returns the folder of the nested application around `path`, if there is one. `path` is `depth` levels below the
 /// linked directory.
 pub fn application_around(path: &Path, depth: usize) -> Option<PathBuf> {
+    // Try each folder between the path and the linked directory, from the innermost on.
     for (levels_up, inner) in path.ancestors().take(depth).enumerate() {
         let inner_depth = depth - levels_up;
+        // A package in `vendor` may have a `.env` too, but is no application.
         let is_in_package = || {
             let mut folders_in_link = inner.ancestors().take(inner_depth);
             folders_in_link.any(|folder| folder.ends_with(VENDOR))
@@ -170,7 +177,8 @@ pub fn application_around(path: &Path, depth: usize) -> Option<PathBuf> {
     None
 }
 
-/// Returns the folder of another application into which a symbolic link leads, as `public/blog -> /srv/blog/public` does.
+/// Returns the folder of another application into which a symbolic link leads, as `public/blog -> /srv/blog/public`
+/// does.
 ///
 /// The `typed` path is `depth` levels below the linked directory, and resolves to `real`.
 pub fn application_behind_symlink(typed: &Path, depth: usize, real: &Path) -> Option<PathBuf> {

@@ -1,8 +1,18 @@
-//! Finds the link that covers a script or a folder, and so the environment whose secrets it may get.
+//! Finds the link that covers a script or a folder, and so the environment whose secrets it may get. A *link* gives the
+//! PHP scripts in a directory the variables of an *environment*, an application's set of variables in the store. The
+//! host has a file with one link on each line, and the PHP setting `cfgstore.environment` acts as a link of every
+//! script.
 //!
 //! The innermost linked directory wins. Symbolic links make this delicate: a link may name its directory through one,
 //! such as a deployment's `current`, and a site's user can point that anywhere. The look-up must not let one site claim
 //! the scripts of another in this way.
+//!
+//! A path is matched in this order:
+//!
+//! - its real path, against the directories that links name through a symbolic link,
+//! - its real path, against the directories as they are written,
+//! - the path as it was typed, against the same directories,
+//! - a link of `/`, which covers everything.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -60,7 +70,8 @@ pub struct Links {
     error: Option<Error>,
     /// `cfgstore.environment`, as the place of every web request.
     setting: Option<Rc<Place>>,
-    /// The places of the scripts that were requested since the last read. They spare a request all system calls.
+    /// A cache of the places of the scripts that were requested since the last read, which spares a request all system
+    /// calls. `None` means that a script has no link.
     requested: RefCell<HashMap<OsString, Option<Rc<Place>>, RandomState>>,
 }
 
@@ -99,10 +110,11 @@ impl Links {
             }
             Err(error) if self.lines.is_empty() => {
                 self.text = None;
-                // A directory that this user cannot enter is no error, because it may hold only the keys of a cluster's
-                // member, and no links.
+                // The error counts only if this user can see the file. It cannot if its directory is closed, which may
+                // hold only the keys of a server, and no links.
                 self.error = path.exists().then_some(error);
             }
+            // The text is unchanged, or the read has failed and the known lines stay.
             _ => {}
         }
     }
@@ -204,14 +216,16 @@ impl Links {
     /// Finds the link around a real path. That may be one whose directory leads there through a symbolic link.
     fn match_real_path(&self, real: &Path) -> Option<LinkMatch<'_>> {
         let literal = self.match_literally(real);
+        let may_claim = |link: &&Link| {
+            literal
+                .as_ref()
+                .is_none_or(|outer| may_outrank(link, outer, real))
+        };
+        // Finds the best of the links with a symbolic link. `resolve` says where the directory of such a link leads.
         let through_symlink = |resolve: &dyn Fn(&Path) -> Option<PathBuf>| {
             let symlinked = self.symlinked.iter().map(|position| &self.lines[*position]);
             let claims = symlinked
-                .filter(|link| {
-                    literal
-                        .as_ref()
-                        .is_none_or(|outer| may_outrank(link, outer, real))
-                })
+                .filter(may_claim)
                 .filter_map(|link| SymlinkClaim::of(link, &resolve(&link.directory)?, real));
             innermost_fair_claim(claims.collect())
         };
@@ -237,12 +251,13 @@ impl Links {
         })
     }
 
+    /// Returns the positions in `lines` of the links with this directory, or with this part above their `*`.
     fn positions_at(&self, directory: &Path) -> &[usize] {
         self.by_directory.get(directory).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns that one of the lines at `positions` which leaves the shortest rest of the path, and the first of
-    /// equals. `rest_below` returns `None` for a link that does not match.
+    /// Returns the innermost of the links at `positions`, which is the one with the shortest rest of the path below it.
+    /// In a tie, the first wins. `rest_below` returns `None` for a link that does not match.
     fn innermost(
         &self,
         positions: &[usize],
@@ -276,7 +291,9 @@ impl<'a> SymlinkClaim<'a> {
     fn of(link: &'a Link, target: &Path, real: &Path) -> Option<SymlinkClaim<'a>> {
         let rest = part_below(target, real)?;
 
-        // The site may have changed its symbolic link since `target` was found, so the route must end there too.
+        // The route must pass no symbolic link to another user's files (an *exit*). It must also end at `target`,
+        // because the site may have changed its symbolic link since that was resolved. Otherwise `target` counts only
+        // as another copy in the same deployment.
         let route = match Route::to(&link.directory) {
             Ok(route) if route.exits().is_empty() && route.real == target => route,
             _ => route_to_deployment(link, target)?,
@@ -338,6 +355,8 @@ fn may_outrank(link: &Link, outer: &LinkMatch<'_>, real: &Path) -> bool {
         return false;
     }
 
+    // The link's own folder is the one that holds its first symbolic link, such as `shop/staging`. It must contain the
+    // path, and lie deeper than the outer link's directory.
     let outermost_symlink = link.directory.ancestors().filter(|path| path.is_symlink()).last();
     let own_folder = outermost_symlink.and_then(Path::parent);
     let rest = own_folder.and_then(|folder| part_below(folder, real));

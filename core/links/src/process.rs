@@ -1,4 +1,5 @@
-//! Reads what a process's environment variables and ancestors say about its link.
+//! Reads the environment variables and the ancestors of a process that affect its link. A *link* gives the PHP scripts
+//! in a directory the variables of an *environment*, an application's set of variables in the store.
 //!
 //! A user, `cfgctl env run` and a linked PHP parent each leave variables that change what a child gets. This file names
 //! those variables, and interprets them for the decision.
@@ -43,7 +44,7 @@ pub enum Switch {
     Off,
 }
 
-/// What `cfgctl env run` has given to its program.
+/// The variables that `cfgctl env run`, which starts a program with stored variables, has set.
 pub struct Run {
     /// The name of the environment.
     pub environment: String,
@@ -83,7 +84,7 @@ pub struct Process {
     pub parent_link: Option<Link>,
     /// Whether a linked parent has passed its variables on.
     pub has_linked_parent: bool,
-    /// What such a parent has passed on. PHP discards it, and looks up its own link.
+    /// The variables that such a parent has passed on. PHP discards them, and looks up its own link.
     pub inherited: Variables,
     /// All other variables.
     pub own: Variables,
@@ -108,8 +109,9 @@ impl Process {
             },
             run: text(RUN_VARIABLES).map(Run::parse),
             parent_link: text(PARENT_LINK).map(Link::of_everything),
-            // The mark has one hash for each variable. A test or a tool passes on only APP_CONFIG_CACHE, so a comma
-            // shows that the parent had the real variables.
+            // A linked parent lists a hash of each variable that it passes on in `MARK`, with commas between them. A
+            // parent that was denied the variables, such as a test, passes on only APP_CONFIG_CACHE. So a comma shows
+            // that the parent had the real ones.
             has_linked_parent: text(MARK).is_some_and(|mark| mark.contains(',')),
             run_environment: text(RUN_ENVIRONMENT).unwrap_or_default().into(),
             tool_site: variables.get(OsStr::new(TOOL_SITE)).map(PathBuf::from),
@@ -138,10 +140,11 @@ impl Process {
         Some(Process::new(variables.collect()))
     }
 
-    /// Returns the value from a command's shell that outranks a stored one, as it outranks `.env`.
+    /// Returns the process's own value of a variable, if that outranks the stored one. A variable from the shell
+    /// normally does, as it outranks `.env`.
     ///
-    /// Two kinds of value outrank nothing: `APP_ENV`, where another value turns the link off instead, and what a
-    /// Symfony parent has loaded from its files.
+    /// There are two exceptions: `APP_ENV`, where another value turns the link off instead, and the values that a
+    /// Symfony parent has loaded from its dotenv files.
     pub fn of_shell(&self, name: &str) -> Option<String> {
         let value = self.own_text(name)?;
         let from_files = self.own_text(FROM_FILES).unwrap_or_default();
@@ -167,6 +170,7 @@ pub fn own_ancestors() -> Vec<Command> {
     commands_from(Some(std::os::unix::process::parent_id()))
 }
 
+/// Returns the PHP commands among a process and its ancestors. Other programs are skipped.
 fn commands_from(parent: Option<u32>) -> Vec<Command> {
     let ids = parent.into_iter().flat_map(cfgstore_os::lineage);
     ids.take(MAX_ANCESTORS).filter_map(Command::of_process).collect()

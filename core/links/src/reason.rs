@@ -1,11 +1,15 @@
 //! The possible answers to whether a PHP program gets the variables of a link: each [`Reason`], and the [`LinkOutcome`]
 //! that follows from it. `decision` chooses the reason, and `wording` has its sentences.
+//!
+//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
+//! in the store. A *tool* is a program such as wp-cli, which works on a site but may be installed outside of it. It
+//! gets variables only if the link of that site names it.
 
 use std::path::PathBuf;
 
 use cfgstore_client::Error;
 
-/// What a program gets.
+/// The effect of a decision on a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkOutcome {
     /// The variables of its link.
@@ -21,7 +25,8 @@ pub enum LinkOutcome {
 /// Why a program gets the variables, or does not. In the comments below, "it" is the program.
 #[derive(Clone, Debug)]
 pub enum Reason {
-    /// `cfgstore.env` outranks every link.
+    /// PHP has the setting `cfgstore.env`, which takes the variables from documents in the store, and outranks every
+    /// link.
     Documents,
     /// The file of links cannot be read, and might cover the script.
     UnreadableLinks(Box<Error>),
@@ -45,7 +50,7 @@ pub enum Reason {
     NamesOtherSite(PathBuf),
     /// A tool that a link names has started it.
     ChildOfTool,
-    /// A link names it, but only the files that it loads will show its site.
+    /// A link names it as a tool, but only the files that it loads will show its site.
     ToolWithoutSite(String),
     /// An alias such as `@staging` chooses its site, which the files that it loads will show.
     ToolWithAlias(String),
@@ -101,7 +106,7 @@ impl Reason {
         }
     }
 
-    /// Returns what follows for a program that a link concerns.
+    /// Returns the outcome for a program that a link concerns.
     #[inline]
     pub(crate) fn outcome(&self) -> LinkOutcome {
         use Reason::*;

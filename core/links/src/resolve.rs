@@ -1,8 +1,9 @@
 //! Decides where a site's symbolic links may lead, so that one site cannot reach the files or secrets of another.
 //!
-//! A site's user can point `current` or `.env` anywhere. Inside the site's own folder that is harmless, because the
-//! user could as well move the target. A symbolic link that leaves this folder is an [`ForeignSymlink`], and counts only if
-//! its owner has a right to the target. Root's symbolic links are trusted, because no other user can create one.
+//! A *site* is one application on a host, with its own unix user. That user can point `current` or `.env` anywhere.
+//! Inside the site's own folder that is harmless, because the user could as well move the target. A symbolic link that
+//! leaves this folder is followed only if its owner has a right to the target. Otherwise it is a [`ForeignSymlink`], or
+//! *exit*. Root's symbolic links are trusted, because no other user can create one.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -19,11 +20,12 @@ use rustix::io::Errno;
 use crate::after_switch;
 use crate::deployment::{CURRENT, is_named_for_releases};
 
-/// Linux follows no more in one path.
+/// Linux's limit for the symbolic links in one path.
 const MAX_SYMLINKS: usize = 40;
+/// The write permissions of the group and of all other users.
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 
-/// The way from a path to what it names.
+/// A resolved path, with the symbolic links that were followed to resolve it.
 pub struct Route {
     /// The path without symbolic links.
     pub real: PathBuf,
@@ -42,7 +44,8 @@ struct UserSymlink {
     path: PathBuf,
     /// Its owner.
     user: u32,
-    /// In a folder such as `/tmp`, a user cannot move the entries of others.
+    /// Whether it lies in another user's sticky folder, such as `/tmp`. Its owner cannot move the entries of others
+    /// there, so that folder does not count as its site.
     is_in_sticky_folder: bool,
 }
 
@@ -72,16 +75,16 @@ impl fmt::Display for ForeignSymlink {
 impl std::error::Error for ForeignSymlink {}
 
 impl ForeignSymlink {
-    /// What an administrator can do about an exit that is intended.
+    /// The advice for an administrator who wants such a symbolic link to work.
     pub const ADVICE: &str = "if that is this site's own folder, link it by its real path, or give it to the owner of the symbolic link";
 
-    /// Returns the exit that is the cause of an error.
+    /// Returns the symbolic link that has made [`real_path`] fail, if that is the cause of an error.
     pub fn of(error: &io::Error) -> Option<&ForeignSymlink> {
         error.get_ref()?.downcast_ref()
     }
 }
 
-/// Returns the real path of a site's file or folder. It fails with an [`ForeignSymlink`] if the way to it has one.
+/// Returns the real path of a site's file or folder. It fails with a [`ForeignSymlink`] if the way to it has one.
 pub fn real_path(path: &Path) -> io::Result<PathBuf> {
     let route = Route::to(path)?;
     match route.exits().into_iter().next() {
@@ -151,7 +154,8 @@ impl UserSymlink {
     }
 }
 
-/// Returns the folder with `current` if `folder` lies in one of its copies. A release links to the `shared` there.
+/// Returns the top folder of the deployment in one of whose copies `folder` lies. That is the folder with the symbolic
+/// link `current`. It counts as a part of the site, because each release has symbolic links into the `shared` there.
 fn deployment_around(folder: &Path) -> Option<&Path> {
     folder.ancestors().skip(1).find(|top| {
         let current = top.join(CURRENT);
@@ -180,6 +184,7 @@ struct Walk {
     followed: usize,
 }
 
+/// A file or folder that is opened with `O_PATH`, which pins it without reading it.
 struct OpenEntry {
     name: OsString,
     handle: OwnedFd,
@@ -212,6 +217,7 @@ impl Walk {
         })
     }
 
+    /// Returns the entry that the walk has reached.
     fn here(&self) -> &OpenEntry {
         &self.entries[self.entries.len() - 1]
     }
@@ -244,6 +250,8 @@ impl Walk {
         if self.followed > MAX_SYMLINKS {
             return Err(Errno::LOOP.into());
         }
+        // Record the symbolic link if a user other than root can change it. That is not so if root owns it, or if only
+        // root can write to every folder above it.
         if entry.status.st_uid != 0 && self.entries.iter().any(OpenEntry::is_changeable) {
             let folder = &self.here().status;
             self.symlinks.push(UserSymlink {

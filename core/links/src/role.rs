@@ -1,7 +1,8 @@
 //! The kinds of process that hold linked variables, and how each of them gets new values after a change.
 //!
-//! A process keeps the variables with which it started. `cfgctl env status` uses its role to say whether it will
-//! restart by itself, or what the user must do.
+//! *Linked* variables are those that a PHP process has got from the store. A process keeps the variables with which it
+//! started. `cfgctl env status` uses its role to say whether it will restart by itself, or what the user must do.
+//! Horizon is Laravel's manager of queue workers, and Octane is its application server.
 
 use crate::frameworks::{laravel, symfony};
 use crate::{Command, Link, NO_RESTART, Process, is_in};
@@ -81,7 +82,8 @@ impl Role {
         }
     }
 
-    /// Returns the role of the same command if it can stop in good order.
+    /// Returns the role of the same command if its PHP lets it stop between two jobs. A link with the option
+    /// `no-restart` forbids that, and the role then stays.
     #[must_use]
     pub fn stopping_under(self, link: &Link) -> Role {
         if link.has(NO_RESTART) {

@@ -1,8 +1,10 @@
-//! The list of the unix users to which a host's server gives single environments.
+//! The list of the unix users that a host's server lets read single *environments*, which are applications' sets of
+//! variables.
 //!
-//! `cfgctl env link` derives it from the links, and writes it into the server's data directory. The server does not
-//! read the links for this, because a user needs access before its link exists, and other servers on the host must not
-//! admit it. Each line has a user's id and name, an environment, and `read` or `write`:
+//! `cfgctl env link` derives the list from the host's *links*, which give environments to directories, and writes it
+//! into the server's data directory. The server does not read the links for this, because a user needs access before
+//! its link exists, and other servers on the host must not admit it. Each line has a user's id and name, an
+//! environment, and `read` or `write`:
 //!
 //! ```text
 //! 1001 shop shop/prod read
@@ -19,7 +21,8 @@ use cfgstore_common::{fnv1a, text};
 
 /// Each user has its own copy of the keys in shared memory, which every write must update.
 const MAX_USERS: usize = 100;
-/// Each environment is a role. A call to the cluster names at most 64 roles, and the user's access rule may have 16.
+/// The server grants each environment through one role of the store's access control. A call to the cluster names at
+/// most 64 roles, and the user's other access rule may take 16 of them.
 const MAX_ENVIRONMENTS_OF_USER: usize = 48;
 const MAX_ENTRIES: usize = 256;
 const MAX_NAME_BYTES: usize = 100;
@@ -43,6 +46,7 @@ impl SiteUser {
     fn parse(line: &str) -> Option<SiteUser> {
         let mut words = line.split_ascii_whitespace();
         Some(SiteUser {
+            // The highest id is `-1`, which means "no user" in system calls.
             uid: words.next()?.parse().ok().filter(|uid| *uid != u32::MAX)?,
             name: check_name(words.next()?).ok()?,
             environment: words.next()?.parse().ok()?,
@@ -76,6 +80,7 @@ impl SiteUsers {
 
         let mut list = SiteUsers::default();
         for user in text.lines().filter_map(SiteUser::parse) {
+            // An entry beyond a limit is skipped.
             let _ = list.add(user);
         }
         Ok(list)
@@ -132,7 +137,7 @@ impl SiteUsers {
         text
     }
 
-    /// Returns the number by which a server says that it has this list.
+    /// Returns a hash of the list. A server reports it, to show which list it has loaded.
     pub fn digest(&self) -> u64 {
         fnv1a(self.to_text().as_bytes())
     }

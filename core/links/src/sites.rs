@@ -1,8 +1,9 @@
 //! Finds the site to which a settings file or a folder belongs, also outside of the linked directories.
 //!
-//! A *site* is an application with its own database settings, whether or not it is linked. A tool such as wp-cli must
-//! not combine one site's variables with another site's files. But a site's own files may lie outside of its link, as
-//! in a deployment's `shared`, so the path alone does not answer the question.
+//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
+//! in the store. A *site* is an application with its own database settings, whether or not it is linked. A tool such as
+//! wp-cli must not combine one site's variables with another site's files. But a site's own files may lie outside of
+//! its link, as in a deployment's `shared`, so the path alone does not answer the question.
 
 use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
@@ -31,6 +32,7 @@ pub fn is_in_any_site(path: &Path) -> bool {
     without_parent_parts(path).ancestors().any(has_site_settings)
 }
 
+/// Returns whether a folder is an application with a `.env`, or has a file such as `wp-config.php`.
 fn has_site_settings(folder: &Path) -> bool {
     let has_file = |name: &str| folder.join(name).is_file();
     if has_file(".env") && is_application(folder) {
@@ -89,8 +91,8 @@ fn leads_to(own_file: &Path, file: &Path) -> bool {
     real_path(own_file).is_ok_and(|real| is_same(&real, file))
 }
 
-/// Returns a copy of a link's application that uses `file`, although the file lies outside of the link.
-/// `is_same_file` compares a path in the copy with `file`.
+/// Returns a copy (such as a release) of a link's application that uses `file`, although the file lies outside of the
+/// link. `is_same_file` compares a path in the copy with `file`.
 fn copy_that_uses(file: &Path, link: &Link, is_same_file: fn(&Path, &Path) -> bool) -> Option<PathBuf> {
     let name = file.file_name()?;
     let folder = file.parent()?.canonicalize().ok()?;
@@ -109,8 +111,8 @@ fn copy_that_uses(file: &Path, link: &Link, is_same_file: fn(&Path, &Path) -> bo
             return true;
         }
 
-        // The file may lie in the `shared` of the copy's deployment. A copy lies in its deployment's folder, or in
-        // `releases` there. But so may another site, as `shop/staging` does.
+        // The file may lie in the `shared` of the copy's deployment, whose folder is the copy's parent or grandparent.
+        // Another site may lie there too, as `shop/staging` does, so the copy must really be one of that deployment.
         let parent_and_grandparent = copy.ancestors().skip(1).take(2);
         parent_and_grandparent
             .filter(|outer| is_deployment(outer))
@@ -125,6 +127,7 @@ fn is_in_copy_of(deployment: &Path, folder: &Path) -> bool {
         .any(|copy| copy != deployment && folder.starts_with(copy))
 }
 
+/// Returns whether a folder is the top of a deployment, which has a symbolic link `current` to the live copy.
 fn is_deployment(folder: &Path) -> bool {
     folder.join(CURRENT).is_symlink()
 }
@@ -138,6 +141,7 @@ pub fn is_in_other_site(file: &Path, link: &Link, links: &Links) -> bool {
         return true;
     }
 
+    // No linked site has the file, so look for an unlinked one around it.
     let holds_site = |folder: &&Path| is_application(folder) || is_deployment(folder);
     let Some(site) = file.ancestors().skip(1).find(holds_site) else {
         return false;

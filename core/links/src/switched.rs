@@ -1,8 +1,8 @@
 //! Recognises the copies of an application between which a deployment switches its symbolic link `current`.
 //!
-//! A deployment runs commands in the next copy before it switches, and those need the link's variables. But a neighbour
-//! such as `staging` must not get them. So a folder counts as a copy only if its name differs from that of the live one
-//! in nothing but a version: a number, a date, a commit, or a slot such as `blue`.
+//! A deployment runs commands in the next copy before it switches, and those need the application's stored variables.
+//! But a neighbour such as `staging` must not get them. So a folder counts as a copy only if its name differs from that
+//! of the live one in nothing but a version: a number, a date, a commit, or a slot such as `blue`.
 
 use std::path::{Path, PathBuf};
 
@@ -38,12 +38,14 @@ fn is_commit(word: &str) -> bool {
 fn is_number(word: &str) -> bool {
     let digits = word.trim_start_matches('v');
     let mut date_and_time = digits.trim_end_matches('z').split('t');
+    // A lone `v`, as in `shop-v-2`, counts too.
     digits.is_empty() || date_and_time.all(|part| part.parse::<u128>().is_ok())
 }
 
 /// Returns where a `directory` at or below `current` would lead after a switch to the copy around the `real` path.
 ///
-/// Returns `None` if `real` lies in no such copy. With `current -> blue`, `green` is a copy, and `staging` is not.
+/// With `current -> blue`, the directory `shop/current/web` and the real path `shop/green/web/index.php` give
+/// `shop/green/web`. Returns `None` if `real` lies in no copy, as in `shop/staging`.
 pub fn after_switch(directory: &Path, real: &Path) -> Option<PathBuf> {
     let current = directory.ancestors().find(|path| path.ends_with(CURRENT))?;
     let live_copy = current.canonicalize().ok()?;

@@ -1,7 +1,8 @@
 //! Recognises tools such as wp-cli, and finds the site on which one is going to work.
 //!
-//! A tool lies in `vendor/` or outside of the site, so its own path does not show whose variables it should get. It
-//! gets those of a site only if that site's link names it, as with `tool:wp`.
+//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
+//! in the store. A tool lies in `vendor/` or outside of the site, so its own path does not show whose variables it
+//! should get. It gets those of a site only if that site's link names it, as with `tool:wp`.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +13,7 @@ use crate::{Command, Link, Links, Process, is_in, name_of};
 
 const MAX_NAME_BYTES: usize = 64;
 
-/// Returns `phinx` for the file names `phinx.php` and `phinx-0.16.phar`, and `wp` for `wp-cli.phar`.
+/// Returns a tool's name from its file name: `phinx` for `phinx.php` and `phinx-0.16.phar`, and `wp` for `wp-cli.phar`.
 pub fn plain_name(file: &str) -> &str {
     let is_version = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     let name = match file.strip_suffix(".phar") {
@@ -39,7 +40,8 @@ pub fn name(command: &Command) -> &str {
         .map_or_else(|| plain_name(command.name()), |tool| tool.name)
 }
 
-/// Returns the name to write for what a user has typed, or why that cannot be a tool.
+/// Validates the name of a tool that a user has typed. Returns the form for the link's `tool:NAME`, or the reason for a
+/// refusal.
 pub fn check_name(typed: &str) -> Result<String, &'static str> {
     let name = plain_name(name_of(Path::new(typed)));
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
@@ -52,6 +54,7 @@ pub fn check_name(typed: &str) -> Result<String, &'static str> {
         );
     }
 
+    // Apply the rules for commands to the name, as if a script had it.
     let command = Command {
         script: name.into(),
         ..Command::default()
@@ -76,13 +79,16 @@ pub fn is_known(command: &Command) -> bool {
     known_tool(command).is_some()
 }
 
-/// Returns whether a link names a command. A line that was written by hand cannot name a test runner either.
+/// Returns whether a link names a command as a tool. The name is validated again, so that even a line that was written
+/// by hand cannot name a test runner.
 pub fn is_listed(command: &Command, link: &Link) -> bool {
     link.tools()
         .any(|listed| plain_name(listed) == name(command) && check_name(listed).is_ok())
 }
 
-/// Guesses whether a script, with this path below the linked directory, is a tool. It may be an unknown test runner.
+/// Guesses whether a script is a tool, from its `path` below the linked directory. Any `.phar` or script in `vendor`
+/// counts, because it may be an unknown test runner. Only Octane's servers are exempt, which run the application
+/// itself.
 pub(crate) fn looks_like_tool(command: &Command, path: &Path) -> bool {
     let is_in_vendor = path.iter().any(|part| part == VENDOR);
     command.name().ends_with(".phar") || (is_in_vendor && !is_in(laravel::SERVER_SCRIPTS, command.name()))
@@ -126,10 +132,11 @@ pub fn has_alias(command: &Command) -> bool {
 /// Returns a path in the site on which a tool is going to work, or `None` if only the files that it loads can tell.
 pub(crate) fn path_in_site(command: &Command, process: &Process, links: &Links) -> Option<PathBuf> {
     let is_in_site = |path: &Path| {
-        links
+        // A link of `/` covers every path, and so shows no site.
+        let is_linked = links
             .around(path)
-            .is_some_and(|place| !place.link.is_of_everything())
-            || is_in_any_site(path)
+            .is_some_and(|place| !place.link.is_of_everything());
+        is_linked || is_in_any_site(path)
     };
 
     // Some tools run the code of the project in which they lie. Of a tool that we do not know, we must assume so.

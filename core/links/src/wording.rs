@@ -1,5 +1,8 @@
 //! The sentences that tell a user what a link does for a program, and why. PHP's log and `cfgctl env explain` use the
 //! same ones.
+//!
+//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
+//! in the store. A *tool* is a program such as wp-cli, which gets them only if the link names it.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -195,7 +198,8 @@ impl Decision {
         }
     }
 
-    /// Says how a program that lacks the variables can get them, or where its values belong instead.
+    /// Says how a program that lacks the variables can get them, or where its values belong instead. Returns `None` if
+    /// it has them, or if there is no advice.
     pub fn remedy(&self) -> Option<String> {
         let environment = self.link().map_or("ENVIRONMENT", Link::environment);
         let with_env_run = || format!("start it with `cfgctl env run {environment} --`");

@@ -1,4 +1,5 @@
-//! What links must know about CakePHP: how to recognise an application, and how it loads its dotenv file.
+//! Describes CakePHP: how to recognise an application, and how it loads its dotenv file. cfgstore needs this to give it
+//! stored variables in place of that file.
 
 use std::path::Path;
 
@@ -6,8 +7,8 @@ use std::path::Path;
 pub const DOTENV: &str = "config/.env";
 /// The file that loads [`DOTENV`]. In CakePHP's skeleton, that code is commented out.
 pub const LOADER: &str = "config/bootstrap.php";
-/// If this variable exists, the loader skips the dotenv file. Otherwise it fails if any other variable of that file
-/// exists.
+/// The variable whose presence makes [`LOADER`] skip the dotenv file. Without it, the loader reads the file, and fails
+/// if any variable in the file is already set.
 pub const SKIPPING: &str = "APP_NAME";
 /// The folders into which the application's requests write.
 pub const WRITTEN: &[&str] = &["logs", "tmp/cache/persistent", "tmp/sessions"];

@@ -1,5 +1,4 @@
-//! What links must know about CodeIgniter 4: how to recognise an application, and which cache hides the variables from
-//! it.
+//! Describes CodeIgniter 4: how to recognise an application, and the cache that keeps it from seeing changed variables.
 
 use std::path::Path;
 

@@ -1,6 +1,7 @@
 //! Recognises Composer, PHP's package manager, and the files that it installs.
 //!
-//! Composer itself gets no linked variables, and what it runs may show that a test is starting.
+//! cfgstore gives an application's stored variables neither to Composer itself nor to tests. The name of a Composer
+//! script, as in `composer test`, may show that a test is starting.
 
 use std::path::Path;
 

@@ -1,6 +1,7 @@
-//! Describes the tool Doctrine Migrations, so that a link can give it the variables of the site on which it works.
+//! Describes the tool Doctrine Migrations, so that it can get the stored variables of the application on which it
+//! works.
 //!
-//! This concerns only the program of its own. Symfony runs the migrations through its console instead.
+//! This concerns only the standalone program. Symfony runs the migrations through its own console instead.
 
 use super::Tool;
 

@@ -1,4 +1,4 @@
-//! What links must know about Drupal and its tool drush: how to recognise a site, and the file with its database.
+//! Describes Drupal and its command-line tool drush: how to recognise a site, and the file that names its database.
 
 use std::path::Path;
 

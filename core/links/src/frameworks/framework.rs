@@ -50,7 +50,7 @@ impl Framework {
         }
     }
 
-    /// Returns the word that names the framework in options and records.
+    /// Returns the lowercase name by which options and stored records refer to the framework.
     pub fn key(self) -> &'static str {
         match self {
             Framework::Laravel => "laravel",
@@ -79,6 +79,7 @@ impl Framework {
             Framework::Drupal => drupal::WRITTEN,
             Framework::Codeigniter => codeigniter::WRITTEN,
             Framework::Cakephp => cakephp::WRITTEN,
+            // An unknown framework may be a plain WordPress.
             Framework::Bedrock | Framework::Other => wordpress::WRITTEN,
         }
     }
@@ -117,6 +118,7 @@ impl Framework {
                 dialect: Dialect::Symfony,
                 files: symfony::dotenv_files(app_env, exists),
             },
+            // Any other application is assumed to load `.env` and `.env.local`, as Bedrock does.
             _ => with_files(Dialect::Phpdotenv, &wordpress::BEDROCK_FILES),
         }
     }

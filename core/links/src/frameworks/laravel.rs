@@ -1,5 +1,6 @@
-//! The names of Laravel's files, classes and commands on which links depend. They include those of Horizon (its manager
-//! of queue workers), Octane (its application server) and phpdotenv (its dotenv library).
+//! The names of Laravel's files, classes and commands that cfgstore needs when it gives stored variables to an
+//! application (which is then *linked*). They include those of Horizon (its manager of queue workers), Octane (its
+//! application server) and phpdotenv (its dotenv library).
 //!
 //! The PHP extension uses them to keep a stale configuration cache from hiding the variables, and to restart a worker
 //! between two jobs after a change.
@@ -11,7 +12,7 @@ use crate::Command;
 
 /// The console's script, below the application's directory.
 pub const CONSOLE: &str = "artisan";
-/// What `config:cache` writes. While it exists, Laravel reads neither `.env` nor any variable.
+/// The file that `config:cache` writes. While it exists, Laravel reads neither `.env` nor any variable.
 pub const CONFIG_CACHE: &str = "bootstrap/cache/config.php";
 /// The variable that gives [`CONFIG_CACHE`] another path.
 pub const CONFIG_CACHE_VARIABLE: &str = "APP_CONFIG_CACHE";
@@ -48,7 +49,8 @@ pub const WORKER_LOOPS: [&[u8]; 2] = [QUEUE_LOOP, HORIZON_LOOP];
 pub const QUEUE_LOOP: &[u8] = br"Illuminate\Queue\Worker";
 /// The loop of Horizon's master. On SIGTERM, it stops all workers, and waits for the last one.
 pub const HORIZON_LOOP: &[u8] = br"Laravel\Horizon\MasterSupervisor";
-/// The classes that keep a pause only in memory, with the public property and the value that show it.
+/// The classes that keep their paused state only in memory. Each entry has the class, a public property, and the value
+/// of that property during a pause.
 pub const PAUSES: [(&[u8], &CStr, bool); 3] = [
     (QUEUE_LOOP, c"paused", true),
     (HORIZON_LOOP, c"working", false),
@@ -58,7 +60,8 @@ pub const PAUSES: [(&[u8], &CStr, bool); 3] = [
 pub const QUITTING: [&CStr; 2] = [c"shouldQuit", c"lostConnection"];
 /// In this method, Horizon's classes look paused while they wait for their children.
 pub const HORIZON_ENDING: &CStr = c"terminate";
-/// Horizon does not replace a worker again within this time, and its queue would have none meanwhile.
+/// Horizon's cooldown: after it has restarted a worker, it does not restart it again within this time. An earlier exit
+/// would leave the queue without a worker.
 pub const HORIZON_COOLDOWN_MS: u64 = 60_000;
 /// This method of [`QUEUE_LOOP`] gets the next job or null, and calls `pcntl_alarm()`.
 pub const BEFORE_JOB: &CStr = c"registerTimeoutHandler";
@@ -116,8 +119,10 @@ pub fn is_named_like_cache(script: &[u8]) -> bool {
         && (script.ends_with(b"/cache/config.php") || script.ends_with(b"/framework/config.php"))
 }
 
-/// Returns the file, such as `.env.production`, that Laravel loads in place of `.env` once `APP_ENV` comes from outside.
+/// Returns the file, such as `.env.production`, that Laravel loads in place of `.env` once `APP_ENV` comes from
+/// outside.
 pub fn own_dotenv(app_env: Option<&str>, exists: impl Fn(&str) -> bool) -> Option<String> {
+    // A value with `..` could name a file outside of the application.
     let app_env = app_env.filter(|name| super::stays_in_folder(name))?;
     let file = format!(".env.{app_env}");
     exists(&file).then_some(file)

@@ -1,5 +1,8 @@
-//! What links must know about PHP's frameworks and tools. Each has a file of its own, and this file answers the
-//! questions that concern several of them.
+//! Describes PHP's frameworks and tools, as far as links depend on them. Each has a file of its own, and this file
+//! answers the questions that concern several of them.
+//!
+//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
+//! in the store. A framework's *console* is its command-line script, such as `artisan`.
 
 pub mod cakephp;
 pub mod codeigniter;
@@ -60,7 +63,8 @@ pub(crate) const LOADERS: [&[&str]; 4] = [
     wordpress::LOADERS,
 ];
 
-/// Returns whether the name of a file shows that it has a site's database. Dotenv files are not meant.
+/// Returns whether a file has the name of one that configures a site's database, such as `wp-config.php`. Dotenv files
+/// do not count.
 pub(crate) fn is_site_file(file: &Path) -> bool {
     let mut known = TOOLS.iter().flat_map(|tool| tool.site_files);
     let has_known_name = known.any(|name| file.ends_with(name));
@@ -99,7 +103,7 @@ pub fn follows_changes(command: &Command) -> bool {
         symfony::FOLLOWING,
     ];
     let word = command.subcommand();
-    // Octane's children keep their variables.
+    // Octane's commands are launchers too, but their children live long, and keep the variables of their start.
     lists.iter().any(|list| is_in(list, word)) && !word.starts_with("octane:")
 }
 

@@ -1,5 +1,5 @@
-//! Describes Phinx, a tool for database migrations, so that a link can give it the variables of the site on which it
-//! works.
+//! Describes Phinx, a tool for database migrations, so that it can get the stored variables of the application on which
+//! it works.
 
 use std::path::Path;
 
@@ -17,12 +17,13 @@ pub(super) const PHINX: Tool = Tool {
     is_library: false,
 };
 
-/// Returns whether a file is the part of Phinx itself that is named like its configuration.
+/// Returns whether a file is Phinx's own `app/phinx.php`, which has the same name as a project's configuration.
 pub(super) fn is_own_code(file: &Path) -> bool {
     file.ends_with("app/phinx.php") && file.with_file_name("../src/Phinx").is_dir()
 }
 
-/// Returns whether a command chooses the database for tests with the long form of `-e`.
+/// Returns whether a command chooses the database for tests, as with `--environment testing`. The short form `-e` is
+/// handled by [`super::app_env_options`].
 pub(crate) fn asks_for_tests(command: &Command) -> bool {
     command.values_of("--environment").any(app_env::is_for_tests)
 }

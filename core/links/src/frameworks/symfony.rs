@@ -1,4 +1,5 @@
-//! The names of Symfony's files, classes and commands on which links depend, and the order of its dotenv files.
+//! The names of Symfony's files, classes and commands that cfgstore needs when it gives stored variables to an
+//! application, and the order of its dotenv files.
 //!
 //! They include those of its components Dotenv, Runtime, Flex and Messenger (its queue workers).
 
@@ -13,7 +14,7 @@ pub const CONSOLE: &str = "bin/console";
 pub const CONSOLE_NAME: &str = "console";
 /// The server's own dotenv file.
 pub const LOCAL: &str = ".env.local";
-/// What `composer dump-env` writes. While it exists, Symfony reads no other dotenv file.
+/// The file that `composer dump-env` writes. While it exists, Symfony reads no other dotenv file.
 pub const DUMP: &str = ".env.local.php";
 /// The folders into which the application's requests write.
 pub const WRITTEN: &[&str] = &["var/cache/prod", "var/log"];
@@ -28,9 +29,9 @@ pub const WORKER_LOOPS: [&[u8]; 2] = [
 ];
 /// Those loops wait through the classes in this namespace.
 pub const CLOCK_NAMESPACE: &[u8] = br"Symfony\Component\Clock\";
-/// These commands restart after a change.
+/// The workers that exit after a change of their variables, so that their supervisor restarts them with the new ones.
 pub(crate) const FOLLOWING: &[&str] = &["messenger:consume"];
-/// A deployment runs one of these after it has brought new defaults.
+/// The commands with which a deployment applies new dotenv files.
 pub(super) const APPLYING: &[&str] = &["cache:clear", "cache:warmup"];
 
 /// The files in which an application may change how its dotenv files are loaded.
@@ -61,6 +62,7 @@ pub fn loads_local(app_env: Option<&str>) -> bool {
 
 /// Returns the files of one `APP_ENV`, which Symfony loads last.
 pub fn own_dotenv(app_env: &str) -> Vec<String> {
+    // Symfony loads no further file for `local`. A value with `..` could name a file outside of the application.
     if app_env == "local" || !super::stays_in_folder(app_env) {
         return Vec::new();
     }
@@ -77,7 +79,7 @@ pub(super) fn dotenv_files(app_env: Option<&str>, exists: impl Fn(&str) -> bool)
     files
 }
 
-/// Returns whether git usually has a dotenv file, whose lines are then only defaults.
+/// Returns whether a dotenv file of this name is usually committed to git, so that its lines are only defaults.
 pub fn is_committed(name: &str) -> bool {
     !name.contains(".local")
 }
@@ -85,6 +87,7 @@ pub fn is_committed(name: &str) -> bool {
 /// Returns whether a command is `dotenv:dump`, Composer's `dump-env` or an abbreviation. Those write resolved
 /// references to disk.
 pub fn dumps_variables(command: &Command) -> bool {
+    // Symfony's console accepts an abbreviation of each part, as in `dot:d`.
     let parts = command.subcommand().split_once(':');
     if parts.is_some_and(|(group, verb)| group.starts_with("dot") && "dump".starts_with(verb)) {
         return true;

@@ -1,13 +1,14 @@
 //! Recognises PHPUnit and the other test runners, and guesses which other commands are tests.
 //!
-//! A test must get no linked variables: PHPUnit's `<env>` yields to existing ones, so the test would
-//! empty the real database.
+//! A test must not get an application's stored variables. They would outrank the `<env>` settings in `phpunit.xml`, and
+//! the test could then empty the real database.
 
 use std::path::Path;
 
 use super::{composer, is_console, laravel};
 use crate::{Command, is_in, words};
 
+/// The names of the programs that run tests.
 const RUNNERS: &[&str] = &[
     "atoum",
     "behat",
@@ -25,13 +26,15 @@ const RUNNERS: &[&str] = &[
     "testbench",
     "tester",
 ];
+/// The words that suggest tests in the name of a script, a folder or a command.
 const TESTS: &[&str] = &["runtests", "test", "tests"];
 
 fn names_tests(word: &str) -> bool {
     is_in(TESTS, word) || is_in(RUNNERS, word)
 }
 
-/// Returns `mailer` for a framework's command `mailer:test`, and nothing for other scripts.
+/// Returns the part of a framework's command before its colon, such as `mailer` for `mailer:test`. It is empty for a
+/// script that is no framework's console.
 fn command_group(command: &Command) -> &str {
     if !is_console(command) {
         return "";
@@ -69,6 +72,6 @@ pub(crate) fn may_be_test(command: &Command, path: &Path) -> bool {
 pub fn starts_phpunit(file: &[u8]) -> bool {
     (file.ends_with(b"/TextUI/Command.php") || file.ends_with(b"/TextUI/Application.php"))
         && file
-            .windows(7)
+            .windows(b"phpunit".len())
             .any(|bytes| bytes.eq_ignore_ascii_case(b"phpunit"))
 }

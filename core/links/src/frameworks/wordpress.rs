@@ -1,4 +1,4 @@
-//! What links must know about WordPress, its tool wp-cli, and Bedrock, a layout of WordPress that has dotenv files.
+//! Describes WordPress, its command-line tool wp-cli, and Bedrock, a layout of WordPress that has dotenv files.
 
 use std::path::Path;
 
