@@ -22,12 +22,13 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(5);
 const MAX_OUTPUT_BYTES: u64 = 64 << 10;
 
-/// Returns the serialized configuration. `output` receives the start of what the builder prints.
+/// Runs the builder, and returns the serialized configuration. `output` receives the start of the builder's output.
 pub fn build(job: &BuildJob, output: &mut Vec<u8>) -> Result<Vec<u8>> {
-    let failed = cannot("run `php artisan config:cache`");
-    let mut result = memory_file(&[], MemfdFlags::empty()).map_err(&failed)?;
-    let command = builder_command(job, &result).map_err(&failed)?;
-    match run(command, TIMEOUT, output).map_err(&failed)? {
+    let cannot_run = cannot("run `php artisan config:cache`");
+    // Without `CLOEXEC`, the builder inherits this file.
+    let mut result = memory_file(&[], MemfdFlags::empty()).map_err(&cannot_run)?;
+    let command = builder_command(job, &result).map_err(&cannot_run)?;
+    match run(command, TIMEOUT, output).map_err(&cannot_run)? {
         None => return Err(Error::TimedOut(TIMEOUT.as_secs())),
         Some(status) if !status.success() => return Err(Error::Failed(status.to_string())),
         Some(_) => {}
@@ -35,11 +36,11 @@ pub fn build(job: &BuildJob, output: &mut Vec<u8>) -> Result<Vec<u8>> {
 
     let max_bytes = MAX_CONFIGURATION_MIB << 20;
     let mut configuration = Vec::new();
-    result.rewind().map_err(&failed)?;
+    result.rewind().map_err(&cannot_run)?;
     let length = result
         .take(max_bytes + 1)
         .read_to_end(&mut configuration)
-        .map_err(&failed)?;
+        .map_err(&cannot_run)?;
     if length == 0 {
         return Err(Error::NoResult);
     }
@@ -62,7 +63,8 @@ fn builder_command(job: &BuildJob, result: &File) -> io::Result<Command> {
         .current_dir(&job.application)
         // A narrow console would break a secret across lines, and the supervisor could not hide it in the output.
         .env("COLUMNS", "8000")
-        // Even without the extension, Laravel can then write no real cache.
+        // This variable names a path that cannot be written. So Laravel puts no secrets into a cache on disk, even if
+        // the builder lacks the extension.
         .envs(job.variables.get_key_value(laravel::CONFIG_CACHE_VARIABLE))
         .stdin(as_input(&input)?);
     Ok(command)
@@ -71,6 +73,7 @@ fn builder_command(job: &BuildJob, result: &File) -> io::Result<Command> {
 /// Runs a command, and collects its output. Returns `None` after the timeout. The command's children end with it.
 fn run(mut command: Command, timeout: Duration, output: &mut Vec<u8>) -> io::Result<Option<ExitStatus>> {
     let (reader, writer) = io::pipe()?;
+    // The pipe is non-blocking, so that the loop below can watch the deadline.
     rustix::io::ioctl_fionbio(&reader, true)?;
     command
         .stdout(writer.try_clone()?)
@@ -89,7 +92,8 @@ fn run(mut command: Command, timeout: Duration, output: &mut Vec<u8>) -> io::Res
         drain(&reader, output);
     }
 
-    // The group no longer exists if all its processes have ended.
+    // Kill the builder after a timeout, and any children that it has left in either case. The error is ignored, because
+    // the group no longer exists if all its processes have ended.
     let _ = process::kill_process_group(Pid::from_child(&child), Signal::KILL);
     child.kill()?;
     child.wait()?;
@@ -108,7 +112,7 @@ fn end_with(supervisor: Pid) -> io::Result<()> {
 
 /// Empties the pipe, so that the builder never blocks on it. Only the start of the output is kept.
 fn drain(pipe: &PipeReader, output: &mut Vec<u8>) {
-    // An empty pipe gives an error, after the bytes that it had.
+    // The read ends with `WouldBlock` once the pipe is empty. The bytes before that are in `output` all the same.
     let _ = pipe.take(MAX_OUTPUT_BYTES).read_to_end(output);
     output.truncate(MAX_OUTPUT_BYTES as usize);
 }

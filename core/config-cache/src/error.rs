@@ -1,6 +1,9 @@
 //! The reasons why Laravel's configuration is not cached in memory, each with its cure.
 //!
 //! A failed build keeps its reason in shared memory, from where PHP's log and `cfgctl` show it.
+//!
+//! A *build* runs `php artisan config:cache` in the background. Its result shares `/dev/shm` with the *mirror*, the
+//! host's copy of the store.
 
 use std::io;
 
@@ -45,7 +48,7 @@ pub enum Error {
 pub(crate) type Result<T = ()> = std::result::Result<T, Error>;
 
 impl Error {
-    /// Says what to do.
+    /// Returns the advice that follows the message.
     pub fn hint(&self) -> &'static str {
         match self {
             Error::NoKey => "give it to this host with `cfgctl env grant`",

@@ -4,6 +4,12 @@
 //! records' size, and also the number of builds that run at a time.
 //!
 //! Root reads and cleans the folders of other users, so every call is relative to the open folder and follows no link.
+//!
+//! The folder is also the lock file of the builds, with locks on single bytes:
+//!
+//! - A lock on byte 0 or 1 is one of the two permits to run a build.
+//! - A lock on a later byte reserves a *slot*: one combination of application, pool and link, which has one build at a
+//!   time.
 
 use std::fs::{DirBuilder, File};
 use std::io::ErrorKind;
@@ -26,10 +32,11 @@ const MAX_RECORDS: usize = 1_024;
 const MAX_BYTES: u64 = 128 << 20;
 /// A user's records take at most this part of a small `/dev/shm`.
 const SHARE_DIVISOR: u64 = 16;
-/// Only older records give way to a new one. Otherwise too many sites would keep displacing each other.
+/// Only records older than this are evicted for a new one. Otherwise too many sites would keep evicting each other.
 const PROTECTED_AGE: Duration = Duration::from_secs(3_600);
 
-/// The open folder. Locks on its bytes stand for the running builds, and end with their supervisors.
+/// The open folder. Its locks belong to this descriptor, which the process that supervises a build inherits. So they
+/// end with that process.
 pub struct RecordFolder(pub File);
 
 fn path_of(user: u32) -> String {
@@ -104,13 +111,13 @@ impl RecordFolder {
         opened.map(RecordFolder).map_err(cannot("use /dev/shm"))
     }
 
-    /// Lists the records.
+    /// Lists the records. The list ends at the first error, or after twice the allowed number of entries.
     pub fn names(&self) -> Vec<RecordName> {
-        let entries = fs::Dir::read_from(&self.0)
-            .into_iter()
-            .flatten()
-            .map_while(|entry| entry.ok());
+        let Ok(entries) = fs::Dir::read_from(&self.0) else {
+            return Vec::new();
+        };
         entries
+            .map_while(|entry| entry.ok())
             .take(2 * MAX_RECORDS)
             .filter_map(|entry| RecordName::parse(entry.file_name().to_str().ok()?))
             .collect()
@@ -122,10 +129,12 @@ impl RecordFolder {
         file.map(File::from).map_err(cannot("write to /dev/shm"))
     }
 
+    /// Opens a record. Returns `None` if it is missing or has no complete header.
     pub fn read(&self, name: &RecordName) -> Option<Record> {
         Record::read(self.open(name, OFlags::RDONLY).ok()?)
     }
 
+    /// Creates an empty record. It fails if the name exists.
     pub fn create(&self, name: &RecordName) -> Result<File> {
         self.open(
             name,
@@ -133,13 +142,15 @@ impl RecordFolder {
         )
     }
 
+    /// Opens an existing record for appending.
     pub fn reopen(&self, name: &RecordName) -> Result<File> {
         self.open(name, OFlags::WRONLY | OFlags::APPEND)
     }
 
-    /// Deletes some records. A running build keeps its record open, so a removed one never appears again.
-    pub fn remove(&self, is_meant: impl Fn(&RecordName) -> bool) {
-        for name in self.names().into_iter().filter(is_meant) {
+    /// Deletes the chosen records. A running build writes through its open descriptor, so it cannot bring a deleted
+    /// record back.
+    pub fn remove(&self, should_remove: impl Fn(&RecordName) -> bool) {
+        for name in self.names().into_iter().filter(should_remove) {
             // Another process may have been quicker.
             let _ = fs::unlinkat(&self.0, name.text(), AtFlags::empty());
         }
@@ -147,7 +158,7 @@ impl RecordFolder {
 
     /// Checks the limits before a write, and deletes records where that helps.
     pub fn make_room(&self, more_bytes: u64) -> Result {
-        // If the mirror is short of room already, all records give way.
+        // If the mirror is short of room already, delete all records.
         if let Err(error) = check_room_for_mirror(0) {
             self.remove(|_| true);
             return Err(error);
@@ -157,6 +168,7 @@ impl RecordFolder {
         if self.check_share(more_bytes).is_ok() {
             return Ok(());
         }
+        // Evict the records that are unreadable, old, or built from files that have changed since.
         self.remove(|name| {
             self.read(name)
                 .is_none_or(|record| record.age > PROTECTED_AGE || !record.header.is_current())
@@ -187,11 +199,11 @@ impl RecordFolder {
         is_byte_locked(&self.0, byte_of(name)).unwrap_or_default()
     }
 
-    /// Tries to get the right to build a record: one of the user's [`MAX_BUILDERS`], and the record's slot. It never
-    /// waits. The claim lasts until this folder is closed.
+    /// Tries to take the two locks for a build: one of the [`MAX_BUILDERS`] permits, and the record's slot. Returns
+    /// `false` if either is taken. It never waits, and the locks last until this folder is closed.
     pub fn claim(&self, name: &RecordName) -> Result<bool> {
-        for builder in 0..MAX_BUILDERS {
-            if self.try_lock(builder)? {
+        for permit in 0..MAX_BUILDERS {
+            if self.try_lock(permit)? {
                 return self.try_lock(byte_of(name));
             }
         }
@@ -211,13 +223,14 @@ impl RecordFolder {
     }
 }
 
-/// Returns the byte whose lock stands for a record's slot. The first bytes stand for the builders. The shift is needed
-/// because an offset is a signed number.
+/// Returns the byte whose lock reserves a record's slot. It follows the bytes of the permits. The slot is a hash of 64
+/// bits, and is shortened because an offset is a signed number.
 fn byte_of(name: &RecordName) -> u64 {
     MAX_BUILDERS + (name.slot >> 2)
 }
 
-/// Deletes this user's records of an environment's canaries.
+/// Deletes this user's records of an environment's *canaries*, the requests that get the new values of a gradual
+/// release.
 pub fn remove_canaries(cluster_id: u64, environment: &str) {
     if let Ok(folder) = RecordFolder::of(effective_user_id()) {
         let environment = RecordName::of_environment(cluster_id, environment);
@@ -234,12 +247,12 @@ pub fn remove_of_application(application: &Path) {
 }
 
 /// Deletes records by their application and environment, as far as the caller may.
-pub fn remove_for_all_users(is_meant: impl Fn(&Path, &str) -> bool) {
+pub fn remove_for_all_users(should_remove: impl Fn(&Path, &str) -> bool) {
     for folder in users().flat_map(RecordFolder::of) {
         folder.remove(|name| {
             folder
                 .read(name)
-                .is_some_and(|record| is_meant(&record.header.application, &record.header.environment))
+                .is_some_and(|record| should_remove(&record.header.application, &record.header.environment))
         });
     }
 }

@@ -11,15 +11,15 @@ use std::path::{Path, PathBuf};
 use cfgstore_links::frameworks::laravel;
 use serde::{Deserialize, Serialize};
 
-/// The empty file that asks for a cache. `config:cache` leaves it, and `config:clear` deletes it.
+/// The *stamp*: an empty file that turns caching on. `config:cache` writes it, and `config:clear` deletes it.
 pub const STAMP: &str = "bootstrap/cache/config.cfgstore";
 
-/// The paths of those files.
+/// The paths of the files on which a cached configuration depends.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Inputs {
     stamp: PathBuf,
-    /// Laravel's own cache. It counts as a stamp, because an image or a pool's deployment runs `config:cache` without a
-    /// link.
+    /// Laravel's own cache file. It turns caching on like the stamp, because `config:cache` writes it instead of a
+    /// stamp where the command gets no stored variables, as during the build of an image.
     real_cache: PathBuf,
     /// The list of packages, which each `composer install` writes again.
     packages: PathBuf,
@@ -33,6 +33,7 @@ pub struct Inputs {
 #[derive(Clone, Copy, PartialEq, Hash, Serialize, Deserialize)]
 pub struct Versions([Option<Version>; 4]);
 
+/// The metadata that changes when a file is written or replaced.
 #[derive(Clone, Copy, PartialEq, Hash, Serialize, Deserialize)]
 struct Version {
     inode: u64,
@@ -51,16 +52,19 @@ impl Versions {
 impl Inputs {
     /// Returns the paths in an application. `app_env` is the request's `APP_ENV`.
     pub fn of(application: &Path, app_env: Option<&str>) -> Inputs {
+        // Whether the file exists is tested at each use.
+        let assume_exists = |_: &str| true;
         Inputs {
             stamp: application.join(STAMP),
             real_cache: application.join(laravel::CONFIG_CACHE),
             packages: application.join(laravel::PACKAGE_MANIFEST),
-            own_dotenv: laravel::own_dotenv(app_env, |_| true).map(|name| application.join(name)),
+            own_dotenv: laravel::own_dotenv(app_env, assume_exists).map(|name| application.join(name)),
             dotenv: application.join(".env"),
         }
     }
 
-    /// Looks at the files. Returns `None` if nobody has asked for a cache. Every request calls this.
+    /// Reads the metadata of the files. Returns `None` if caching is off, because neither the stamp nor the real cache
+    /// exists. Every request calls this.
     pub fn versions(&self) -> Option<Versions> {
         let stamp = version(&self.stamp);
         let real_cache = version(&self.real_cache);
@@ -92,7 +96,7 @@ fn version(file: &Path) -> Option<Version> {
     })
 }
 
-/// Asks for a new cache of an application.
+/// Writes a new stamp, which turns caching on and outdates the cached configurations of an application.
 pub fn write_stamp(application: &Path) -> io::Result<()> {
     let stamp = application.join(STAMP);
     // The old stamp is removed first. It may belong to another user, or be a symbolic link that root must not follow.

@@ -1,11 +1,12 @@
-//! What the processes of a background build of Laravel's configuration hand to each other.
+//! The messages between the processes of a background build of Laravel's configuration.
 //!
 //! A web server's worker starts a *supervisor* with a [`BuildJob`]. The supervisor starts the *builder*, which runs the
 //! application's `config:cache`, with a [`BuilderInput`]. Both are PHP's command line, and a [`BuildRole`] tells them
 //! apart.
 //!
-//! Other users can see a process's arguments, so those only name the variables that hold its settings. PHP obeys some
-//! variables before any limit applies, so the stored ones travel in files that have no name.
+//! Other users can see a process's arguments, so ini settings are passed in environment variables, which the arguments
+//! only name. The application's stored variables are passed on the standard input instead, in an anonymous memory file,
+//! because some environment variables take effect before PHP applies any restriction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -52,7 +53,8 @@ impl BuildRole {
         }
     }
 
-    /// Returns the role of this process, and keeps it and the settings from scripts and children.
+    /// Returns the role of this process, and removes the variables with the role and the settings, so that neither
+    /// scripts nor children see them. Returns `None` for an ordinary PHP, and for a role of another version.
     ///
     /// # Safety
     /// Only one thread may run.
@@ -70,10 +72,12 @@ impl BuildRole {
     }
 }
 
-/// The supervisor's standard input. Its standard output is the record, and its standard error the claimed folder.
+/// The supervisor's task, which it reads as JSON from its standard input. It also inherits two descriptors: its
+/// standard output is the *record*, the file that receives the result, and its standard error is the record's folder,
+/// with the locks of this build.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct BuildJob {
-    /// The name of the file that receives the result.
+    /// The file name of the record.
     pub record: String,
     /// The environment's keys, which encrypt the result.
     pub keys: String,
@@ -81,6 +85,7 @@ pub(crate) struct BuildJob {
     pub php: PathBuf,
     /// The builder's ini settings.
     pub settings: Vec<(String, OsString)>,
+    /// The application's directory.
     pub application: PathBuf,
     pub variables: BTreeMap<String, String>,
     /// The names of the variables that are secrets.

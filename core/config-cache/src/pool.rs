@@ -1,5 +1,5 @@
-//! What a *builder* takes over from the web server's PHP. That is the command-line PHP which caches Laravel's
-//! configuration in the background, for one of the web server's pools.
+//! Derives the program and the settings of a *builder* from those of a web server's pool. A builder is the command-line
+//! PHP that caches Laravel's configuration in the background.
 //!
 //! A builder reads no php.ini of the machine, because that of the command line lacks the pool's limits, store and
 //! extensions.
@@ -49,18 +49,18 @@ pub struct Pool {
     pub version: [u32; 2],
     /// The folders in which this installation may have its command line. No site chooses them.
     pub program_folders: Vec<PathBuf>,
-    /// The variables of its process.
+    /// The environment variables of its process.
     pub process: Vec<(OsString, OsString)>,
     /// The file of the cfgstore extension.
     pub own_extension: PathBuf,
-    /// The file of each extension, after the directive that loads it.
+    /// The directive that loads each extension (`extension` or `zend_extension`), and its file.
     pub extensions: Vec<(&'static str, PathBuf)>,
     /// All its settings.
     pub settings: BTreeMap<String, Vec<u8>>,
 }
 
 impl Pool {
-    /// Returns the command line of the same installation.
+    /// Returns the path of the command-line PHP of the same installation.
     pub(crate) fn php(&self) -> Result<PathBuf> {
         let [major, minor] = self.version;
         let names = [
@@ -78,7 +78,7 @@ impl Pool {
         })
     }
 
-    /// Returns what two pools must have in common to share a cache.
+    /// Returns the properties that two pools must have in common to share a cache.
     pub(crate) fn identity(&self) -> impl std::hash::Hash {
         let matters = |name: &str| {
             name.starts_with("cfgstore.") || matches!(name, "open_basedir" | "disable_functions")
@@ -95,7 +95,8 @@ impl Pool {
         }
 
         for (name, value) in &self.settings {
-            // This default refuses FFI to requests, but would allow it on the command line.
+            // `preload`, the default, denies FFI to requests but allows it on the command line. A builder must not be
+            // able to do more than a request, so it gets `0`.
             let allows_ffi = name == "ffi.enable" && value.eq_ignore_ascii_case(b"preload");
             let value: &[u8] = if allows_ffi { b"0" } else { value };
             settings.push((name.clone(), OsStr::from_bytes(value).into()));

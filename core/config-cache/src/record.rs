@@ -5,6 +5,10 @@
 //!
 //! A record needs no compatibility between versions: its name depends on the extension's version, and a missing one is
 //! built again.
+//!
+//! The *worker* is a process of the web server, and the *supervisor* is the background process that runs `config:cache`
+//! for it. The configuration depends on the variables of an *environment* in the store. During a gradual *release*,
+//! some requests (its *canaries*) get new values, while the others keep the *published* ones.
 
 use std::fs::File;
 use std::hash::{Hash, Hasher};
@@ -33,10 +37,11 @@ pub struct RecordName {
     pub published: u64,
     /// The number of running releases whose new values the build has. It is 0 for the published values.
     pub canaries: u64,
-    /// The application, the pool, the link, `APP_ENV` and the canaries. A slot has one builder at a time, and one
-    /// record. After an edit of the dotenv file, it also keeps the last good one until a build succeeds.
+    /// A hash of the application, the pool, the link, `APP_ENV` and the canaries. Records with the same *slot* replace
+    /// each other, and only one of them is built at a time. After an edit of the dotenv file, the last good record also
+    /// stays until a build succeeds.
     pub slot: u64,
-    /// The values and the [`Versions`].
+    /// A keyed hash of the variables, the [`Versions`] of the files, and the extension's version.
     pub content: u64,
 }
 
@@ -55,6 +60,7 @@ impl RecordName {
         (name.text() == text).then_some(name)
     }
 
+    /// Returns the file name: the six parts in hexadecimal, joined by hyphens.
     pub fn text(&self) -> String {
         let parts = [
             self.application,
@@ -97,7 +103,7 @@ pub fn hash(key: &[u8], value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// What the worker knew when it started the build.
+/// The first line of a record, which describes the inputs of the build.
 #[derive(Serialize, Deserialize)]
 pub struct Header {
     pub application: PathBuf,
@@ -118,7 +124,8 @@ impl Header {
         self.inputs.versions() == Some(self.versions)
     }
 
-    /// Returns whether the record is current, or could stand in for a build from a broken dotenv file.
+    /// Returns whether the record can still serve: the application's files are unchanged, except perhaps for the dotenv
+    /// file. The record is then the fallback if an edit has broken that file.
     pub fn is_of_use(&self) -> bool {
         let present = self.inputs.versions();
         present.is_some_and(|present| present.is_of_same_deployment(self.versions))
@@ -139,18 +146,19 @@ pub struct Record {
     pub header: Header,
     /// The time since its last line was written.
     pub age: Duration,
+    /// The lines after the header.
     rest: BufReader<std::io::Take<File>>,
 }
 
 impl Record {
-    /// Returns `None` unless the file has a complete header.
+    /// Reads the header. Returns `None` unless this is a regular file with a complete one.
     pub fn read(file: File) -> Option<Record> {
-        let changed = file
-            .metadata()
-            .ok()
-            .filter(|metadata| metadata.is_file())?
-            .modified()
-            .ok()?;
+        let metadata = file.metadata().ok()?;
+        if !metadata.is_file() {
+            return None;
+        }
+        let changed = metadata.modified().ok()?;
+
         let mut rest = BufReader::new(file.take(MAX_RECORD_BYTES));
         let mut line = String::new();
         rest.read_line(&mut line).ok()?;
@@ -168,6 +176,7 @@ impl Record {
     pub fn outcome(&mut self, is_building: bool) -> Option<BuildOutcome> {
         let lines = self.rest.by_ref().split(b'\n').map_while(|line| line.ok());
         let last_outcome = lines.filter_map(|line| serde_json::from_slice(&line).ok()).last();
+        // A build that no longer runs and has left no outcome was interrupted.
         if last_outcome.is_none() && !is_building {
             let error = Error::Interrupted(self.header.php.clone());
             return Some(BuildOutcome::Failed(error, String::new()));

@@ -32,24 +32,24 @@ pub enum CacheState {
     Unknown,
 }
 
-/// What is known of one cache.
+/// The result for one cache, as it is shown to the user.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct CacheReport {
     /// Its state.
     pub state: CacheState,
-    /// Continues "Laravel's configuration is".
+    /// The description, which continues the words "Laravel's configuration is".
     pub text: String,
-    /// What to do, if anything.
+    /// The advice, if the user must act.
     pub hint: Option<String>,
 }
 
-/// What the records show about a cache.
+/// The state of a cache as the records show it, before it is put into words.
 pub(crate) enum CacheFinding<'a> {
     /// A build has succeeded.
     Cached,
     /// A build is running.
     Building,
-    /// A build has failed or cannot start. `output` is what the application has printed, if anything.
+    /// A build has failed or cannot start. `output` is the application's output, and may be empty.
     Failed { error: &'a Error, output: &'a str },
     /// No `config:cache` has run in the application.
     NotAskedFor { application: &'a Path },
@@ -111,12 +111,14 @@ impl CacheReports {
         }
     }
 
+    /// Adds a problem. `whose` is a phrase such as " for user shop", and is empty if the problem concerns all users.
     fn add_obstacle(&mut self, user: Option<u32>, whose: &str, error: &Error) {
         let report = CacheFinding::Failed { error, output: "" }.report(whose);
         self.obstacles.push(Obstacle { user, report });
     }
 
-    /// Returns at least one report. `application` is unknown for the link of a pool or a container.
+    /// Returns the reports about an application's cache, and at least one. `application` is `None` if its directory is
+    /// unknown, as when a whole pool or container has the environment.
     ///
     /// Any user can write a record about any site into its own folder. So only those of `site_users` count, unless that
     /// is empty.
@@ -126,6 +128,8 @@ impl CacheReports {
         application: Option<&Path>,
         site_users: &BTreeSet<u32>,
     ) -> Vec<CacheReport> {
+        // Caching is off if neither the stamp of `config:cache` nor a real cache exists. But a caller that may not look
+        // into the folder cannot tell, and `try_exists` then fails.
         if let Some(application) = application
             && application.join(STAMP).try_exists().is_ok()
             && Inputs::of(application, None).versions().is_none()

@@ -18,10 +18,12 @@ use crate::job::BuildJob;
 use crate::record::{BuildOutcome, RecordName, append};
 
 const MAX_SUMMARY_CHARACTERS: usize = 400;
-/// A shorter value is replaced only if it is a secret, because `1` or `file` would garble any message.
+/// A value of at least this length is redacted from the output of a failed build. A shorter one is redacted only if it
+/// is a secret, because replacing `1` or `file` would garble any message.
 const MIN_HIDDEN_BYTES: usize = 12;
 
-/// Does the job on standard input. After an error, the record has no outcome, and counts as interrupted.
+/// Runs the [`BuildJob`] on the standard input. If this returns an error, the record has no outcome, and its build
+/// counts as interrupted.
 pub fn supervise() -> io::Result<()> {
     // The worker has passed the open record as the standard output, and the locked folder as the standard error.
     let job: BuildJob = serde_json::from_reader(io::stdin().lock())?;
@@ -42,7 +44,7 @@ pub fn supervise() -> io::Result<()> {
     };
     append(&record, &outcome).map_err(io::Error::other)?;
 
-    // A good build replaces the earlier ones for the same application and pool.
+    // A good build replaces the earlier ones in its *slot*, which are those for the same application and pool.
     if matches!(outcome, BuildOutcome::Built(_))
         && let Some(own) = RecordName::parse(&job.record)
     {
@@ -80,6 +82,7 @@ fn summary(output: &[u8], job: &BuildJob) -> String {
     let text = in_one_line(&String::from_utf8_lossy(output));
     let mut rest = text.chars();
     let mut summary = String::new();
+    // Each round copies one character, or replaces one whole value.
     for _ in 0..MAX_SUMMARY_CHARACTERS {
         let value_here = hidden
             .iter()

@@ -5,6 +5,10 @@
 //! build.
 //!
 //! If an edit has broken the application's dotenv file, the last good build *stands in*, so that the site stays up.
+//!
+//! The variables come from an *environment* in the store, through the application's *link*. During a gradual release,
+//! some requests (its *canaries*) get new values, while the others keep the *published* ones. The records for the same
+//! application, pool, link and canaries share a *slot*, in which a newer build replaces the older ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -41,7 +45,7 @@ pub struct RequestValues<'a> {
     pub revision: i64,
     /// A number that changes with the published values.
     pub published: u64,
-    /// The environment's encryption keys.
+    /// The environment's encryption keys, or `None` if this user lacks them.
     pub keys: Option<Keyring>,
 }
 
@@ -63,11 +67,12 @@ pub struct WantedConfiguration<'a> {
     pub may_run: bool,
 }
 
-/// What a builder has written.
+/// The decrypted result of a build.
 pub struct BuiltConfiguration {
     /// The configuration.
     pub serialized: Vec<u8>,
-    /// Set if it is from before an edit of the dotenv file, with the reason why there is no newer one.
+    /// `None` for the wanted build. For an older build that stands in after an edit of the dotenv file, this is the
+    /// reason why there is no newer one.
     pub in_spite_of: Option<Error>,
 }
 
@@ -94,7 +99,8 @@ impl WantedConfiguration<'_> {
             {
                 return self.stand_in(last_good, Error::BrokenDotenv).map(Some);
             }
-            self.start(folder, &name, 0)?;
+            let earlier_failures = 0;
+            self.start(folder, &name, earlier_failures)?;
             return Ok(None);
         };
 
@@ -109,6 +115,8 @@ impl WantedConfiguration<'_> {
                 }));
             }
             Some(BuildOutcome::Failed(error, _)) => error,
+            // The build is still running. A retry counts as failed until it ends, so that the last good build keeps
+            // standing in.
             None if failures == 0 => return Ok(None),
             None => Error::Failed("it is being tried again".into()),
         };
@@ -139,11 +147,14 @@ impl WantedConfiguration<'_> {
         names.find_map(|name| {
             let mut record = folder.read(&name)?;
             let versions = record.header.versions;
-            // The record has the request's variables if they give the same name together with the record's files.
+            // The variables appear only as a hash in the name. So compute the name for the request's variables and the
+            // record's files: if it matches, the record has the same variables.
             if !versions.is_of_same_deployment(self.versions) || self.name_for(versions) != name {
                 return None;
             }
-            match record.outcome(true)? {
+            // Only a finished build is of use, so a missing outcome need not be told from a running build.
+            let assume_building = true;
+            match record.outcome(assume_building)? {
                 BuildOutcome::Built(sealed) => Some(SealedBuild { name, sealed }),
                 BuildOutcome::Failed(..) => None,
             }
@@ -158,7 +169,7 @@ impl WantedConfiguration<'_> {
         })
     }
 
-    /// Records that a built configuration is of no use, and returns the error.
+    /// Appends a failure to the wanted record, so that later requests do not use it either. Returns the same error.
     pub fn reject(&self, error: Error) -> Error {
         if let Ok(record) = RecordFolder::own().and_then(|folder| folder.reopen(&self.name())) {
             // If this fails, the next request comes to the same result.
@@ -201,6 +212,7 @@ impl WantedConfiguration<'_> {
         }
     }
 
+    /// Decrypts a build. If that fails, the wanted record is marked as damaged.
     fn decrypt(&self, name: &RecordName, sealed: &str) -> Result<Vec<u8>> {
         let keys = self.values.keys.as_ref().ok_or(Error::NoKey)?;
         keys.open(name.text().as_bytes(), sealed.as_bytes())
@@ -232,8 +244,8 @@ impl WantedConfiguration<'_> {
         })
     }
 
-    /// Creates the record and starts its build, unless another worker is quicker. `failures` counts the earlier
-    /// attempts.
+    /// Creates the record and starts its build. It does nothing if another worker is quicker, or if too many builds are
+    /// running. `failures` counts the earlier attempts.
     fn start(&self, folder: RecordFolder, name: &RecordName, failures: u32) -> Result {
         if !folder.claim(name)? {
             return Ok(());
@@ -273,7 +285,9 @@ impl WantedConfiguration<'_> {
             .map_err(|error| self.reject(error))
     }
 
-    /// Starts the process that runs the build and completes the record. It inherits the folder, and with it the claim.
+    /// Starts the *supervisor*, the process that runs the build and completes the record. It inherits the record as its
+    /// standard output. It inherits the folder as its standard error, and so keeps the locks of
+    /// [`RecordFolder::claim`].
     fn start_supervisor(&self, php: &Path, name: &RecordName, record: File, folder: &RecordFolder) -> Result {
         let action = format!("start {}", php.display());
         let keys = self.values.keys.as_ref().ok_or(Error::NoKey)?;
@@ -294,6 +308,7 @@ impl WantedConfiguration<'_> {
             &[("extension".into(), self.pool.own_extension.clone().into())],
         );
         command
+            // The code is empty, because the extension does the work when it starts. The comment shows in `ps`.
             .args(["-r", "/* cfgstore supervises config:cache */"])
             .current_dir("/")
             .stdin(as_input(&job).map_err(cannot(&action))?)
@@ -303,7 +318,8 @@ impl WantedConfiguration<'_> {
     }
 }
 
-/// The first retry comes soon, because a deployment or a kill is the usual cause.
+/// Returns the delay before a retry: 1, 4, 16 seconds and so on. The first retry comes soon, because a deployment or a
+/// kill is the usual cause.
 fn retry_delay(earlier_failures: u32) -> Duration {
     MAX_RETRY_DELAY.min(Duration::from_secs(4_u64.saturating_pow(earlier_failures)))
 }

@@ -1,4 +1,4 @@
-//! Puts what is known about an application's cached configuration into words, for `doctor` and `env explain`.
+//! Words the state of a Laravel application's cached configuration, for `doctor` and `env explain`.
 
 use cfgstore_common::printable;
 use cfgstore_os::User;
@@ -12,7 +12,8 @@ pub(crate) fn for_user(user: u32) -> String {
     format!(" for user {name}")
 }
 
-/// Extends the result of [`for_user`] if the cache has the values of a canary.
+/// Extends the result of [`for_user`] if the cache is for a *canary*, the requests that get the new values of a gradual
+/// release.
 pub(crate) fn for_record(for_user: &str, is_canary: bool) -> String {
     format!("{for_user}{}", if is_canary { " in the canary" } else { "" })
 }
