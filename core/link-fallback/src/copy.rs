@@ -4,7 +4,8 @@
 //! copy lets them start during an outage.
 //!
 //! Its file has the line `cfgstore saved copy 1`, a line with the CRC-32C of the third in hexadecimal, and a line of
-//! JSON. Whatever follows is spare room. The keys are in the same file, so that no crash separates them from the values.
+//! JSON. Whatever follows is spare room. The keys are in the same file, so that no crash separates them from the
+//! values.
 
 use std::collections::BTreeMap;
 
@@ -20,44 +21,48 @@ const HEADING: &str = "cfgstore saved copy 1";
 /// The published variables of an environment, with the keys of its secrets.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedEnvironment {
-    /// The store.
+    /// The id of the store.
     pub cluster_id: u64,
-    /// The stores from whose backups that one descends. A file has this member only after a restore.
+    /// The ids of the stores from whose backups that one was restored. The file omits an empty list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ancestors: Vec<u64>,
     /// A revision at which the values were current.
     pub revision: i64,
     /// Their [`digest`] in the mirror.
     pub digest: u64,
-    /// Set if the copy serves even beside a current mirror, with what the store lacks.
+    /// Normally `None`: a current mirror then takes precedence. `Some` makes programs use the copy even beside a
+    /// current mirror, and says why the store cannot serve the environment.
     pub stands_in: Option<Lack>,
     /// The keys that decrypt the secrets, as the mirror offers them. It is empty if this host was not granted them.
     pub keys: String,
-    /// The declaration and the variables, as the store has them.
+    /// The environment's entries, as the store has them. The first is its *declaration*, which marks the prefix as an
+    /// environment, and the others are the variables.
     pub(crate) entries: BTreeMap<String, String>,
-    /// When each entry was written. A file does not have this.
+    /// The revision at which each entry was last written. It is empty in a copy that was read from a file.
     #[serde(skip)]
     pub(crate) mod_revisions: BTreeMap<String, i64>,
 }
 
-/// What a running store lacks, although nobody has taken it from this host.
+/// The reason why a running store cannot serve an environment, although nobody has deleted it or revoked this host's
+/// access.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Lack {
-    /// A single host has joined a cluster, or has lost its data.
+    /// The store lacks the environment, because a single host has joined a cluster, or has lost its data.
     Environment,
-    /// The members have lost the master key.
+    /// The cluster's servers have lost the master key, and so cannot decrypt the secrets.
     MasterKey,
 }
 
-/// Returns a number that changes with the keys below a folder.
+/// Returns a hash that changes with the entries below `folder`, which is a prefix of keys.
 pub fn digest(snapshot: &Snapshot, folder: &[u8]) -> Result<u64, ReadError> {
     // No name has the highest byte, so this range covers the whole folder.
     snapshot.digest(folder, &[folder, &[u8::MAX]].concat())
 }
 
 impl SavedEnvironment {
-    /// Returns `None` unless the snapshot has the whole environment.
+    /// Copies an environment from a snapshot of the mirror. `keys` are its encryption keys as a line of text. Returns
+    /// `None` if the mirror does not cover the environment, or if that does not exist.
     pub fn of(
         snapshot: &Snapshot,
         environment: &Name,
@@ -95,7 +100,7 @@ impl SavedEnvironment {
             .map(|(key, value)| (key.as_bytes(), value.as_bytes()))
     }
 
-    /// Returns the data keys.
+    /// Returns the keys that decrypt the secrets, or `None` if this host was not granted them.
     pub fn keyring(&self) -> Option<Keyring> {
         Keyring::from_line(&self.keys)
     }
@@ -112,12 +117,13 @@ impl SavedEnvironment {
         self.entries.len() > 1 && self.entries().skip(1).all(opens)
     }
 
-    /// Returns whether a mirror at this position certainly has all that the copy has.
+    /// Returns whether a mirror of this store at this revision is at least as new as the copy.
     pub fn is_reached_by(&self, cluster_id: u64, revision: i64) -> bool {
         self.cluster_id == cluster_id && self.revision <= revision
     }
 
-    /// Returns whether only their revisions differ.
+    /// Returns whether both copies have the same store, values, keys and [`stands_in`](Self::stands_in). Their
+    /// revisions may differ.
     pub fn is_like(&self, other: &SavedEnvironment) -> bool {
         (self.cluster_id, self.digest, &self.keys, self.stands_in)
             == (other.cluster_id, other.digest, &other.keys, other.stands_in)

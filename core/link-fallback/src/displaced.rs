@@ -3,8 +3,10 @@
 //! A restore brings older values back, such as a password that no longer works. The host keeps the *displaced* ones for
 //! some days, so that an administrator can import them again.
 //!
-//! The file has the three lines of a saved copy, under the heading `cfgstore displaced values 1`. Its secrets have a key
-//! of their own, because they may come from several stores, and a data key would also open their later values.
+//! An *environment* is an application's set of variables, and a *saved copy* is the host's copy of one on disk. This
+//! file has the same three lines as a saved copy: the heading `cfgstore displaced values 1`, a checksum, and JSON. Its
+//! secrets are encrypted with a key of their own, because they may come from several stores, and the environment's key
+//! would also open their later values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,8 +35,10 @@ impl Displaced {
     /// How long a host keeps them.
     pub const KEPT_DAYS: u64 = 7;
 
-    /// Takes the values of the `last` copy before a restore. Those that are still missing since an `earlier` restore
-    /// outrank them, because the copy has only the values of that restore's backup.
+    /// Takes the values of the `last` saved copy before a restore. All of them count as missing at first.
+    ///
+    /// If values from an `earlier` restore are still missing, they win over those of `last`, which then has only the
+    /// old values from that restore's backup.
     pub fn of(environment: &Name, last: &SavedEnvironment, earlier: Option<&Displaced>) -> Result<Displaced> {
         let mut variables = open_all(environment, last)?;
         if let Some(earlier) = earlier {
@@ -70,15 +74,19 @@ impl Displaced {
         })
     }
 
-    /// Takes the variables off the missing ones for which the `present` copy has the same value.
+    /// Removes each variable from [`missing`](Self::missing) that has the same value in the `present` copy.
     pub fn note_equal(&mut self, environment: &Name, present: &SavedEnvironment) {
-        let text_in = |copy, name: &str| Some(open(environment, copy, name).ok()??.text);
+        // A variable that is absent or cannot be decrypted gives `None`.
+        let text_in = |copy, name: &str| match open(environment, copy, name) {
+            Ok(Some(variable)) => Some(variable.text),
+            Ok(None) | Err(_) => None,
+        };
         self.missing
             .retain(|name| text_in(&self.copy, name) != text_in(present, name));
     }
 
-    /// Takes the variables off the missing ones that were written after the backup's revision. `present` must come from
-    /// a mirror, because a file does not say when each was written.
+    /// Removes each variable from [`missing`](Self::missing) that was written after the backup's revision. `present`
+    /// must come from the live store, because a copy from a file lacks the revisions of its entries.
     pub fn note_rewritten(&mut self, environment: &Name, present: &SavedEnvironment, backup_revision: i64) {
         self.missing.retain(|name| {
             let written = present.mod_revisions.get(&environment.key(name));
@@ -86,7 +94,7 @@ impl Displaced {
         });
     }
 
-    /// Returns whether only the readers of secrets may have these values.
+    /// Returns whether any of the values is a secret.
     pub fn has_secrets(&self) -> bool {
         let mut values = self.copy.entries().map(|(_, value)| Stored::parse(value));
         values.any(|parsed| parsed.is_ok_and(|stored| stored.is_secret()))
@@ -128,6 +136,7 @@ fn open_all(environment: &Name, copy: &SavedEnvironment) -> Result<BTreeMap<Stri
     let names = copy.entries.keys().filter_map(|key| key.strip_prefix(&folder));
 
     let mut variables = BTreeMap::new();
+    // The empty name is the entry that declares the environment, and no variable.
     for name in names.filter(|name| !name.is_empty()) {
         let opened = open(environment, copy, name)?;
         variables.extend(opened.map(|variable| (name.to_owned(), variable)));

@@ -1,8 +1,9 @@
 //! The file from which a new container starts during an outage. A host has saved its variables on its own disk, but
 //! a new container has nothing, so an administrator exports them for it.
 //!
-//! It has the three lines of a saved copy, under the heading `cfgstore exported copy 1`. Its secrets are decrypted,
-//! because the environment's own key would also open their later values.
+//! It has the same three lines as a host's *saved copy* of an environment: a heading (`cfgstore exported copy 1`), a
+//! checksum, and JSON. Its secrets are in plaintext, because shipping the environment's key with them would also reveal
+//! their later values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,17 +20,17 @@ const HEADING: &str = "cfgstore exported copy 1";
 pub struct ExportedCopy {
     /// The name of the environment.
     pub environment: String,
-    /// The store.
+    /// The id of the store.
     pub cluster_id: u64,
-    /// The certificates of its CAs, one of which a token names.
+    /// The certificates of the cluster's CAs. A join token names one of them.
     pub authorities: Vec<String>,
     /// A revision at which the values were current.
     pub revision: i64,
     /// The time of the export.
     pub unix_ms: u64,
-    /// The declaration, as the store has it.
+    /// The entry that declares the environment, as the store has it.
     pub declaration: String,
-    /// The template of each variable.
+    /// The text of each variable, in which references such as `${HOST}` are not yet resolved.
     pub variables: BTreeMap<String, String>,
     /// The names of those that the store encrypts.
     pub secrets: BTreeSet<String>,
@@ -74,7 +75,8 @@ impl ExportedCopy {
             cluster_id: self.cluster_id,
             ancestors: Vec::new(),
             revision: self.revision,
-            // No mirror has this digest, so workers restart once there is one.
+            // Workers restart when the digest of their variables changes. The time of the export differs from any real
+            // digest, so they restart once the live store serves them.
             digest: self.unix_ms,
             stands_in: Some(Lack::Environment),
             keys: keyring.to_line().to_string(),

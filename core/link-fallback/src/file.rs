@@ -1,5 +1,5 @@
-//! Names, reads and writes the files in which a host keeps an environment for an outage: its saved copy and its
-//! overrides.
+//! Names, reads and writes the files in which a host keeps an *environment* (an application's variables) for an outage.
+//! The *saved copy* has its last known values, and the *overrides* outrank the store on this host.
 //!
 //! These files must survive a crash, and root handles them in folders that belong to the server's user. So each change
 //! is synced, and a copy has a checksum.
@@ -25,7 +25,7 @@ pub fn with_checksum(heading: &str, content: &impl Serialize) -> String {
     format!("{heading}\n{:08x}\n{json}\n", crc32c::crc32c(json.as_bytes()))
 }
 
-/// Reverses [`with_checksum`].
+/// Verifies the heading and the checksum that [`with_checksum`] has written, and parses the content.
 pub fn checked<T: DeserializeOwned>(heading: &str, bytes: &[u8]) -> Result<T, &'static str> {
     let mut lines = bytes.split(|byte| *byte == b'\n');
     let first_line = lines.next().unwrap_or_default();
@@ -51,11 +51,11 @@ pub fn environment_of(name: &OsStr) -> Option<Name> {
     name.to_str()?.replace('+', "/").parse().ok()
 }
 
-/// Ends the name of the file with the values that a restore has displaced. No environment has an `@` in its name, so an
-/// older server removes such a file instead of leaving it for good.
+/// The suffix of the file with the values that an environment had before a restore. No environment has an `@` in its
+/// name, so an older server takes such a file for a stray one and removes it, instead of leaving it for good.
 pub const DISPLACED_SUFFIX: &str = "@before-restore";
 
-/// Returns the environment of a saved copy or of its displaced values.
+/// Returns the environment to which a file belongs, with or without [`DISPLACED_SUFFIX`].
 pub fn owner_of(name: &OsStr) -> Option<Name> {
     let name = name.to_str()?;
     environment_of(name.strip_suffix(DISPLACED_SUFFIX).unwrap_or(name).as_ref())
@@ -76,6 +76,7 @@ pub fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
             return Ok(None);
         }
+        // `exists` is false if the folder is closed. A file that is visible but unreadable stays an error.
         Err(error) if error.kind() == ErrorKind::PermissionDenied && !path.exists() => return Ok(None),
         opened => opened?,
     };
@@ -94,6 +95,7 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     staged.commit()
 }
 
+/// Durably removes a file. A missing file is no error.
 pub fn remove(path: &Path) -> io::Result<()> {
     sync_removal(path, fs::remove_file(path))
 }
@@ -107,6 +109,7 @@ pub fn sync_removal(path: &Path, removed: io::Result<()>) -> io::Result<()> {
     }
 }
 
+/// Durably creates a folder with exactly this mode, whatever the umask. An existing folder stays as it is.
 pub fn create_folder(path: &Path, mode: u32) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());

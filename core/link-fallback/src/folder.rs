@@ -3,6 +3,9 @@
 //! Programs normally read a *mirror*, a copy of the store in shared memory. A host has several mirrors, each for the
 //! users with certain rights. Each mirror has one such folder, which admits the same users, because a copy holds the
 //! keys of its secrets.
+//!
+//! A folder has one file for each *environment*, which is an application's set of variables. Beside that, a second file
+//! may keep the values that a restore from a backup has *displaced*.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
@@ -46,12 +49,14 @@ impl SavedFolder {
         )
     }
 
-    /// Returns the folder of a container's server. No program reads it, and it only shows what a restore displaces.
+    /// Returns the folder of a container's server. No program starts from these copies, which serve only to find the
+    /// values that a restore displaces.
     pub fn private(paths: &HostPaths) -> SavedFolder {
         SavedFolder(paths.data_dir().join(PRIVATE_COPIES).join(MIRROR))
     }
 
-    /// Returns the folder for the mirror that this process would read.
+    /// Returns the folder for the mirror that this process would read: that of its access rule, or else the main one if
+    /// it may enter that, or else that of its unix user.
     pub fn own(paths: &HostPaths) -> SavedFolder {
         let process = Process::current();
         let main = SavedFolder::of_mirror(&paths.mirror_link());
@@ -66,11 +71,7 @@ impl SavedFolder {
     /// Lists the existing folders, for root and the server's user.
     pub fn all(paths: &HostPaths) -> Vec<SavedFolder> {
         let parents = [SAVED, PRIVATE_COPIES].map(|name| paths.data_dir().join(name));
-        let entries = parents
-            .iter()
-            .flat_map(|parent| parent.read_dir())
-            .flatten()
-            .flatten();
+        let entries = parents.iter().flat_map(|parent| readable_entries(parent));
         entries
             .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
             .map(|entry| SavedFolder(entry.path()))
@@ -89,7 +90,7 @@ impl SavedFolder {
     pub fn all_owners(paths: &HostPaths) -> BTreeSet<Name> {
         let files = SavedFolder::all(paths)
             .into_iter()
-            .flat_map(|folder| folder.0.read_dir().into_iter().flatten().flatten());
+            .flat_map(|folder| readable_entries(&folder.0));
         files
             .filter_map(|entry| file::owner_of(&entry.file_name()))
             .collect()
@@ -108,7 +109,8 @@ impl SavedFolder {
         self.0.join(file::name_of(environment) + file::DISPLACED_SUFFIX)
     }
 
-    /// Reads what a restore has displaced. A damaged file fails with [`io::ErrorKind::InvalidData`].
+    /// Reads the displaced values, or returns `None` if there are none. A damaged file fails with
+    /// [`io::ErrorKind::InvalidData`].
     pub fn read_displaced(&self, environment: &Name) -> io::Result<Option<Displaced>> {
         let Some(bytes) = file::read(&self.path_of_displaced(environment))? else {
             return Ok(None);
@@ -164,11 +166,12 @@ impl SavedFolder {
             return Ok(());
         }
 
-        // The disk is probably full.
+        // The disk is probably full, so reuse the blocks of the old file. If that fails too, remove it.
         overwrite_in_place(&path, content).inspect_err(|_| _ = file::remove(&path))
     }
 
-    /// Lets each copy serve until the host's next store has its environment. The server must be stopped.
+    /// Marks each copy to stay in use until the host's next store has its environment, as when the host joins a
+    /// cluster. An unreadable copy is skipped. The server must be stopped.
     pub fn bring_along(&self) -> io::Result<()> {
         for environment in self.environments() {
             if let Ok(Some(mut copy)) = self.read(&environment) {
@@ -205,9 +208,10 @@ impl SavedFolder {
         file::remove(&self.path_of(environment))
     }
 
-    /// Removes the files of other environments, and what an interrupted write has left.
+    /// Removes all files except those of the environments that `keeps` accepts. That includes the temporary files of
+    /// interrupted writes.
     pub fn retain(&self, keeps: impl Fn(&Name) -> bool) -> io::Result<()> {
-        let entries = self.0.read_dir().into_iter().flatten().flatten();
+        let entries = readable_entries(&self.0);
         entries
             .filter(|entry| !file::owner_of(&entry.file_name()).is_some_and(|name| keeps(&name)))
             .try_for_each(|entry| file::remove(&entry.path()))
@@ -217,6 +221,12 @@ impl SavedFolder {
     pub fn remove_all(&self) -> io::Result<()> {
         file::sync_removal(&self.0, fs::remove_dir_all(&self.0))
     }
+}
+
+/// Returns the entries of a folder, and skips all errors. A missing folder has none.
+fn readable_entries(folder: &Path) -> impl Iterator<Item = fs::DirEntry> + use<> {
+    let entries = folder.read_dir().into_iter().flatten();
+    entries.filter_map(|entry| entry.ok())
 }
 
 /// Writes over an existing file, which needs no free block or inode. Programs read the mirror meanwhile, and the

@@ -1,9 +1,9 @@
 //! *Overrides*: values that outrank the store on one host, so that an administrator can change a variable during an
 //! outage.
 //!
-//! An environment's file is a JSON object with each variable's stored form, encrypted as a whole with the environment's
-//! keys. So it needs no server to keep its permissions in step with the store: whoever loses those keys loses the
-//! overrides too.
+//! An *environment* is an application's set of variables. An environment's file is a JSON object with each variable's
+//! stored form, encrypted as a whole with the environment's keys. So it needs no server to keep its permissions in step
+//! with the store: whoever loses those keys loses the overrides too.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -24,7 +24,7 @@ use crate::file;
 /// The variables by their names.
 pub type Overrides = BTreeMap<String, Stored>;
 
-/// The content of an environment's file, if it has one.
+/// The encrypted content of an environment's file. `None` means that it has no file, and so no overrides.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct SealedOverrides(Option<Vec<u8>>);
 
@@ -32,7 +32,7 @@ fn path_of(paths: &HostPaths, environment: &Name) -> PathBuf {
     paths.data_dir().join(OVERRIDES).join(file::name_of(environment))
 }
 
-/// The encryption binds the content to this text, which has the version of the format.
+/// Returns the text to which the encryption binds the content, so that it opens for no other environment or format.
 fn purpose(environment: &Name) -> Vec<u8> {
     format!("cfgstore overrides 1 {environment}").into()
 }
@@ -116,7 +116,12 @@ impl SealedOverrides {
         new: &Keyring,
     ) -> io::Result<()> {
         let open = |keyring| SealedOverrides::read(paths, environment)?.open(environment, Some(keyring));
-        if old.ids().all(|id| new.has(id)) || open(old).unwrap_or_default().is_empty() {
+        let has_all_old_keys = old.ids().all(|id| new.has(id));
+        if has_all_old_keys {
+            return Ok(());
+        }
+        // A file that the old keys cannot open cannot be converted, and stays as it is.
+        if open(old).unwrap_or_default().is_empty() {
             return Ok(());
         }
 
@@ -138,9 +143,11 @@ impl SealedOverrides {
         reseal().map_err(io::Error::other)?.write(paths, environment)
     }
 
-    /// Waits for other commands that change overrides. Only root and the server's user get the lock.
+    /// Takes the exclusive lock for changing overrides, which lasts until the result is dropped. Only root and the
+    /// server's user can take it.
     pub fn lock(paths: &HostPaths) -> io::Result<File> {
         let path = paths.data_dir().join(OVERRIDES);
+        // The owner of the server's lock file is the server's user.
         let server_user = paths.lock().metadata()?.uid();
         file::create_folder(&path, 0o711)?;
         let folder = file::open_folder(&path)?;
