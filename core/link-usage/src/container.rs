@@ -1,11 +1,19 @@
-//! What a container's entrypoint, its PHP and its agent tell each other, through files in the container's directory.
+//! The files through which a container's entrypoint, its PHP and its agent exchange facts.
 //!
-//! The entrypoint starts the container's command, and the agent reports to the cluster whether the container has the
-//! current variables. Both need to know what PHP and its queue workers are doing.
+//! The *entrypoint* (`cfgctl entrypoint`) starts the container's command. The *agent* is the container's local server,
+//! which reports to the cluster whether the container has the current variables. Both need to know what PHP and its
+//! queue workers are doing.
 //!
-//! The directory has a [notes](crate::notes) page of its own, because the container may start before it has a mirror,
-//! or share the mirror of its node. Every user may write and lock that page, so the entrypoint keeps its own facts in
-//! another file, and nobody needs a lock to read.
+//! The container's directory has three such files:
+//!
+//! - A page of [notes](crate::notes), which are small records of events, for PHP. On a host, that page lies beside the
+//!   *mirror*, the copy of the store in shared memory. But a container may start before it has a mirror, or share that
+//!   of its node.
+//! - `entrypoint-notes`, with the entrypoint's own facts. They are kept apart, because every user may write and lock
+//!   the page.
+//! - `outranked`, with the stored variables to which the container gives other values.
+//!
+//! Nobody needs a lock to read. A [`Tag`] is a hash of an environment's name.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -25,11 +33,12 @@ use crate::{Tag, ValuesId};
 const ENTRYPOINT_NOTES: &str = "entrypoint-notes";
 /// The file with the stored variables to which the container itself gives other values.
 const OUTRANKED: &str = "outranked";
-/// Nobody waits longer for a worker's start, because one that blocks on its queue never says that it works.
+/// The longest wait for a worker's start. A limit is needed, because a worker that blocks on its queue never reports
+/// that it works.
 pub(crate) const MAX_START: Duration = Duration::from_secs(30);
 /// A supervisor starts a worker again within this time.
 pub(crate) const MAX_RESTART: Duration = Duration::from_secs(10);
-/// A worker that ends sooner has probably not got along with its values.
+/// A worker that exits within this time of its start has probably failed because of its variables.
 pub const TRIAL: Duration = Duration::from_secs(60);
 
 /// Creates the page for all users, because a start script may run PHP as any of them.
@@ -62,6 +71,7 @@ pub fn announce_from_php(facts: Vec<ContainerFact>) -> io::Result<()> {
         .try_for_each(|fact| note_of(None, fact).put_into(&page))
 }
 
+/// Wraps a fact in a note. `environment` is `None` for a fact that concerns no single one.
 fn note_of(environment: Option<&Name>, fact: ContainerFact) -> Note {
     let link = Link::of_everything(environment.map_or("", Name::as_str));
     Note::new(&link, Event::Container(fact))
@@ -80,6 +90,7 @@ fn publish(name: &str, content: &[u8]) -> io::Result<()> {
     let path = container::dir()?.join(name);
     let staged = path.with_extension("new");
 
+    // The umask may have narrowed the mode, so it is corrected before the file gets its real name.
     cfgstore_os::replace_file(&staged, content, 0o644)?;
     fs::set_permissions(&staged, Permissions::from_mode(0o644))?;
     fs::rename(staged, path)
@@ -146,7 +157,8 @@ impl Notes {
         })
     }
 
-    /// Returns the variables that PHP's configuration names.
+    /// Returns the *expanded* variables: those that PHP's configuration uses as `${NAME}`, and so reads only at its
+    /// start.
     pub fn expanded(&self) -> impl Iterator<Item = &str> {
         self.facts().filter_map(|(_, fact)| match fact {
             ContainerFact::Expanded { name } => Some(name.as_str()),
@@ -191,7 +203,8 @@ impl Notes {
         starts.max().map(|(_, is_server)| is_server)
     }
 
-    /// Returns whether a worker has yet to show that it works with the values of an environment.
+    /// Returns whether the container is still waiting for a queue worker to show that it works with the values of an
+    /// environment.
     pub(crate) fn awaits_worker(&self, tag: Tag) -> bool {
         let notes = Vec::from_iter(self.0.iter().filter(|note| note.tag() == Some(tag)));
         let has_worked_since = |boot_ms: u64| {
@@ -202,9 +215,11 @@ impl Notes {
         };
 
         notes.iter().any(|note| match &note.event {
+            // The entrypoint has just started a script, whose worker has not worked yet.
             Event::Container(ContainerFact::Launched { expects_worker, .. }) => {
                 *expects_worker && note.age() < MAX_START && !has_worked_since(note.boot_ms)
             }
+            // Only the workers that descend from the entrypoint count.
             Event::Worker(worker) if worker.command.is_some() => match worker.stage {
                 Stage::Working => false,
                 // A start after a working predecessor is routine, as after `--max-jobs`.
@@ -214,6 +229,7 @@ impl Notes {
                 Stage::Starting | Stage::Failed => {
                     (worker.is_main || worker.is_after_change) && note.age() < MAX_START
                 }
+                // The worker has exited for a change, and its successor is due.
                 Stage::Left => note.age() < MAX_RESTART,
             },
             _ => false,
@@ -226,7 +242,7 @@ pub fn note_outranked(tag: Tag, names: &str) -> io::Result<()> {
     publish(OUTRANKED, format!("{} {names}", tag.0).as_bytes())
 }
 
-/// Returns what [`note_outranked`] has written, unless that names no variable.
+/// Reads the environment and the names that [`note_outranked`] has written. Returns `None` if there are no names.
 pub(crate) fn outranked() -> Option<(Tag, String)> {
     let text = fs::read_to_string(container::file(OUTRANKED)?).ok()?;
     let (tag, names) = text.split_once(' ')?;

@@ -1,7 +1,9 @@
 //! The list of the PHP commands that were already running when their directory was linked.
 //!
-//! Such a command lacks the linked variables until it restarts, and has no record by which the host's status could see
-//! it. Only root can find it in `/proc`, so `cfgctl env link` writes this list for the server.
+//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
+//! in the store. A command from before the link lacks them until it restarts, and does not register with the host's
+//! status as linked commands do. Only root can find it in `/proc`, so `cfgctl env link` writes this list for the
+//! server.
 
 use std::fs::{self, Permissions};
 use std::io::{self, BufReader, ErrorKind, Write};
@@ -58,7 +60,9 @@ impl EarlierProcess {
         has_process && self.boot == boot_id()
     }
 
-    /// Returns whether another user's process has this id, although `/proc` lacks it, as it does with `hidepid`.
+    /// Returns whether another user's process has this id, although `/proc` hides it, as it does with `hidepid`. The
+    /// test signal then fails for lack of permission. Its start time is unknown, so it is assumed to be the same
+    /// process.
     fn is_hidden(&self) -> bool {
         if Path::new(&format!("/proc/{}/stat", self.id)).exists() {
             return false;
@@ -78,7 +82,8 @@ pub fn read(folder: &Path) -> io::Result<Vec<EarlierProcess>> {
     Ok(processes)
 }
 
-/// Extends the list, or replaces a damaged one. The caller has locked the links.
+/// Adds processes to the list in `folder`, and drops those that have ended. A damaged list is replaced. The caller must
+/// hold the lock on the file of links.
 pub fn add(folder: &Path, mut found: Vec<EarlierProcess>) -> io::Result<()> {
     let known = read(folder);
     if let Ok(known) = &known

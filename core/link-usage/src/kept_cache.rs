@@ -1,7 +1,9 @@
 //! Finds out which values are in Laravel's own configuration cache, for a link with the option `keep-config-cache`.
 //!
-//! Such an application has the values of its last `config:cache`, whatever the store has now. The server may be unable
-//! to read the cache itself, which holds the secrets. So PHP writes a note beside it, with a hash of the values.
+//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
+//! in the store. With that option, the application has the values of its last `config:cache`, whatever the store has
+//! now. The server may be unable to read the cache itself, which holds the secrets. So PHP writes a *note* beside it: a
+//! file with one line, which has the cache's [`version`] and a hash ([`Fingerprint`]) of the values.
 
 use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind, Read, Write};
@@ -61,7 +63,8 @@ fn noted_values(cache: &Path, version: &str) -> Option<Fingerprint> {
     number.parse().ok().map(Fingerprint)
 }
 
-/// Says whether a framework's cache may keep the `wanted` values from the live copy of a link's application.
+/// Returns why a framework's cache may keep the `wanted` values from a link's application, or `None` if no cache does.
+/// Of several deployed copies, the live one is examined.
 pub(crate) fn examine(link: &Link, wanted: Fingerprint) -> Option<Cause> {
     // Without the option, Laravel has no cache on disk. But CodeIgniter may have one, which no link turns off.
     if !link.has(KEEP_CONFIG_CACHE) {

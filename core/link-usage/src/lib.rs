@@ -1,9 +1,10 @@
 //! Finds out which values of an environment the running processes of a host have. After a change of a password, that
 //! shows whether anything still uses the old one.
 //!
-//! Each process keeps a [`Record`] of its [`ValuesId`]. A [`Survey`] reads the records and names the *laggards*, which
-//! are whatever lacks the stored values. It serves the host's reports, `cfgctl env links` and `doctor` alike. What must
-//! outlast its process is in the [`notes`]. `core/link-usage/README.md` specifies the files.
+//! Each process keeps a [`Record`] of its [`ValuesId`], a hash of its variables. A [`Survey`] reads the records and
+//! names the *laggards*: the processes and caches that lack the stored values. It serves the host's reports,
+//! `cfgctl env links` and `doctor` alike. Events that must outlast their process are in the [`notes`].
+//! `core/link-usage/README.md` specifies the files.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]

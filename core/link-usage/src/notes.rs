@@ -1,5 +1,7 @@
-//! Notes about what a linked PHP process has seen or done, for those who ask after it has ended, such as
-//! `cfgctl env status`.
+//! *Notes*: small records of events in PHP processes, which outlast those processes. `cfgctl env status` reads them.
+//!
+//! Each note belongs to a link. A *link* gives the PHP scripts in a directory the variables of an *environment*, an
+//! application's set of variables in the store.
 //!
 //! The notes are in a page of shared memory beside the process's *mirror*, the copy of the store that it reads. A note
 //! counts only if that mirror has its environment, so a site cannot speak for a neighbour. A
@@ -34,11 +36,11 @@ pub struct Note {
     pub directory: PathBuf,
     /// The time of the event, in milliseconds since the boot.
     pub boot_ms: u64,
-    /// What has happened.
+    /// The event.
     pub event: Event,
 }
 
-/// What a note says.
+/// The content of a note.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Event {
@@ -78,22 +80,24 @@ pub enum Event {
     },
 }
 
-/// What a queue worker says about itself.
+/// A queue worker's report about itself. A worker exits when its variables change, and its supervisor should then start
+/// a *successor*.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Worker {
     /// Its name for people, such as `artisan queue:work`.
     pub name: String,
     /// A hash of its arguments, by which a successor recognises it.
     pub arguments: u64,
-    /// Identifies the note, which passes from each worker to its successor.
+    /// The id of its *seat*: the note that passes from each worker to its successor.
     pub seat: u64,
     /// Its process.
     pub process: u32,
     /// How far it has come.
     pub stage: Stage,
-    /// The last stage of the worker whose seat it has taken.
+    /// The last stage of the worker whose seat it has taken, or `None` if it is the first.
     pub predecessor: Option<Stage>,
-    /// The child of a container's entrypoint that it is, or that it descends from.
+    /// The process id of the entrypoint's child that it is, or that it descends from. It is `None` unless a container's
+    /// entrypoint has started it.
     pub command: Option<u32>,
     /// Whether a script has started it with `&`, and so may go on without it.
     pub is_in_background: bool,
@@ -117,7 +121,7 @@ pub enum Stage {
     Failed,
 }
 
-/// What the entrypoint, PHP and the agent of a container tell each other.
+/// A message between a container's entrypoint, its PHP, and its *agent*, the local server that reports to the cluster.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ContainerFact {
@@ -130,7 +134,7 @@ pub enum ContainerFact {
     },
     /// The container ends, because its worker has failed to start.
     WorkerFailed {
-        /// The [word](crate::Values::word) of the stored values at that start.
+        /// The [word](crate::ValuesId::word) of the stored values at that start.
         values: u64,
     },
     /// The container ends, because its worker has left for a change.
@@ -209,7 +213,8 @@ impl Note {
             return None;
         }
 
-        // Whoever has changed or deleted a variable since an edit has dealt with it.
+        // Keep only the names that are unchanged in the store since the edit. Whoever has changed or deleted a variable
+        // since then has dealt with the edit.
         if let Event::Edited { revision, names, .. } = &mut self.event {
             names.retain(|name| {
                 let entry = snapshot.get(environment.key(name).as_bytes()).ok().flatten();
@@ -249,7 +254,7 @@ impl Note {
         self.put_into(&Page::lock(mirror_dir, patience)?)
     }
 
-    /// Writes the note into a page. One with too many names loses the last ones until it fits.
+    /// Writes the note into a page. If an edit has too many names to fit, their list is halved until it does.
     pub(crate) fn put_into(mut self, page: &Page) -> io::Result<()> {
         loop {
             let content = serde_json::to_vec(&self)?;
@@ -262,7 +267,8 @@ impl Note {
         }
     }
 
-    /// Returns the note's place in the page. Notes about the same subject under the same link have the same one.
+    /// Returns the note's key in the page. Notes about the same subject under the same link have the same one, and so
+    /// replace each other.
     pub(crate) fn key(&self) -> u64 {
         let subject = match &self.event {
             Event::Served { server, .. } => format!("served {server}"),
@@ -276,7 +282,8 @@ impl Note {
     }
 }
 
-/// Opens a page for a note that must not get lost. Whoever keeps the lock for so long is no writer, and is passed over.
+/// Opens a page for a note that must not get lost. If the lock is not free within [`LONG_PATIENCE`], the page is opened
+/// without it, because a real writer never holds it for so long.
 pub(crate) fn lock_patiently(dir: &Path) -> io::Result<Page> {
     Page::lock(dir, LONG_PATIENCE).or_else(|_| Page::open(dir))
 }

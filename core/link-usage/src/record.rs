@@ -4,12 +4,16 @@
 //!
 //! | offsets from | a lock means | the bits of its offset |
 //! |---|---|---|
-//! | 0 | Some process has these values. | the [word](Values::word) of the values |
+//! | 0 | Some process has these values. | the [word](ValuesId::word) of the values |
 //! | [`HOLDERS`] | This is that process. | a hash of the word, the role, the process id |
 //! | [`ACTIVITIES`] | A worker is in a job, or is paused. | the job's start or 0, the process id |
 //!
 //! So a record needs no server, no shared memory and no writable disk. It passes to a forked child, ends with the last
 //! process that has it, and is visible to the server's user, who may not look into other users' processes.
+//!
+//! An *environment* is an application's set of variables. The *word* is a number of 61 bits, made of hashes of its name
+//! and its values. It leaves no room for a process id, so a second lock names the process, and a reader joins the two
+//! by a shorter hash of the word.
 
 use std::collections::BTreeMap;
 use std::ffi::{CStr, CString};
@@ -34,7 +38,7 @@ use crate::values::fold;
 const HOLDERS: u64 = 1 << 61;
 const ACTIVITIES: u64 = 2 << 61;
 const END: u64 = 3 << 61;
-/// Linux has no higher process ids.
+/// The bits of a process id in an offset. Linux has no higher ids.
 const ID_BITS: u32 = 22;
 const ROLE_BITS: u32 = 7;
 const MAX_LOCKS: usize = 4_096;
@@ -42,7 +46,7 @@ const MAX_LOCKS: usize = 4_096;
 /// chooses low numbers itself.
 const FIRST_DESCRIPTOR: i32 = 32;
 
-/// Why a worker should be left alone.
+/// A state in which a queue worker should not be restarted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Activity {
     /// Somebody has paused it.
@@ -67,6 +71,7 @@ const FLAGS: OFlags = OFlags::CLOEXEC.union(OFlags::NOFOLLOW).union(OFlags::NONB
 fn lock(path: &CStr, values: ValuesId, role: Role) -> io::Result<OwnedFd> {
     let file = fcntl_dupfd_cloexec(rustix::fs::open(path, FLAGS, Mode::empty())?, FIRST_DESCRIPTOR)?;
 
+    // From the high bits to the low ones: the part of the file, 32 bits of hash, the role, the process id.
     let values_and_role = u64::from(fold(values.word())) << ROLE_BITS | role as u64;
     let holder_offset = HOLDERS | values_and_role << ID_BITS | u64::from(std::process::id());
     set_byte_lock(&file, ByteLock::Shared, holder_offset)?;
@@ -79,6 +84,7 @@ impl Activity {
     fn offset(self) -> u64 {
         let since = match self {
             Activity::Paused => 0,
+            // 0 is reserved for a pause.
             Activity::JobSince(secs) => secs.max(1),
         };
         ACTIVITIES | u64::from(since) << ID_BITS | u64::from(std::process::id())
@@ -106,12 +112,13 @@ impl Record {
         })
     }
 
-    /// Returns what the process is.
+    /// Returns the kind of this process.
     pub fn role(&self) -> Role {
         self.role
     }
 
-    /// Records this process anew, and keeps the old record if that fails. It allocates nothing, so it may follow a fork.
+    /// Records this process anew, and keeps the old record if that fails. It allocates nothing, so it may follow a
+    /// fork.
     pub fn renew(&mut self, role: Role) {
         if let Ok(file) = lock(&self.path, self.values, role) {
             self.file = file;
@@ -125,8 +132,9 @@ impl Record {
         Ok(fcntl_setfd(&self.file, FdFlags::empty())?)
     }
 
-    /// Says what a worker is doing.
+    /// Publishes a worker's activity. `None` means that it is idle.
     pub fn set_activity(&mut self, activity: Option<Activity>) {
+        // The new lock is taken before the old one is released, so that the worker never looks idle in between.
         let offset = activity.map(Activity::offset);
         let former_offset = std::mem::replace(&mut self.activity, offset);
         if offset == former_offset {
@@ -148,9 +156,9 @@ impl Record {
 pub struct Holder {
     /// Its id in its own namespace, or 0 if that is unknown.
     pub id: u32,
-    /// What it has.
+    /// The environment and the values that it has.
     pub values: ValuesId,
-    /// What it is.
+    /// The kind of process.
     pub role: Role,
 }
 

@@ -2,6 +2,10 @@
 //!
 //! A note outlasts its process, and may outlast its cause too. So each function checks that the note still holds: that
 //! its link exists, that its file is unchanged, or that no other worker has taken over.
+//!
+//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
+//! in the store. A finding is a [`Laggard`] if it may keep old values in use, and a [`Remark`] if it only informs or
+//! warns.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -22,7 +26,8 @@ const MAX_SERVERS_OF_LINK: usize = 3;
 pub struct Evidence<'a> {
     /// The notes.
     pub notes: Vec<&'a Note>,
-    /// The lines of the host's file. A pool that names the environment in a setting has none.
+    /// The environment's links in the host's file. A pool that names the environment in `cfgstore.environment` has
+    /// none.
     pub links: &'a [&'a Link],
 }
 
@@ -30,13 +35,15 @@ impl Evidence<'_> {
     /// Returns the notes whose link still exists.
     fn notes_of_present_links(&self) -> impl Iterator<Item = &Note> {
         let is_present = |note: &&Note| {
+            // A link from `cfgstore.environment` has the directory `/`. It is in no file, and so always counts.
             let is_of_setting = note.directory.parent().is_none();
             is_of_setting || self.links.iter().any(|link| note.is_of(link))
         };
         self.notes.iter().copied().filter(is_present)
     }
 
-    /// Returns the caches that requests have loaded, although their link does not keep those.
+    /// Returns the configuration caches of Laravel that requests have loaded from disk, although their link does not
+    /// allow for those.
     pub fn own_caches(&self) -> Vec<Laggard> {
         let mut found = Vec::new();
         for note in self.notes_of_present_links() {
@@ -75,16 +82,19 @@ impl Evidence<'_> {
             }
 
             let has_failed = worker.stage != Stage::Left;
-            let first = Remark {
+            // Workers with the same name and fate are counted in one remark.
+            let new_group = Remark {
                 has_failed,
                 ..remark(RemarkKind::WorkerLeft, &worker.name, "", note.age())
             };
-            by_name.entry((&worker.name, has_failed)).or_insert(first).count += 1;
+            let group = by_name.entry((&worker.name, has_failed)).or_insert(new_group);
+            group.count += 1;
         }
         by_name.into_values().collect()
     }
 
-    /// Returns the edits that have no effect, as long as their files are unchanged.
+    /// Returns the edits of dotenv files that have no effect, because the link outranks them or they have broken the
+    /// file. Each is listed until its file changes again.
     pub fn ignored_edits(&self) -> Vec<Remark> {
         let mut found = Vec::new();
         for note in self.notes_of_present_links() {
@@ -139,6 +149,7 @@ impl Evidence<'_> {
     }
 }
 
+/// Builds a remark, and shortens its texts. `name` is its subject, such as a file. `detail` may be empty.
 fn remark(kind: RemarkKind, name: &str, detail: &str, age: Duration) -> Remark {
     Remark {
         kind: kind.into(),

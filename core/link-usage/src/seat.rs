@@ -3,6 +3,9 @@
 //! A worker exits when its variables change, and its supervisor should start a successor. A note whose process has
 //! ended shows that nothing has done so. On a host, a worker has a note only from a change until a successor works.
 //! Below a container's entrypoint it always has one, from which the entrypoint learns why its command has ended.
+//!
+//! The *entrypoint* is `cfgctl entrypoint`, which starts a container's command. A note has one of these stages:
+//! `Starting`, then `Working`, and finally `Left` (exited for a change) or `Failed`.
 
 use std::io;
 use std::path::Path;
@@ -15,20 +18,22 @@ use rustix::process::{Pid, test_kill_process};
 use crate::container::MAX_START;
 use crate::notes::{Event, Note, Stage, Worker, lock_patiently, notes_in};
 
-/// The note of this process.
+/// The seat of this process.
 pub struct Seat {
     /// The link under which the worker runs.
     pub link: Link,
-    /// What the note says.
+    /// The content of the note.
     pub worker: Worker,
 }
 
 impl Seat {
-    /// Takes the place of a worker with the same arguments that has left or ended. `dir` has the notes page.
+    /// Takes over the seat of a worker with the same arguments that has left or ended, if there is one. `dir` is the
+    /// directory of the *page*, the shared file with the notes.
     pub fn take(&mut self, dir: &Path) -> io::Result<()> {
         let page = lock_patiently(dir)?;
         let notes = notes_in(&page)?;
         let of_link = notes.iter().filter(|note| note.is_of(&self.link));
+        // A seat is vacant if its worker has left, or its process is gone.
         let vacant = of_link
             .filter_map(|note| Some((note.age(), note.worker()?)))
             .filter(|(_, other)| other.stage == Stage::Left || !is_running(other.process));
@@ -39,6 +44,8 @@ impl Seat {
             .filter(|(_, other)| other.arguments == self.worker.arguments || other.stage == Stage::Working)
             .min_by_key(|(_, other)| other.stage == Stage::Working);
         if let Some((age, predecessor)) = predecessor {
+            // A change is unproven until some worker has worked with the new values. This worker inherits that duty,
+            // unless the note is old.
             let is_unproven = match predecessor.stage {
                 Stage::Left => true,
                 Stage::Starting | Stage::Failed => predecessor.is_after_change,
@@ -55,7 +62,7 @@ impl Seat {
         self.note().put_into(&page)
     }
 
-    /// Writes the worker's present stage into its note. A successor's note stays.
+    /// Writes the worker's present stage into its note, unless a successor has taken that over.
     pub fn announce(&self, dir: &Path) -> io::Result<()> {
         let stage = self.worker.stage;
         let page = lock_patiently(dir)?;
@@ -81,7 +88,8 @@ impl Seat {
         own.put_into(&page)
     }
 
-    /// Marks the starting workers above this process as working. A worker of Horizon does so for its master.
+    /// Marks the starting workers among this process's ancestors as working. A worker of Horizon (Laravel's manager of
+    /// workers) does so for its master, which cannot test the values itself.
     pub fn confirm_ancestors(dir: &Path) -> io::Result<()> {
         let ancestors = Vec::from_iter(lineage(std::process::id()).skip(1));
         let page = lock_patiently(dir)?;
@@ -108,6 +116,7 @@ impl Seat {
     }
 }
 
+/// Returns whether a process exists. A refused test signal also shows that it does.
 fn is_running(process: u32) -> bool {
     let id = i32::try_from(process).ok().and_then(Pid::from_raw);
     id.is_some_and(|id| test_kill_process(id) != Err(Errno::SRCH))

@@ -1,7 +1,10 @@
 //! Decides what on a host still lacks the stored values of an environment, such as a worker with an old password.
 //!
-//! Each such thing is a *laggard*. Commands keep a record of their values, and a web server's workers show theirs in
-//! shared memory. A [`Survey`] collects both, and compares them with the wanted values. A [`Tag`] names an environment.
+//! Each such thing is a *laggard*. Commands keep a *record* of their values, and a web server's workers show theirs in
+//! shared memory. A [`Survey`] collects both, and compares them with the wanted values.
+//!
+//! An *environment* is an application's set of variables, which a *link* gives to a directory. A [`Tag`] is a hash of
+//! its name, a [`Fingerprint`] is a hash of its values, and a *word* packs both into one number.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -15,6 +18,8 @@ use crate::{
 };
 
 const MAX_NAME_CHARS: usize = 60;
+/// The process id in a laggard that names no single process.
+const NO_PROCESS_ID: u32 = 0;
 
 /// Returns a laggard that is no process.
 pub fn laggard(cause: Cause, name: &str) -> Laggard {
@@ -31,15 +36,15 @@ pub fn goes_by_itself(laggard: &Laggard) -> bool {
         || (laggard.cause() == Cause::OldValues && Role::with_number(laggard.role).follows_changes())
 }
 
-/// What is known about the processes of a host at one moment.
+/// A snapshot of the values that a host's processes have.
 #[derive(Default)]
 pub struct Survey {
-    /// What the processes have recorded.
+    /// The records of the processes.
     pub records: Records,
     /// The commands that began before their link, and so have no record.
     pub earlier: Vec<EarlierProcess>,
-    /// Each worker of a web server, with its pool and the [word](Values::word) of its values. The word is 0 while the
-    /// worker has no values, and an older extension has none.
+    /// The pool of each worker of a web server, and the [word](ValuesId::word) of its values. `Some(0)` means that the
+    /// worker has no values now, and `None` that its extension is too old to say. The caller fills this in.
     pub workers: Vec<(String, Option<u64>)>,
     /// Whether some of these could not be read.
     pub is_incomplete: bool,
@@ -47,7 +52,7 @@ pub struct Survey {
     pub boot_ms: u64,
     /// The notes of the container, if this host is one.
     pub container: container::Notes,
-    /// The names to which a container gives its own values.
+    /// The stored variables to which a container gives its own values: their environment, and a list of their names.
     pub outranked: Option<(Tag, String)>,
 }
 
@@ -99,7 +104,8 @@ impl Survey {
             .any(|holder| holder.id == id && holder.values.tag == tag)
     }
 
-    /// Counts the commands and workers that have these values.
+    /// Counts the commands and queue workers that have these values. Web requests do not count, nor do *launchers*,
+    /// which only start children that read the variables themselves.
     pub fn count_current(&self, wanted: ValuesId) -> u32 {
         let holders = self.records.holders.iter();
         holders
@@ -160,7 +166,8 @@ impl Survey {
         !self.records.holders.iter().any(is_below_launcher)
     }
 
-    /// Returns what lacks these values, with similar processes in one item. `links` are those of the environment.
+    /// Returns the laggards: the caches, settings and processes that lack the wanted values. Similar processes share
+    /// one item. `links` are those of the environment.
     pub fn laggards<'a>(&self, wanted: ValuesId, links: impl IntoIterator<Item = &'a Link>) -> Vec<Laggard> {
         let processes = self.lagging_processes(wanted);
         let own_variables = self.used_own_variables(wanted.tag);
@@ -194,6 +201,7 @@ impl Survey {
     /// Returns the processes that have other values than the wanted ones, or may have.
     fn lagging_processes(&self, wanted: ValuesId) -> Vec<Laggard> {
         let mut groups = ProcessGroups::default();
+        // `Fingerprint::NONE` names an environment without holding any of its values, and so is never outdated.
         let is_outdated = |values: ValuesId| {
             values.tag == wanted.tag && values != wanted && values.fingerprint != Fingerprint::NONE
         };
@@ -220,11 +228,11 @@ impl Survey {
             } else {
                 Cause::OldValues
             };
-            groups.add(cause, Role::Request, 0, pool.to_owned());
+            groups.add(cause, Role::Request, NO_PROCESS_ID, pool.to_owned());
         }
         for (pool, word) in &self.workers {
             if word.is_none() {
-                groups.add(Cause::OldExtension, Role::Request, 0, pool.clone());
+                groups.add(Cause::OldExtension, Role::Request, NO_PROCESS_ID, pool.clone());
             }
         }
 
@@ -254,7 +262,7 @@ impl Survey {
 #[derive(Default)]
 struct ProcessGroups(BTreeMap<GroupKey, Laggard>);
 
-/// What similar processes share. The fields are in the order by which the groups are sorted.
+/// The properties by which processes are grouped. The groups are sorted by these fields, in this order.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct GroupKey {
     /// Those that need a person come first, because a report may lose the last ones.

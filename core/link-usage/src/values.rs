@@ -1,16 +1,18 @@
 //! Names an environment and the present values of its variables in one word of 64 bits.
 //!
-//! A process publishes that word, and the host compares it with the word of the stored values to see whether the
-//! process is outdated. So the cluster's members and all hosts must compute the same, in every version.
+//! An *environment* is an application's set of variables. A process publishes the word of its variables, and the host
+//! compares that with the word of the stored values to see whether the process is outdated. So all servers and hosts of
+//! a cluster must compute the same, in every version.
 
 use std::collections::BTreeMap;
 
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_common::fnv1a;
 
+/// With the 32 bits of a fingerprint, a word then has 61, and fits into the offset of a file lock.
 const TAG_BITS: u32 = 29;
 
-/// Reduces a hash to 32 bits.
+/// Reduces a hash to 32 bits. The multiplication (Fibonacci hashing) lets all its bits affect the result.
 pub fn fold(hash: u64) -> u32 {
     (hash.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32
 }
@@ -31,7 +33,8 @@ impl Tag {
 pub struct Fingerprint(pub u32);
 
 impl Fingerprint {
-    /// A pool that names its environment in a setting shows this between its requests.
+    /// The process uses the environment, but holds none of its values now. A pool with `cfgstore.environment` shows
+    /// this between its requests.
     pub const NONE: Fingerprint = Fingerprint(0);
     /// The values are not known. No real variables have this fingerprint.
     pub const UNKNOWN: Fingerprint = Fingerprint(1);
@@ -67,7 +70,8 @@ impl Fingerprint {
         Fingerprint::of(&entries.filter_map(variable).collect())
     }
 
-    /// Adds the digest of a host's overrides, which is 0 without any.
+    /// Mixes in the digest of a host's *overrides*, the values that outrank the store there. Without any, the digest is
+    /// 0 and changes nothing.
     #[must_use]
     pub fn overridden(self, digest: u64) -> Fingerprint {
         Fingerprint((self.0 ^ fold(digest)).max(Fingerprint::FIRST))

@@ -3,6 +3,9 @@
 //! A *laggard* is whatever lacks the stored values of an environment, such as a worker that has not restarted. It makes
 //! its host outdated or unknown. A *remark* only informs or warns. Hosts report both as plain data, which is worded
 //! here.
+//!
+//! An *environment* is an application's set of variables, and a *link* gives it to the scripts in a directory. The four
+//! constants below are the states of a host.
 
 use std::time::Duration;
 
@@ -21,12 +24,12 @@ pub const CURRENT: &str = "current";
 pub const OUTDATED: &str = "outdated";
 /// Something may have other values.
 pub const UNKNOWN: &str = "unknown";
-/// The caller has given a silent host up.
+/// The host has been silent for so long that the caller no longer waits for it.
 pub const LOST: &str = "lost";
 
 /// The cause of a warning about lines of a dotenv file that have no effect.
 pub const IGNORED_EDIT: &str = "ignored_edit";
-/// What to do about a cache that a link does not know.
+/// The advice for a configuration cache of Laravel that its link does not know.
 pub const OWN_CACHE_ADVICE: &str = "repeat `sudo cfgctl env setup` for the site, which records that cache, and run `php artisan config:cache` after each change";
 
 const OWN_VARIABLES_ADVICE: &str =
@@ -66,7 +69,7 @@ pub fn state_of_host(findings: &[UsageFinding]) -> &'static str {
     }
 }
 
-/// Returns a finding that no host can report about itself.
+/// Returns a finding with the state [`UNKNOWN`], for a cause that a host cannot report itself, such as its silence.
 pub fn unknown(cause: &str, message: String, next_step: &str) -> UsageFinding {
     UsageFinding {
         state: UNKNOWN.into(),
@@ -85,8 +88,8 @@ pub fn warning(cause: &str, message: String, next_step: &str) -> UsageFinding {
     }
 }
 
-/// Replaces unusual characters. Any process can choose the text in a laggard or a remark, which must not pass for our
-/// advice.
+/// Replaces unusual characters with `?`. Any process can choose the text in a laggard or a remark, and must not be able
+/// to make it look like a command that we advise.
 fn harmless(text: &str) -> String {
     let is_odd = |letter: char| !letter.is_alphanumeric() && !" ,-_.:/*".contains(letter);
     text.replace(is_odd, "?")
@@ -101,7 +104,7 @@ pub fn edit_advice(environment: &str, file: &str) -> String {
     )
 }
 
-/// Says how the values return that a restore has displaced.
+/// Says how to import the values again that a host had before the store was restored from a backup.
 pub fn displaced_advice(environment: &str) -> String {
     format!(
         "to bring them back, run `sudo cfgctl env export {environment} --before-restore --reader laravel | sudo cfgctl env import {environment} - --reader laravel --before-restore`, with the export on that host, and the import wherever you may change the environment"
@@ -252,6 +255,7 @@ fn processes_of(laggard: &Laggard) -> String {
         name
     };
 
+    // A process id of 0 means that none is known.
     match (laggard.process, laggard.count.saturating_sub(1)) {
         (0, 0) => who,
         (0, more) => format!("{who} (and {more} more)"),
