@@ -1,7 +1,7 @@
 //! Gives a request the variables of the setting `cfgstore.env`, which lists keys of the store that hold documents.
 //!
 //! Each request checks whether those documents have changed. Only then are they decrypted, converted into a PHP array
-//! and checked again. The variables of a link take another way, through `declared`.
+//! and validated again. Variables that come from a linked directory instead of this setting are handled in `declared`.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -21,8 +21,8 @@ use crate::failure::{Failure, Result};
 use crate::module::globals;
 use crate::read::{Reader, Store, Value};
 
-/// A worker alternates between virtual hosts, and between a canary's values and the published ones, so it keeps several
-/// results. The newest one is kept at any size.
+/// The limits of the cache. A worker needs several results, because it alternates between virtual hosts, and between
+/// the old and new values of a gradual release. The newest result is kept at any size.
 const MAX_ENTRIES: usize = 256;
 const MAX_BYTES: usize = 4 << 20;
 
@@ -47,7 +47,8 @@ struct Converted {
 }
 
 impl DocumentCache {
-    /// Returns a new array of the variables.
+    /// Returns a new array of the variables. `keys` is the value of `cfgstore.env`, and `allowed` that of
+    /// `cfgstore.env_allow`.
     pub fn read(&self, keys: &str, allowed: &str) -> Result<*mut ZendHashTable> {
         let registry = &globals().registry;
         let mut scope = registry.default_scope()?;
@@ -63,6 +64,7 @@ impl DocumentCache {
             versions.push(with_document(&reader, key, version)?);
         }
 
+        // Reuse a cached result if it was made from the same documents, settings and store.
         let is_current = |known: &&Rc<Converted>| {
             known.versions == versions
                 && known.keys == keys
@@ -100,6 +102,7 @@ fn with_document<T>(reader: &Reader, key: &str, body: impl FnOnce(&Entry) -> Res
 }
 
 impl Converted {
+    /// Decrypts and merges the documents, logs the variables that are refused, and converts the others.
     #[cold]
     fn new(reader: &Reader, keys: &str, allowed: &str, versions: Vec<(i64, u64)>) -> Result<Converted> {
         let mut variables = Variables::default();

@@ -1,7 +1,8 @@
 //! Passes a request's variables on to the programs that it starts with `exec()` and its relatives.
 //!
-//! The variables are not in the process's environment, which later requests share. So `environ` is replaced only while
-//! PHP starts a program. This serves links and `cfgstore.env_children`, and is never used with threads.
+//! A request's variables from the store are not in the process's environment, which later requests share. So libc's
+//! `environ` is replaced only while PHP starts a program. That would be a data race in a PHP with threads, which never
+//! uses this module.
 
 use std::cell::Cell;
 use std::ffi::{CStr, c_char};
@@ -13,7 +14,7 @@ use zeroize::Zeroizing;
 use super::sys;
 use crate::engine::zval;
 
-/// Holds the replacement while it is in use.
+/// Holds the replacement of `environ` while it is in use, and `None` at any other time.
 #[derive(Default)]
 pub struct Children(Cell<Option<Replacement>>);
 
@@ -31,6 +32,7 @@ impl Children {
     pub fn expose(&self, variables: &ZendHashTable) {
         self.restore();
 
+        // Format each variable as the C string `NAME=VALUE`.
         let lines: Vec<_> = zval::entries(variables)
             .filter_map(|(name, value)| {
                 Some([name?, b"=", zval::bytes(zval::as_string(value)?), b"\0"].concat())
@@ -66,7 +68,8 @@ impl Children {
         let Some(replacement) = self.0.take() else {
             return false;
         };
-        // SAFETY: no other thread runs. The original is intact, because `putenv()` calls this function first.
+        // SAFETY: no other thread runs. The original is intact, because the wrapper of `putenv()` calls this function
+        // before anything can change `environ`.
         unsafe { sys::environ = replacement.original };
         true
     }

@@ -1,4 +1,6 @@
-//! Tells a container's entrypoint and agent that a PHP has started in it, and which variables its configuration uses.
+//! Tells a container's *entrypoint* (`cfgctl entrypoint`) and its *agent* (the local server, which reports to the
+//! cluster) that a PHP has started in it, and which variables its configuration uses. Each such fact is a *note* in a
+//! shared file.
 //!
 //! The entrypoint passes the stored variables to its command once, at the container's start. A web server's requests
 //! follow later changes. But a PHP command, and a `${NAME}` in an ini file, keep the old values, so the host's status
@@ -29,17 +31,18 @@ pub fn startup() {
     let Some(entrypoint) = notes.entrypoint() else {
         return;
     };
+    // This process does not descend from the entrypoint, as under `docker exec`.
     if own_command(entrypoint).is_none() {
         return;
     }
 
-    let ancestors = lineage(std::process::id()).skip(1);
-    let ancestors = Vec::from_iter(
-        ancestors
+    let ancestor_ids = lineage(std::process::id()).skip(1);
+    let ancestor_programs = Vec::from_iter(
+        ancestor_ids
             .take_while(|process| *process != entrypoint)
             .map(program_name),
     );
-    let is_below = |program: &str| ancestors.iter().any(|name| name.starts_with(program));
+    let is_below = |program: &str| ancestor_programs.iter().any(|name| name.starts_with(program));
 
     // A command below a web server was started by a request, which has passed the stored values on.
     let is_server = !has_shell();
@@ -47,23 +50,25 @@ pub fn startup() {
         return;
     }
 
-    // Only news is written, so that an ordinary start waits for no lock.
-    let mut news = Vec::new();
+    // Only the facts that have changed are written, so that an ordinary start waits for no lock.
+    let mut new_facts = Vec::new();
     if notes.was_last_php_a_server() != Some(is_server) {
-        news.push(ContainerFact::PhpStarted { is_server });
+        new_facts.push(ContainerFact::PhpStarted { is_server });
     }
 
     // Below `cfgctl env run --watch` nothing stays old, because that starts its program again with new values.
     if !is_below("cfgctl") {
+        // A `.user.ini` is read only later, so a hook reports its variables then.
         super::user_ini::startup();
         let names = expanded::names().into_iter().take(MAX_NAMES);
         for name in names.filter(|name| !notes.expanded().any(|known| known == name)) {
-            news.push(ContainerFact::Expanded { name });
+            new_facts.push(ContainerFact::Expanded { name });
         }
     }
 
-    if !news.is_empty() {
-        let _ = announce_from_php(news);
+    if !new_facts.is_empty() {
+        // A failure must not keep PHP from starting.
+        let _ = announce_from_php(new_facts);
     }
 }
 

@@ -1,11 +1,12 @@
-//! Gives a request the variables of its link's environment, which an administrator has declared in the store.
+//! Reads and caches the variables that a request gets through its link. A *link* gives the PHP scripts in a directory
+//! the variables of an *environment*, an application's set of variables in the store.
 //!
 //! They come from the *mirror*, the host's live copy of the store in shared memory, or during an outage from the copy
 //! that the host has saved on disk. Each request checks whether they have changed. Only then are the secrets decrypted
 //! and the references resolved again.
 //!
-//! While a release runs, some requests are its *canaries* and get new values. So one environment may have several
-//! [`Variant`]s at a time.
+//! During a gradual *release*, some requests are its *canaries* and get new values. So one environment may have several
+//! [`Variant`]s at a time. The host may also have *overrides*, values in a local file that outrank the store.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -41,7 +42,7 @@ const MAX_VARIANTS: usize = 8;
 pub struct EnvironmentCache {
     /// The key is a link's environment with its options.
     by_target: RefCell<HashMap<String, Vec<Rc<CachedEnvironment>>, RandomState>>,
-    /// The same entries, in the order in which they give way to new ones.
+    /// The same entries, in the order in which they are evicted.
     oldest_first: RefCell<VecDeque<Rc<CachedEnvironment>>>,
 }
 
@@ -56,6 +57,7 @@ struct CachedEnvironment {
     name: Name,
     /// The prefix of the variables' keys.
     folder: String,
+    /// The host's saved copy and overrides.
     files: HostFiles,
     /// The newest comes first.
     variants: RefCell<VecDeque<Rc<Variant>>>,
@@ -63,14 +65,15 @@ struct CachedEnvironment {
 
 /// The finished variables for the requests that are canaries of the same releases, or of none.
 pub struct Variant {
-    /// Those releases.
+    /// The ids of those releases. It is empty for the published values.
     pub canaries: Vec<i64>,
-    /// The last view of the mirror in which the variables were current.
+    /// The number of the last *view* (the snapshot of the mirror that a request reads) in which the variables were
+    /// current.
     view: Cell<u64>,
     version: StoredVersion,
     /// A number that changes with the stored values and with the host's overrides.
     pub digest: u64,
-    /// What a process with these variables records for `cfgctl env status`.
+    /// The hash of these variables that a process publishes for `cfgctl env status`.
     pub recorded: ValuesId,
     /// Whether the variables come from the host's saved copy.
     pub is_saved: bool,
@@ -80,7 +83,8 @@ pub struct Variant {
     pub app_env: Option<String>,
     /// The names of the secrets.
     pub secrets: BTreeSet<String>,
-    /// `None` unless its requests may use `cache-config`.
+    /// The revision and the keys for caching Laravel's configuration. It is `None` unless the requests may use
+    /// `cache-config`.
     pub origin: Option<Origin>,
 }
 
@@ -97,7 +101,8 @@ impl Variant {
     }
 }
 
-/// What a command changes about its variables. It reads them only once, so the cache need not tell purposes apart.
+/// The adjustments that a special command needs in its variables. A command reads them only once, so this is no part of
+/// the cache's key.
 pub struct Purpose<'a> {
     /// Whether each secret is an empty string, as for the command with which Symfony dumps its variables to disk. If
     /// the secrets were missing instead, it would copy them from its previous dump.
@@ -106,7 +111,8 @@ pub struct Purpose<'a> {
     pub tool_site: Option<&'a Path>,
 }
 
-/// Identifies the stored variables where the mirror does not list its changes, as after the release of a lock.
+/// Identifies a state of the stored variables. It shows that they are unchanged when the mirror's list of changes
+/// cannot, as after the release of a lock.
 #[derive(Clone, Copy, PartialEq)]
 struct StoredVersion {
     mirror_id: u64,
@@ -143,11 +149,15 @@ impl EnvironmentCache {
         let environment = self.find_or_add(store, link, allowed)?;
 
         // Other overrides, or a switch to or from the saved copy, outdate all variants.
-        if environment.files.is_due(store) && environment.files.check(store, &environment.name)? {
-            environment.variants.take();
+        if environment.files.is_due(store) {
+            let has_changed = environment.files.reload(store, &environment.name)?;
+            if has_changed {
+                environment.variants.take();
+            }
         }
 
-        // The loop repeats only if a read of the mirror fails, and the saved copy takes its place.
+        // The loop runs at most twice. It repeats if a read of the mirror fails, and `recover` switches to the saved
+        // copy.
         loop {
             let saved = environment.files.saved.borrow().clone();
             if let Some(saved) = saved {
@@ -158,14 +168,17 @@ impl EnvironmentCache {
                 Err(failure) => environment.files.recover(failure, store, &environment.name)?,
                 variant => return variant,
             };
+            // No copy can help, but a newer mirror may have the environment. Retry once, and return any error.
             if !has_copy {
                 store.refresh_mirror()?;
                 return environment.of_mirror(scope.clone(), link, purpose);
             }
+            // Drop the mirror's variants, so that the next round builds one from the copy.
             environment.variants.take();
         }
     }
 
+    /// Returns the cache's entry for a link. It adds an empty one if necessary, and evicts the oldest for that.
     fn find_or_add(&self, store: &Rc<Store>, link: &Link, allowed: &str) -> Result<Rc<CachedEnvironment>> {
         let mut by_target = self.by_target.borrow_mut();
         let is_wanted = |cached: &&Rc<CachedEnvironment>| {
@@ -218,12 +231,12 @@ impl CachedEnvironment {
         // Find the releases whose canary this request is. Once none is running, their variants can go.
         let canaries = reader.canaries(&self.folder)?;
         let has_release = canaries.is_some();
-        let canaries = canaries.unwrap_or_else(|| {
+        if !has_release {
             self.variants
                 .borrow_mut()
                 .retain(|variant| variant.canaries.is_empty());
-            Vec::new()
-        });
+        }
+        let canaries = canaries.unwrap_or_default();
 
         // Use the last variant again if it is still current. The mirror's list of changes is the cheaper proof of that.
         let last = self
@@ -302,7 +315,8 @@ impl CachedEnvironment {
         let mut resolved = variables.resolve(own_value)?;
         left_out::log_of_link(link, &resolved.keep_allowed(&self.allowed))?;
 
-        // The status must not take emptied secrets for variables of the shell that outrank them.
+        // `resolved.fingerprint` says whether own values outrank stored secrets. Emptied secrets would look like that,
+        // so the status gets the stored fingerprint for them.
         let fingerprint = if purpose.empties_secrets {
             stored_fingerprint
         } else {
@@ -349,8 +363,9 @@ fn to_php_array(resolved: Resolved, link: &Link, purpose: &Purpose<'_>) -> Resul
     // The shell's variables outrank the stored ones, and are in the process already.
     values.retain(|name, _| inherited::of_shell(name).is_none());
 
-    // The stored ones outrank those of a web server. For a directory, `cfgctl env link` has warned of that. But no
-    // command sees what a container's start script exports.
+    // The stored variables outrank those of a web server's process. For the link of a directory, `cfgctl env link` has
+    // warned of such conflicts. But it cannot see the variables that a container's start script exports, so those are
+    // logged here.
     if link.is_of_everything() {
         let problems = values
             .iter()

@@ -1,6 +1,10 @@
 //! Notices when a linked process writes one of its site's dotenv files, as an application's settings page does.
 //!
-//! The link outranks such an edit, while the page says "saved". So PHP's log and the host's status name the variables.
+//! A *linked* process gets its variables from the store, and those outrank the dotenv files. So such an edit has no
+//! effect, although the page says "saved". This module compares the file before and after the write, and names the
+//! variables in PHP's log and the host's status.
+//!
+//! `boundary` runs Rust code on behalf of PHP. If that code fails, it raises the error in PHP and returns `None`.
 
 use std::cell::RefCell;
 use std::ffi::{CStr, OsStr};
@@ -26,8 +30,8 @@ use crate::module::globals;
 const MAX_DEPTH: usize = 5;
 const MAX_OPEN_FILES: usize = 8;
 
-/// The functions that write a whole file. Each wrapper has its own index, and the position of the argument with the
-/// path.
+/// The functions that write a whole file, with their wrappers. In `write::<INDEX, POSITION>`, `INDEX` is the position
+/// in this list, and `POSITION` is that of the argument with the written path.
 const WRITERS: [(&CStr, Handler); 3] = [
     (c"file_put_contents", write::<0, 0>),
     (c"rename", write::<1, 1>),
@@ -39,7 +43,7 @@ const PUT_CONTENTS: usize = 0;
 static ORIGINALS: [Original<Handler>; WRITERS.len()] = [const { Original::new() }; WRITERS.len()];
 static FOPEN: Original<Handler> = Original::new();
 
-/// The files that are being written, each with what it had before.
+/// The files that are being written, each with its assignments from before the write.
 #[derive(Default)]
 pub struct Edits(RefCell<Vec<(PathBuf, Lines)>>);
 
@@ -65,6 +69,7 @@ pub unsafe fn wrap_functions() {
 /// `frame` must be that of the running function.
 #[inline]
 unsafe fn text_argument<'a>(frame: *mut ExecuteData, position: usize) -> Option<&'a [u8]> {
+    // `table` holds the request's variables, and is null if it has none.
     if globals().env.table.get().is_null() {
         return None;
     }
@@ -77,11 +82,12 @@ fn as_path(bytes: &[u8]) -> &Path {
     Path::new(OsStr::from_bytes(bytes))
 }
 
-/// Every request writes its session, so this test must be cheap.
+/// Returns whether a path is named like a dotenv file. Every request writes its session, so a cheap test comes first:
+/// the file name must have a dot.
 #[inline]
 fn may_be_dotenv(path: &[u8]) -> bool {
-    let mut last_bytes = path.iter().rev().take_while(|byte| **byte != b'/');
-    last_bytes.any(|byte| *byte == b'.') && dotenv::is_dotenv(as_path(path))
+    let mut name_backwards = path.iter().rev().take_while(|byte| **byte != b'/');
+    name_backwards.any(|byte| *byte == b'.') && dotenv::is_dotenv(as_path(path))
 }
 
 /// Wraps one of [`WRITERS`]. It compares a dotenv file before and after the call. It also notices when Laravel writes
@@ -93,7 +99,10 @@ unsafe extern "C" fn write<const INDEX: usize, const POSITION: usize>(
     let env = &globals().env;
     // SAFETY: the arguments are the engine's.
     unsafe {
-        let is_dotenv = text_argument(frame, POSITION).is_some_and(|path| env.edits.begin(path));
+        let is_dotenv = match text_argument(frame, POSITION) {
+            Some(path) => env.edits.begin(path),
+            None => false,
+        };
         ORIGINALS[INDEX].get()(frame, result);
 
         if is_dotenv {
@@ -110,11 +119,13 @@ unsafe extern "C" fn write<const INDEX: usize, const POSITION: usize>(
 
 /// Wraps `fopen()`. The script writes only later, so the end of the request compares the file.
 unsafe extern "C" fn fopen(frame: *mut ExecuteData, result: *mut Zval) {
+    const PATH_ARGUMENT: usize = 0;
+    const MODE_ARGUMENT: usize = 1;
     // SAFETY: the arguments are the engine's.
     unsafe {
         let is_for_writing = |mode: &[u8]| !mode.starts_with(b"r") || mode.contains(&b'+');
-        if text_argument(frame, 1).is_some_and(is_for_writing)
-            && let Some(path) = text_argument(frame, 0)
+        if text_argument(frame, MODE_ARGUMENT).is_some_and(is_for_writing)
+            && let Some(path) = text_argument(frame, PATH_ARGUMENT)
         {
             globals().env.edits.begin(path);
         }
@@ -136,6 +147,7 @@ impl Edits {
         is_dotenv
     }
 
+    /// Reads the present assignments of a file, unless it is remembered already or too many others are.
     #[cold]
     fn remember(&self, path: &Path) {
         let (Ok(file), Some(variant)) = (std::path::absolute(path), globals().env.variant()) else {
@@ -194,7 +206,8 @@ fn report(place: &Place, variant: &Variant, written: &Path, before: &Lines) -> R
     left_out::write(line)
 }
 
-/// Returns the dotenv files of the script's application, and the one among them that was written.
+/// Returns the dotenv files of the script's application, and the one among them that was written. It tries each folder
+/// above the script as the application, and returns `None` if none loads that file.
 fn site_files_with(place: &Place, variant: &Variant, written: &Path) -> Option<(Vec<PathBuf>, PathBuf)> {
     place.path.ancestors().take(MAX_DEPTH).find_map(|application| {
         let files = dotenv::files(&AsSite, application, variant.app_env.as_deref());

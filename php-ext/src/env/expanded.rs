@@ -15,6 +15,7 @@ use crate::engine::sapi_name;
 
 /// The limit for nested `include` lines. php-fpm has the same one.
 const MAX_INCLUDE_DEPTH: u32 = 5;
+/// The patterns of Apache's configuration files, below its folder.
 const APACHE_FILES: [&str; 2] = ["apache2.conf", "*-enabled/*.conf"];
 
 /// Returns the names of those variables. It must run during PHP's startup, before php-fpm has replaced its command
@@ -77,7 +78,8 @@ fn in_apache_line(line: &str) -> Vec<String> {
 
 /// Returns the variables that a line such as `env[NAME] = $OTHER` expands.
 ///
-/// A request gets the stored value in place of a variable with the same name, so only one under another name stays old.
+/// `env[NAME] = $NAME` does not count, because a request gets the current stored value of `NAME` anyway. Only a value
+/// that is passed under another name stays old.
 fn in_variable(name: &str, value: &str) -> Vec<String> {
     let mut found = match value.strip_prefix('$') {
         Some(other) if !other.starts_with('{') => vec![other.to_owned()],
@@ -133,6 +135,7 @@ fn pool_texts() -> Vec<String> {
     let prefix = own_prefix.unwrap_or_else(|| folder_in(c"PHP_PREFIX"));
 
     let mut texts = Vec::new();
+    // Each round reads one level of files, and finds the files that those include.
     for _ in 0..=MAX_INCLUDE_DEPTH {
         let level = Vec::from_iter(files.iter().map(|file| read(file)));
         let patterns = level.iter().flat_map(|text| text.lines()).filter_map(included);
@@ -172,6 +175,8 @@ fn folder_in(constant: &CStr) -> PathBuf {
     unsafe { text_at(sys::cfg_string_constant(constant.as_ptr())) }.into()
 }
 
+/// Copies a C string. A null pointer gives an empty string.
+///
 /// # Safety
 /// `pointer` must be null or a C string.
 unsafe fn text_at(pointer: *const c_char) -> String {
@@ -182,7 +187,8 @@ unsafe fn text_at(pointer: *const c_char) -> String {
     unsafe { CStr::from_ptr(pointer) }.to_string_lossy().into()
 }
 
-/// Returns the text of a regular file, or nothing. A pipe is left to its real reader.
+/// Returns the text of a regular file, and an empty string for anything else. Reading a pipe would take its data from
+/// its real reader.
 fn read(file: &Path) -> String {
     if !file.is_file() {
         return String::new();

@@ -1,6 +1,7 @@
 //! Asks PHP's engine what is running: which kind of server, which script, and with which arguments and variables.
 //!
-//! From these facts, `cfgstore_links` decides whether the script gets the variables of a link.
+//! From these facts, `cfgstore_links` decides whether the script gets the variables of a link. A *link* gives the PHP
+//! scripts in a directory the variables of an *environment*, an application's set of variables in the store.
 
 use std::ffi::{CStr, OsStr};
 use std::os::unix::ffi::OsStrExt;
@@ -14,10 +15,11 @@ use cfgstore_links::{Command, Decision, Links, Process, Program, ProgramFacts, R
 use super::sys;
 use crate::engine::sapi_name;
 
-/// The first word of `php -r` and of a piped script.
+/// The name that PHP gives as the script for `php -r` and for piped code.
 const WITHOUT_SCRIPT: &str = "Standard input code";
 
-/// What PHP was started with. php-fpm clears the variables of its workers, so its master reads them.
+/// The environment variables with which PHP was started. php-fpm clears them in its workers, so its master must read
+/// them first.
 pub static AT_START: LazyLock<Process> = LazyLock::new(Process::current);
 
 /// The kind of program in which this PHP runs.
@@ -43,7 +45,8 @@ pub fn has_shell() -> bool {
     matches!(*SAPI, Sapi::CommandLine | Sapi::BuiltInServer)
 }
 
-/// Returns whether a test may be reading this process's output.
+/// Returns whether this process may be a part of a test, which may be reading its output. A test runner turns links off
+/// for its children, or is among the ancestors.
 pub fn is_in_test_run() -> bool {
     std::env::var_os(SWITCH).is_some_and(|switch| switch == "off")
         || own_ancestors().iter().any(test_runners::is_runner)
@@ -70,7 +73,8 @@ pub fn script<'a>() -> Option<&'a Path> {
         _ => sys::cfg_script_path(),
     };
     if path.is_null() {
-        // The router of `artisan serve` also answers for files that do not exist.
+        // The router of `artisan serve` also answers for files that do not exist. The working directory then stands for
+        // the script.
         return (*SAPI == Sapi::BuiltInServer).then_some(Path::new("."));
     }
     // SAFETY: the path is a C string.
@@ -90,7 +94,7 @@ pub fn decide_for_request(script: Option<&Path>, links: &Links) -> Decision {
     decide(&of(Program::Request(request), links))
 }
 
-/// Returns what the web server or the pool sets. The result lasts until the script runs.
+/// Returns a variable that the web server or the pool sets for this request. The result lasts until the script runs.
 pub fn server_variable<'a>(name: &CStr) -> Option<&'a CStr> {
     // SAFETY: the name is a C string of that length, and the result is null or a C string.
     unsafe {
@@ -107,8 +111,8 @@ pub fn command() -> Command {
 
     // PHP has resolved the script's symbolic links, such as that of a shared `vendor`. The first word still has them.
     let typed_script = match words.next() {
-        // Code without a file must match no directory's link. Another user can put a file of this name into the
-        // working directory, but not into the root.
+        // Code without a file must match no directory's link, so it gets a path in `/` that does not exist. A relative
+        // path would not do, because another user can put a file of this name into the working directory.
         Some(word) if word == WITHOUT_SCRIPT => Some(Path::new("/").join(word)),
         word => word
             .and_then(|word| std::path::absolute(word).ok())

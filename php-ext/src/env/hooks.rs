@@ -5,7 +5,11 @@
 //! script starts.
 //!
 //! The wrapped functions can *bail out*: PHP leaves them with `longjmp` after a fatal error, and no destructor runs. So
-//! a wrapper owns nothing while it calls one.
+//! a wrapper owns nothing while it calls one. `boundary` runs Rust code on behalf of PHP. If that code fails, it raises
+//! the error in PHP and returns `None`.
+//!
+//! The array is `env.table`, which is null in a request without stored variables. They usually come from a *link*,
+//! which gives them to the scripts in a directory.
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::ptr;
@@ -49,6 +53,8 @@ impl<F: Copy> Original<F> {
         }
     }
 
+    /// Returns the replaced function.
+    ///
     /// # Safety
     /// Only the wrapper may call this.
     #[inline(always)]
@@ -74,18 +80,20 @@ static SPAWN: [Original<Handler>; SPAWNERS.len()] = [const { Original::new() }; 
 static GETENV: Original<Handler> = Original::new();
 static PUTENV: Original<Handler> = Original::new();
 static PHPINFO: Original<Handler> = Original::new();
+/// The callbacks that create `$_ENV` and `$_SERVER`, in this order.
 static CREATE: [Original<CreateGlobal>; 2] = [const { Original::new() }; 2];
 static COMPILE_FILE: Original<CompileFile> = Original::new();
 static COMPILE_STRING: Original<CompileString> = Original::new();
 
-/// It is false if the extension was loaded too late to wrap PHP's functions. No request gets variables then.
+/// Whether PHP's functions are wrapped. If the extension was loaded too late for that, no request gets variables.
 pub static ARE_FUNCTIONS_WRAPPED: AtomicBool = AtomicBool::new(false);
 static IS_COMPILER_WRAPPED: Mutex<bool> = Mutex::new(false);
 
 /// Runs at module startup. When Apache reloads, it runs again with a fresh engine.
 ///
-/// Threads copy the engine's tables, and the JIT puts a function's address into code that all pools share. So functions
-/// are wrapped now, whatever the setting, and never if only one pool loads the extension.
+/// PHP's functions can only be wrapped now, because threads copy the engine's tables, and the JIT puts a function's
+/// address into code that all pools share. So they are wrapped whatever the settings are. If only one pool loads the
+/// extension, the engine has started already, and they are not wrapped at all.
 pub fn startup() {
     globals().env.config_cache.startup();
     super::left_out::startup();
@@ -105,9 +113,10 @@ pub fn startup() {
 /// skips earlier wrappers for cached scripts.
 pub fn install() {
     let mut is_wrapped = IS_COMPILER_WRAPPED.lock().ignore_poison();
-    if std::mem::replace(&mut *is_wrapped, true) {
+    if *is_wrapped {
         return;
     }
+    *is_wrapped = true;
     // SAFETY: this happens once for an engine.
     unsafe {
         COMPILE_FILE.wrap(&raw mut sys::zend_compile_file, compile_file);
@@ -144,6 +153,9 @@ fn with_variables(compile: impl FnOnce() -> *mut c_void) -> *mut c_void {
 }
 
 /// Wraps the compiler of files. It returns null after it has stopped the request.
+///
+/// The guards of the arms run checks, each of which may log or stop the request. If a check passes, its guard is false,
+/// and the file goes on to the next arm and finally to PHP's compiler.
 unsafe extern "C" fn compile_file(file: *mut c_void, kind: c_int) -> *mut c_void {
     // SAFETY: the arguments are the engine's.
     with_variables(|| unsafe {
@@ -170,18 +182,20 @@ unsafe extern "C" fn compile_file(file: *mut c_void, kind: c_int) -> *mut c_void
     })
 }
 
-/// This is a function of its own, because [`compile_file`] runs for every script and must stay small.
+/// Compiles the script that stands for Laravel's cache. It is not inlined, because [`compile_file`] runs for every
+/// script and must stay small.
 #[inline(never)]
 fn compile_config_cache(name: &ZendStr) -> *mut c_void {
     boundary(|| globals().env.config_cache.compile(name)).unwrap_or(ptr::null_mut())
 }
 
-/// Returns whether PHP may go on.
+/// Reports it if Laravel is loading this file as a cache that its link does not know. Returns whether PHP may go on.
 #[inline(never)]
 fn check_for_own_cache(name: &ZendStr) -> bool {
     boundary(|| globals().env.notes.check_for_own_cache(zval::bytes(name))).is_some()
 }
 
+/// Wraps the compiler of strings, through which `php -r` starts.
 unsafe extern "C" fn compile_string(code: *mut ZendStr, name: *const c_char, position: c_int) -> *mut c_void {
     // SAFETY: the arguments are the engine's.
     with_variables(|| unsafe { COMPILE_STRING.get()(code, name, position) })
@@ -192,7 +206,9 @@ unsafe extern "C" fn create<const IS_SERVER: bool>(name: *mut ZendStr) -> bool {
     let env = &globals().env;
     // SAFETY: the argument is the engine's, and the superglobal is writable.
     unsafe {
+        // The result tells the engine whether to call again at the next use, and is only passed on.
         let is_armed = CREATE[usize::from(IS_SERVER)].get()(name);
+        // The variables of `cfgctl env run` are in the process's environment, which PHP may leave out of `$_ENV`.
         if !IS_SERVER && let Some(run) = &AT_START.run {
             boundary(|| run::add_to_env(&run.names));
         }
@@ -203,6 +219,7 @@ unsafe extern "C" fn create<const IS_SERVER: bool>(name: *mut ZendStr) -> bool {
     }
 }
 
+/// Wraps `getenv()`. A request without stored variables goes straight to PHP's own function.
 unsafe extern "C" fn getenv(frame: *mut ExecuteData, result: *mut Zval) {
     // SAFETY: the arguments are the engine's.
     unsafe {
@@ -220,15 +237,15 @@ unsafe extern "C" fn getenv_with_variables(frame: *mut ExecuteData, result: *mut
     let env = &globals().env;
     // SAFETY: the arguments are the engine's, and the table lasts for the request.
     unsafe {
-        // This sets the result if the first argument names one of the request's variables.
+        // If the first argument names one of the request's variables, this sets the result and returns `Some`.
         let answer_from_table = move || {
             let name = zval::as_string(arguments::of_frame(&mut *frame).first()?)?;
             let value = ffi::zend_hash_find(env.table.get(), ptr::from_ref(name).cast_mut()).as_ref()?;
             if ext_php_rs::PHP_ZTS && zval::type_of(value) == ffi::IS_FALSE {
-                // The table hides a variable that the process cannot remove.
+                // With threads, the process cannot remove an inherited variable. A `false` in the table hides it.
                 (*result).set_bool(false);
             } else if zval::is_refcounted(value) || zval::is_refcounted(&*result) {
-                // The JIT assumes that getenv() returns no string with several references.
+                // Return a copy, because the JIT assumes that getenv() returns no string with several references.
                 let text = zval::bytes(zval::as_string(value)?);
                 sys::cfg_replace_with_string(result, text.as_ptr(), text.len());
             } else {
@@ -237,6 +254,7 @@ unsafe extern "C" fn getenv_with_variables(frame: *mut ExecuteData, result: *mut
             Some(())
         };
 
+        // The fast path: a plain `getenv(NAME)` of one of the request's variables.
         if arguments::of_frame(&mut *frame).len() == 1 && answer_from_table().is_some() {
             return;
         }
@@ -254,7 +272,8 @@ unsafe extern "C" fn getenv_with_variables(frame: *mut ExecuteData, result: *mut
 unsafe extern "C" fn putenv(frame: *mut ExecuteData, result: *mut Zval) {
     let env = &globals().env;
     let table = env.table.get();
-    // An output handler can get here during system(), while `environ` is replaced for the child.
+    // An output handler can get here during system(), while `environ` is replaced for the child. PHP must change the
+    // real one, so the replacement is undone now, and renewed at the end.
     let was_exposed = env.children.restore();
 
     // SAFETY: the arguments are the engine's. The table lasts for the request, and exists if it was exposed.
@@ -270,7 +289,8 @@ unsafe extern "C" fn putenv(frame: *mut ExecuteData, result: *mut Zval) {
             let name = parts.next().unwrap_or_default();
             let stored = ffi::zend_hash_str_find(table, name.as_ptr().cast(), name.len());
             match parts.next() {
-                // The name is none of the request's variables, but its value may come from `.env`.
+                // The name is none of the request's variables, but phpdotenv may be setting it from `.env`. A child
+                // must then not mistake it for a variable of the shell.
                 Some(value) if stored.is_null() && env.is_linked_command() => {
                     boundary(|| inherited::mark_if_from_file(frame, table, name, value));
                 }
@@ -287,7 +307,8 @@ unsafe extern "C" fn putenv(frame: *mut ExecuteData, result: *mut Zval) {
     }
 }
 
-/// A forgotten `info.php` never loaded `.env`, so a link must not make it print the secrets.
+/// Wraps `phpinfo()`, and leaves out its list of variables in a linked request. A forgotten `info.php` never loaded
+/// `.env`, so a link must not make it print the secrets.
 unsafe extern "C" fn phpinfo(frame: *mut ExecuteData, result: *mut Zval) {
     // SAFETY: the arguments are the engine's.
     unsafe {

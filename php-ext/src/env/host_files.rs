@@ -1,5 +1,5 @@
-//! Keeps what the host's disk has for one environment, beside the *mirror*, its live copy of the store in shared
-//! memory.
+//! Tracks the two files that the host's disk has for one *environment*, an application's set of variables. Requests
+//! normally read those from the *mirror*, the host's live copy of the store in shared memory.
 //!
 //! *Overrides* are values that outrank the store on this host. The *saved copy* has the last known variables, and
 //! serves requests while the mirror is missing or lacks the environment, as after a reboot during an outage.
@@ -18,20 +18,23 @@ use crate::failure::{Failure, Result};
 use crate::module::globals;
 use crate::read::{Store, now_ms};
 
+/// The last known content of an environment's two files.
 #[derive(Default)]
 pub struct HostFiles {
     next_check_ms: Cell<u64>,
-    /// It is `None` while the mirror serves the environment.
+    /// The saved copy while requests use it. It is `None` while the mirror serves the environment.
     pub saved: RefCell<Option<Rc<SavedEnvironment>>>,
     pub overrides: RefCell<SealedOverrides>,
 }
 
 impl HostFiles {
-    /// Returns whether it is time for [`HostFiles::check`]. That is once a second, and at once when the server has
+    /// Returns whether it is time for [`HostFiles::reload`]. That is once a second, and at once when the server has
     /// returned.
     #[inline]
     pub fn is_due(&self, store: &Store) -> bool {
         let uses_copy = self.saved.borrow().is_some();
+        // If the server was away, look whether it publishes a mirror again. The call also switches the store to that
+        // mirror.
         if (uses_copy || store.source().is_publisher_late()) && store.follow_returned_server() {
             return true;
         }
@@ -41,13 +44,14 @@ impl HostFiles {
 
     /// Reads the files again. Returns whether anything has changed.
     #[cold]
-    pub fn check(&self, store: &Store, name: &Name) -> Result<bool> {
+    pub fn reload(&self, store: &Store, name: &Name) -> Result<bool> {
         let saved = self.needed_copy(store, name)?;
         let overrides = store.source().overrides(name)?;
         let has_other_copy = self.switch_to(saved, store, name)?;
         self.next_check_ms.set(now_ms() + CHECK_EVERY_MS);
 
-        let has_other_overrides = self.overrides.replace(overrides.clone()) != overrides;
+        let former_overrides = self.overrides.replace(overrides.clone());
+        let has_other_overrides = former_overrides != overrides;
         Ok(has_other_overrides || has_other_copy)
     }
 
@@ -67,7 +71,8 @@ impl HostFiles {
             other => other?,
         }
 
-        // A readable mirror may still be older than the copy, or lack the environment.
+        // A readable mirror may still be older than the copy, or lack the environment. That check is skipped if the
+        // mirror is in use already, and is known to be current.
         if self.saved.borrow().is_none() && store.source().is_confirmed() {
             return Ok(None);
         }
@@ -75,8 +80,8 @@ impl HostFiles {
         Ok(store.source().saved_in_place_of(&snapshot, name))
     }
 
-    /// Switches to the saved copy after a failed read of the mirror, or returns that failure. Returns `false` if only a
-    /// newer view of the mirror can help.
+    /// Handles a failed read of the mirror. Returns `true` after switching to the saved copy, and `false` if no copy
+    /// applies, so that the caller should retry with a newer mirror. Returns an error if neither can help.
     #[cold]
     pub fn recover(&self, failure: Failure, store: &Store, name: &Name) -> Result<bool> {
         let error = match failure {
@@ -116,7 +121,8 @@ impl HostFiles {
             ))?;
         }
         let saved = saved.map(Rc::new);
-        Ok(self.saved.replace(saved.clone()) != saved)
+        let former = self.saved.replace(saved.clone());
+        Ok(former != saved)
     }
 }
 

@@ -1,5 +1,5 @@
-//! Tells a process's own variables from those that a linked parent has passed on, as Symfony's Process does with
-//! `$_ENV`.
+//! Separates a process's own variables from those that a *linked* parent, which has got its variables from the store,
+//! has passed on. Symfony's Process passes on all of `$_ENV`, for example.
 //!
 //! A shell's variables outrank the stored ones. Those of a linked parent must not: they may be old, belong to another
 //! site, or give a test the real database. The parent *marks* them with a list of hashes in one more variable, and this
@@ -31,8 +31,10 @@ pub fn startup() {
         return;
     }
     super::supervision::startup();
-    drop_marked(false);
+    let has_own_source = false;
+    drop_marked(has_own_source);
 
+    // A tool such as wp-cli names its site to its children in this variable. AT_START has read it.
     // SAFETY: only one thread runs. This command sets the name again if it is a tool itself.
     unsafe { env::remove_var(TOOL_SITE) };
     if let Some(link) = &AT_START.parent_link {
@@ -69,7 +71,9 @@ pub unsafe fn mark_if_from_file(
 ) -> Result {
     // SAFETY: the caller guarantees its pointers, and each superglobal is null or writable.
     unsafe {
-        let caller = sys::cfg_calling_class(frame, 1).as_ref().map(zval::bytes);
+        let caller = sys::cfg_calling_class(frame, sys::DIRECT_CALLER)
+            .as_ref()
+            .map(zval::bytes);
         if !caller.is_some_and(|class| class.starts_with(DOTENV_NAMESPACE)) {
             return Ok(());
         }
@@ -84,7 +88,8 @@ pub unsafe fn mark_if_from_file(
 
         // A child may get its variables from `$_SERVER`, `$_ENV` or the table, so each needs the new mark.
         protect(|| {
-            let superglobals = [true, false]
+            // `cfg_reserve` makes the array writable, here without room for further entries.
+            let superglobals = [sys::SERVER_GLOBAL, sys::ENV_GLOBAL]
                 .into_iter()
                 .map(|is_server| sys::cfg_superglobal(is_server))
                 .filter(|global| global.as_ref().and_then(zval::as_array).is_some())
@@ -102,12 +107,14 @@ pub unsafe fn mark_if_from_file(
 ///
 /// `has_own_source` says whether the pool has `cfgstore.env` or `cfgstore.environment`.
 pub fn drop_marked(has_own_source: bool) {
-    // A pool's `env[NAME] = $NAME` passes a variable on without the mark. A pool with its own source of variables
-    // more likely sets the same value by itself, and would not get it back.
+    // If the mark is gone, the pool has cleared its environment. A variable that still has its inherited value then
+    // comes from the pool's `env[NAME]`, which may copy it or set the same value itself. In a pool with its own source
+    // of variables the latter is more likely, so the variable stays: it would not come back.
     if has_own_source && env::var_os(MARK).is_none() {
         return;
     }
     for (name, value) in &AT_START.inherited {
+        // A variable that has been given another value since the start is no longer the inherited one.
         if env::var_os(name).is_some_and(|present| present == *value) {
             // SAFETY: only one thread runs.
             unsafe { env::remove_var(name) };

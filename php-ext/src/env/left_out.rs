@@ -20,8 +20,9 @@ use crate::read::now_ms;
 
 const INTERVAL_MS: u32 = 3_600_000;
 
-/// The recent reports. Each word has half of a report's hash, and then its time. A web server's workers share this
-/// memory, because each new worker finds the same problems.
+/// A hash table of the recent reports, for rate limiting. Each word has the upper half of a report's hash in its high
+/// 32 bits, and the time of the report in its low ones. A web server's workers share this memory, because each new
+/// worker finds the same problems. It is `None` if the memory could not be mapped.
 static LOGGED: LazyLock<Option<&[AtomicU64]>> = LazyLock::new(|| cfgstore_local::shared_words(512));
 
 /// Creates the shared memory before the web server forks its workers.
@@ -35,7 +36,7 @@ pub fn log_of_documents(problems: &[String]) -> Result {
     log_hourly(&Vec::from_iter(problems.iter().map(line)))
 }
 
-/// Reports the variables of a link that a request does not get.
+/// Reports the variables that a request does not get from its *link*, which gives stored variables to a directory.
 pub fn log_of_link(link: &Link, problems: &[String]) -> Result {
     let line = |problem| {
         log_line(
@@ -48,7 +49,7 @@ pub fn log_of_link(link: &Link, problems: &[String]) -> Result {
 
 /// Writes lines to PHP's error log, unless a worker of this web server has written the same within an hour.
 pub fn log_hourly(lines: &[String]) -> Result {
-    if lines.is_empty() || !is_due(lines) {
+    if lines.is_empty() || !claim_report(lines) {
         return Ok(());
     }
     lines.iter().cloned().try_for_each(write)
@@ -60,7 +61,7 @@ pub fn log_quietly(line: String) -> Result {
     if *SAPI != Sapi::CommandLine || std::io::stderr().is_terminal() {
         return log_hourly(&[line]);
     }
-    if is_due(std::slice::from_ref(&line)) {
+    if claim_report(std::slice::from_ref(&line)) {
         let line = CString::new(line).unwrap_or_default();
         // SAFETY: the format takes one C string.
         unsafe { libc::syslog(libc::LOG_WARNING, c"%s".as_ptr(), line.as_ptr()) };
@@ -90,8 +91,9 @@ pub fn write(message: String) -> Result {
     engine::error_log(message)
 }
 
-/// Returns whether nobody has logged these lines within the last hour, and if so, notes that they are logged now.
-fn is_due(lines: &[String]) -> bool {
+/// Returns whether the caller should log these lines, because nobody has done so within the last hour. If so, it
+/// records them as logged now.
+fn claim_report(lines: &[String]) -> bool {
     let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(lines);
     let tag = hash >> 32;
     let now = now_ms() as u32;

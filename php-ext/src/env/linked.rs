@@ -2,6 +2,10 @@
 //!
 //! That takes two steps. The decision is made when the request starts. The variables are read when it compiles its
 //! first script, because only then can a failure end the request without ending the worker.
+//!
+//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
+//! in the store. A [`Place`] is a script with the link that covers it, and a [`Variant`] is one finished set of
+//! variables.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -31,6 +35,7 @@ impl Environment {
         }
         let script = facts::script();
         let decision = facts::decide_for_request(script, &self.links.known.borrow());
+        // A request that no link concerns keeps no decision, and so costs nothing more.
         if decision.place.is_some() || decision.outcome() == LinkOutcome::Stopped {
             self.follow(decision);
         }
@@ -60,7 +65,9 @@ impl Environment {
             // SAFETY: a command has one thread.
             unsafe { env::set_var(SWITCH, "off") };
         }
-        self.decision.borrow_mut().insert(Rc::new(decision)).clone()
+        let decision = Rc::new(decision);
+        *self.decision.borrow_mut() = Some(decision.clone());
+        decision
     }
 
     /// Returns the place whose variables the request has.
@@ -73,8 +80,8 @@ impl Environment {
         self.variant.borrow().clone()
     }
 
-    /// Notes the values in Laravel's own cache, if that is the `written` file. An application may build the cache in
-    /// any command, or in a request.
+    /// Records which values Laravel's cache on disk now has, if that is the `written` file and the link allows it. An
+    /// application may build the cache in any command, or in a request.
     #[cold]
     pub(super) fn note_if_kept_cache(&self, written: &Path) {
         if let Some((place, variant)) = self.granted().zip(self.variant()) {
@@ -93,7 +100,8 @@ impl Environment {
         self.command.borrow().is_some() && self.granted().is_some()
     }
 
-    /// Ends a script that has the variables, and turns out to run tests. It may have copied them already.
+    /// Stops a script that has got the variables, and is now loading a test runner. Withdrawing them would not be
+    /// enough, because it may have copied them already.
     #[cold]
     pub(super) fn refuse_tests(&self) -> Result {
         let Some(place) = self.granted() else {
@@ -102,7 +110,8 @@ impl Environment {
         left_out::stop(wording::tests_refused(&place.link))
     }
 
-    /// Returns a new array of the variables for a decision, or null.
+    /// Applies a decision. Returns a new array of the script's variables, or null if it gets none. `allowed` is the
+    /// value of `cfgstore.env_allow`.
     pub(super) fn read_linked(&self, decision: &Decision, allowed: &str) -> Result<*mut ZendHashTable> {
         let Some(place) = decision.granted() else {
             return self.without_variables(decision);
@@ -126,7 +135,8 @@ impl Environment {
             if command.is_some() {
                 self.usage.decline(variant.recorded)?;
             }
-            return self.without_variables(&self.keep_decision(other));
+            let decision = self.keep_decision(other);
+            return self.without_variables(&decision);
         }
 
         // Record which values this process has, and let a command watch for a change.
@@ -146,6 +156,7 @@ impl Environment {
         }
 
         self.variant.replace(Some(variant.clone()));
+        // Only a request that may use the link's option `cache-config` has an origin.
         if variant.origin.is_some() {
             self.config_cache.offer(&variant);
         }
@@ -165,7 +176,8 @@ impl Environment {
                 let mut variables =
                     BTreeMap::from([(laravel::CONFIG_CACHE_VARIABLE.into(), config_cache::PATH.into())]);
                 mark::add(&mut variables);
-                // $_SERVER may be older than the switch, and Symfony's Process passes on only what that has.
+                // Pass CFGSTORE_LINK=off on to the children. It may have been set after $_SERVER was filled, and
+                // Symfony's Process passes on only the variables in $_SERVER.
                 variables.extend(env::var(SWITCH).map(|value| (SWITCH.into(), value)));
                 cache::array_of(&cache::value_of(&variables)?)
             }

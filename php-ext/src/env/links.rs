@@ -15,8 +15,10 @@ use crate::read::now_ms;
 /// read the links first.
 static FILE: LazyLock<PathBuf> = LazyLock::new(file::path);
 
+/// One thread's cache of the file of links.
 #[derive(Default)]
 pub struct HostLinks {
+    /// The links from the last read, together with the setting `cfgstore.environment`.
     pub known: RefCell<Links>,
     next_check_ms: Cell<u64>,
 }

@@ -1,10 +1,14 @@
-//! The environment of a request: the documents of `cfgstore.env`, or else the declared environment of its link.
+//! Gives a request its environment variables from the store. They have one of two sources:
+//!
+//! - the documents whose keys the setting `cfgstore.env` lists, or else
+//! - a *link*, which gives a named set of variables to the scripts in a directory. The setting `cfgstore.environment`
+//!   acts as a link of every script.
 //!
 //! The variables live in one array of the request, which `hooks` lays over `getenv()`, `$_ENV` and `$_SERVER`. They
 //! stay out of the process's environment, which threads and later requests share.
 //!
-//! They are read when the request compiles its first script. During request startup, an error would end the worker,
-//! and php-fpm's ping page would count as a healthy request of a canary.
+//! They are read when the request compiles its first script. During request startup, an error would end the worker.
+//! Also, php-fpm's ping page would then count as a healthy request with the new values of a gradual release.
 
 mod cache;
 mod children;
@@ -65,9 +69,10 @@ pub struct Environment {
     has_dropped_marked: Cell<bool>,
     /// Whether the request's FastCGI parameters have tried to change one of these settings.
     has_fastcgi_setting: Cell<bool>,
-    /// Whether the request's own files or parameters have tried to choose the store.
+    /// Whether the request's `.user.ini`, `.htaccess` or FastCGI parameters have tried to choose the store.
     has_own_store: Cell<bool>,
-    /// Whether some request has done so with FastCGI parameters, which php-fpm keeps for other sites' requests.
+    /// Whether any request has chosen the store with FastCGI parameters. It is never cleared, because php-fpm keeps
+    /// such a setting for the requests of other sites.
     has_kept_store: Cell<bool>,
     /// Whether the request must still read its variables.
     is_pending: Cell<bool>,
@@ -79,15 +84,25 @@ pub struct Environment {
     command: RefCell<Option<Rc<Command>>>,
     /// The linked variables as the request got them, whatever it has set since.
     variant: RefCell<Option<Rc<declared::Variant>>>,
+    /// The host's links.
     links: links::HostLinks,
+    /// Checks the settings files that a command opens.
     opened: opened::FileWatch,
+    /// The cache of the links' variables.
     declared: declared::EnvironmentCache,
+    /// Replaces Laravel's configuration cache.
     config_cache: config_cache::ConfigCache,
+    /// Publishes which values this process has.
     usage: usage::Usage,
+    /// Reports served requests to the host's status.
     notes: notes::Notes,
+    /// Notices writes to dotenv files.
     edits: edits::Edits,
+    /// Stops a queue worker after a change.
     worker: worker::Worker,
+    /// The cache of the variables of `cfgstore.env`.
     documents: cache::DocumentCache,
+    /// Passes the variables on to child processes.
     children: children::Children,
 }
 
@@ -110,12 +125,13 @@ impl Environment {
     /// Finds out whether the request gets variables. They are read later, when it compiles its first script.
     #[inline]
     pub fn begin_request(&self) {
-        // A background build of Laravel's configuration is given its variables.
+        // A background build of Laravel's configuration gets its variables from its parent, and needs no decision.
         if self.config_cache.builder().is_some() {
             self.is_pending.set(true);
             return hooks::install();
         }
 
+        // A refused FastCGI setting counts too, so that the request goes on to `load`, and fails there with a message.
         let has_documents = !self.keys.borrow().is_empty() || self.has_fastcgi_setting.get();
         // All pools would inherit what a preload script reads.
         if !(has_documents || self.may_be_linked()) || cfg_is_preload_request() {
@@ -124,9 +140,13 @@ impl Environment {
 
         // A container's entrypoint has passed the stored variables on to the web server. A worker drops them at its
         // first request, while the master keeps them for its own configuration.
-        if !ext_php_rs::PHP_ZTS && !self.has_dropped_marked.replace(true) && !facts::has_shell() {
-            user_ini::remember_given();
-            inherited::drop_marked(has_documents || self.links.has_setting());
+        if !ext_php_rs::PHP_ZTS && !self.has_dropped_marked.get() {
+            self.has_dropped_marked.set(true);
+            if !facts::has_shell() {
+                user_ini::remember_given();
+                let has_own_source = has_documents || self.links.has_setting();
+                inherited::drop_marked(has_own_source);
+            }
         }
 
         if has_documents {
@@ -137,6 +157,8 @@ impl Environment {
         }
     }
 
+    /// Rereads the links if that is due, and returns whether any link could concern this PHP. That includes the
+    /// `cfgstore.environment` of a command's parent.
     #[inline]
     fn may_be_linked(&self) -> bool {
         self.links.refresh();
@@ -160,6 +182,7 @@ impl Environment {
         self.drop_table();
     }
 
+    /// Frees the request's variables.
     #[inline]
     fn drop_table(&self) {
         let table = self.table.take();
@@ -170,8 +193,11 @@ impl Environment {
         }
     }
 
-    /// Returns whether a change of the store or of the rights in it must be refused, because it would choose the
-    /// variables. Apache may set `cfgstore.env` only afterwards, so the attempt is remembered in any case.
+    /// Records a change of a setting that selects the store or the login, and returns whether it must be refused.
+    ///
+    /// A site's own files and parameters must not choose the store, because they would so choose their variables. The
+    /// change is refused at once if a source of variables is set already. But Apache may set `cfgstore.env` only
+    /// afterwards, so the attempt is remembered in any case, and [`Environment::load`] then fails.
     pub fn refuses_store(&self, entry: &zend_ini_entry, stage: c_int) -> bool {
         let is_by_request = stage == INI_STAGE_HTACCESS || sys::cfg_is_fastcgi_change(entry, stage);
         // Apache applies and undoes a directory's settings for a static file too, for which no PHP request ends.
@@ -180,6 +206,7 @@ impl Environment {
             .set(is_by_request || (self.has_own_store.get() && !is_undone));
 
         let is_refused = is_by_request && (!self.keys.borrow().is_empty() || self.links.has_setting());
+        // php-fpm never undoes an accepted FastCGI setting.
         if !is_refused && sys::cfg_is_fastcgi_change(entry, stage) {
             self.has_kept_store.set(true);
         }
@@ -189,7 +216,8 @@ impl Environment {
     /// Reads the variables. It ends the request on failure, because an application's defaults could select another
     /// database.
     fn load_or_fail(&self) -> Result {
-        // A tracer may compile code during the read. It may also swallow the error, so the next script fails again.
+        // A tracer may compile code during the read, which must not start another one. It may also swallow the error,
+        // so after a failure the read stays pending, and the next script fails again.
         self.is_pending.set(false);
         let result = self.load();
         self.is_pending.set(result.is_err());
@@ -212,6 +240,7 @@ impl Environment {
         left_out::stop(message)
     }
 
+    /// Returns the first mistake in PHP's configuration, if there is one.
     #[inline]
     fn misconfiguration(&self) -> Option<Misconfiguration> {
         if self.has_fastcgi_setting.get() {
@@ -240,11 +269,13 @@ impl Environment {
             let keys = self.keys.borrow().clone();
             let allowed = self.allowed.borrow().clone();
             let decision = self.decision.borrow().clone();
-            self.table.set(match (decision, self.config_cache.builder()) {
+            let table = match (decision, self.config_cache.builder()) {
                 (Some(decision), _) => self.read_linked(&decision, &allowed)?,
                 (None, Some(builder)) => builder.variables()?,
                 (None, None) => self.documents.read(&keys, &allowed)?,
-            });
+            };
+            self.table.set(table);
+
             if inherited::must_hide() && !self.table.get().is_null() {
                 // SAFETY: these are the request's variables.
                 unsafe { inherited::hide_marked(self.table.get())? };
@@ -253,8 +284,8 @@ impl Environment {
 
         // SAFETY: each pointer is null or a variable of the request.
         protect(|| unsafe {
-            self.add_to(sys::cfg_superglobal(true));
-            self.add_to(sys::cfg_superglobal(false));
+            self.add_to(sys::cfg_superglobal(sys::SERVER_GLOBAL));
+            self.add_to(sys::cfg_superglobal(sys::ENV_GLOBAL));
         })
     }
 
@@ -266,7 +297,12 @@ impl Environment {
         let table = self.table.get();
         // SAFETY: the caller guarantees `value`, and it holds an array once it was merged.
         unsafe {
-            if !table.is_null() && merge(value, table) && inherited::must_hide() {
+            if table.is_null() {
+                return;
+            }
+            let is_array = merge(value, table);
+            // With threads, the table has `false` for each inherited variable that the request must not see.
+            if is_array && inherited::must_hide() {
                 sys::cfg_remove_hidden(value, table);
             }
         }
@@ -326,6 +362,7 @@ pub unsafe extern "C" fn on_modify(
             .borrow_mut()
             .set_setting(&String::from_utf8_lossy(value)),
         b"cfgstore.env_allow" => *env.allowed.borrow_mut() = String::from_utf8_lossy(value).into(),
+        // The only other setting is `cfgstore.env_children`.
         _ => env.passes_to_children.set(parse_switch(value).ok()),
     });
     SUCCESS

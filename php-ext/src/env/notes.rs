@@ -1,7 +1,8 @@
 //! Leaves [notes](cfgstore_link_usage::notes) in shared memory about the requests of this worker.
 //!
-//! They tell `cfgctl env status` and `env clean` that a link really serves requests, or that Laravel loads a cache of
-//! its own, which hides the linked variables.
+//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
+//! in the store. The notes tell `cfgctl env status` and `env clean` that a link really serves requests, or that Laravel
+//! loads a cache of its own, which hides the linked variables.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -45,7 +46,8 @@ pub struct Notes {
     next_cache_ms: Cell<u64>,
 }
 
-/// Returns the directory of this process's mirror, if it has one.
+/// Returns the directory of this process's *mirror*, its copy of the store in shared memory, if it has one. The notes
+/// are kept there.
 pub fn mirror_dir() -> Option<PathBuf> {
     let scope = globals().registry.default_scope().ok()?;
     let source = scope.store.source();
@@ -82,14 +84,18 @@ impl Notes {
         save(link, event);
 
         let mut next_request_ms = self.next_request_ms.borrow_mut();
+        // This bounds the memory. It only makes the next request of each link write its note early.
         if next_request_ms.len() >= MAX_LINKS {
             next_request_ms.clear();
         }
         next_request_ms.insert(link.directory.clone().into(), now_ms() + REPEAT_MS);
     }
 
-    /// Some applications load Laravel's cache from a fixed path, whatever the link has told them. No change reaches
-    /// their requests. `script` is about to be compiled, and has the name of such a cache.
+    /// Reports it if Laravel is loading a configuration cache that its link does not know. `script` is about to be
+    /// compiled, and is named like such a cache.
+    ///
+    /// Some applications load the cache from a fixed path, whatever the link has told them. No change of a variable
+    /// reaches their requests.
     #[cold]
     pub fn check_for_own_cache(&self, script: &[u8]) -> Result {
         if *SAPI == Sapi::CommandLine || now_ms() < self.next_cache_ms.get() || !is_loading_cache() {
@@ -114,7 +120,7 @@ fn is_loading_cache() -> bool {
     let (class, method) = laravel::CACHE_LOADER;
     // SAFETY: the frame is null or the running one, and the name of its class outlasts this call.
     unsafe {
-        let running = sys::cfg_calling_class(current_frame(), 0).as_ref();
+        let running = sys::cfg_calling_class(current_frame(), sys::OWN_FRAME).as_ref();
         running.is_some_and(|name| zval::bytes(name).ends_with(class))
             && sys::cfg_frame_is(current_frame(), method.as_ptr())
     }

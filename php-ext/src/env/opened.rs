@@ -2,6 +2,9 @@
 //!
 //! [`OpenedFiles`] judges each file, and this module obeys: it logs a line, stops the command, or gives it the
 //! variables of the site that the file has revealed. A web server never installs this hook.
+//!
+//! A *site* is one application with its database. A tool such as wp-cli may reveal the site on which it works only by
+//! loading its `.env` or `wp-config.php`.
 
 use std::cell::{Cell, RefCell};
 use std::ffi::{CStr, OsStr, c_char};
@@ -57,6 +60,7 @@ pub unsafe extern "C" fn may_read(path: *const c_char) -> bool {
             is_concerned = files.concerns(file);
         }
     });
+    // `boundary` returns `None` if the check has failed, and has raised that error in PHP.
     !is_concerned || boundary(|| env.before_reading(file)).is_some()
 }
 
@@ -69,6 +73,7 @@ impl Environment {
             Some(FileVerdict::Log(line)) => left_out::write(line),
             Some(FileVerdict::Stop(line)) => left_out::stop(line),
             Some(FileVerdict::Decide(decision)) => {
+                // Replace the variables of the former decision at once, before the file is read.
                 self.drop_table();
                 self.follow(decision);
                 self.load_or_fail()
@@ -76,7 +81,8 @@ impl Environment {
         }
     }
 
-    /// Collects the command's present state from the engine, and asks for a verdict about a file.
+    /// Collects the command's present state from the engine, and asks for a verdict about a file. Returns `None` if no
+    /// command is being watched.
     fn check_file(&self, file: &Path) -> Option<FileVerdict> {
         let command = self.command.borrow().clone()?;
         let decision = self.decision.borrow().clone()?;
@@ -86,7 +92,7 @@ impl Environment {
         let [function, class] = unsafe {
             [
                 sys::cfg_running_function(),
-                sys::cfg_calling_class(current_frame(), 1),
+                sys::cfg_calling_class(current_frame(), sys::DIRECT_CALLER),
             ]
             .map(|name| name.as_ref().map(zval::bytes).unwrap_or_default())
         };
@@ -114,8 +120,8 @@ fn present_app_envs() -> Vec<String> {
         Some(String::from_utf8_lossy(zval::bytes(value)).into_owned())
     };
     [
-        in_superglobal(true),
-        in_superglobal(false),
+        in_superglobal(sys::SERVER_GLOBAL),
+        in_superglobal(sys::ENV_GLOBAL),
         std::env::var(APP_ENV).ok(),
     ]
     .into_iter()

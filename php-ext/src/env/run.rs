@@ -1,6 +1,7 @@
 //! Adds the variables of `cfgctl env run` to `$_ENV`, which the recommended `variables_order` leaves empty.
 //!
-//! CodeIgniter and other readers fill the gaps in `$_ENV` from `.env`, and would so use the file's database.
+//! That command starts a program with stored variables in its environment. CodeIgniter and other readers fill the gaps
+//! in `$_ENV` from `.env`, and would so use the file's database instead.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -16,8 +17,8 @@ use crate::failure::Result;
 #[cold]
 pub fn add_to_env(names: &[String]) -> Result {
     let value_of = |name: &str| {
-        // The process's variables may have changed since its start, as when php-fpm clears them. But with threads,
-        // another one may be changing them right now.
+        // Prefer the present value, because the variables may have changed since the start, as when php-fpm clears
+        // them. With threads, another one may be changing them right now, so only the copy from the start is safe.
         if ext_php_rs::PHP_ZTS {
             AT_START.own.get(OsStr::new(name)).cloned()
         } else {
@@ -33,7 +34,7 @@ pub fn add_to_env(names: &[String]) -> Result {
             let value = value.as_encoded_bytes();
             sys::cfg_set_variable(table, name.as_ptr(), name.len(), value.as_ptr(), value.len());
         }
-        merge(sys::cfg_superglobal(false), table);
+        merge(sys::cfg_superglobal(sys::ENV_GLOBAL), table);
         ffi::zend_array_destroy(table);
     })
 }

@@ -3,6 +3,9 @@
 //! A worker exits when its variables change, and its supervisor should start a successor. The reports go into a
 //! [`Seat`], a note that passes from each worker to the next. From it, the host's status and a container's entrypoint
 //! learn whether a successor has come, and whether it works with the new values.
+//!
+//! A *link* gives the worker its variables from the store. The *entrypoint* is `cfgctl entrypoint`, which starts a
+//! container's command. Horizon is Laravel's manager of workers, whose *master* process starts the others.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -27,15 +30,16 @@ const CRASHES: [i32; 2] = [1, 255];
 /// Laravel exits with 12 at its limit on memory. Any other code may be that of an exception, which Symfony passes on.
 const ORDERLY_EXITS: [i32; 2] = [0, 12];
 
-/// What this worker has reported so far.
+/// The state of this worker's reports.
 pub struct Succession {
     seat: Seat,
-    /// Horizon's master needs no database, so only one of its workers can show that the values work.
-    needs_witness: bool,
+    /// Whether this is Horizon's master in a container. It needs no database, so it cannot show that the values work.
+    /// One of its workers does that, with [`confirm_master`].
+    awaits_confirmation: bool,
     started_ms: u64,
     announced_ms: u64,
     /// Whether the worker has reached its main loop, and is not about to give up.
-    is_well: bool,
+    is_healthy: bool,
 }
 
 impl Succession {
@@ -52,7 +56,7 @@ impl Succession {
         let process = std::process::id();
         let worker = Worker {
             name: frameworks::public_name(command, command.name()),
-            // An argument could be a password, which a whole hash would help to guess.
+            // Only 16 bits are kept, because an argument could be a password, which a whole hash would help to guess.
             arguments: fnv1a(command.arguments.join("\0").as_bytes()) % (1 << 16),
             seat: fnv1a(format!("{process} {}", boot_ms()).as_bytes()),
             process,
@@ -73,24 +77,28 @@ impl Succession {
             let _ = seat.take(&dir);
         }
         Some(Succession {
-            needs_witness: matches!(role, Role::Horizon | Role::StayingHorizon) && position.command.is_some(),
+            awaits_confirmation: matches!(role, Role::Horizon | Role::StayingHorizon)
+                && position.command.is_some(),
             seat,
             started_ms: boot_ms(),
             announced_ms: boot_ms(),
-            is_well: false,
+            is_healthy: false,
         })
     }
 
-    /// Takes a sign of life from the worker, and reports it as working once it has lasted for [`PROOF_MS`].
+    /// Updates the stage at a sign of life from the worker. It is reported as working once it has lasted for
+    /// [`PROOF_MS`].
+    ///
+    /// `is_in_loop` says whether the sign comes from its main loop, and `is_quitting` whether it is about to give up.
     pub fn observe(&mut self, is_in_loop: bool, is_quitting: bool) {
         if is_in_loop {
-            self.is_well = !is_quitting;
+            self.is_healthy = !is_quitting;
         }
         if is_quitting || self.seat.worker.stage != Stage::Starting {
             return;
         }
 
-        if self.needs_witness {
+        if self.awaits_confirmation {
             if self.seat.worker.is_main && boot_ms() >= self.announced_ms + REPEAT_MS {
                 self.announce(Stage::Starting);
             }
@@ -103,7 +111,8 @@ impl Succession {
     /// is gone, because a successor could not answer then.
     pub fn leave(&mut self, place: &Place) {
         if self.is_outside_of_entrypoint() {
-            // The worker's note may be under an earlier link. This stage removes it.
+            // The link may have changed since the worker took its seat. On a host, the stage `Working` deletes the
+            // note, so this removes the one under the old link before a new one is written.
             self.announce(Stage::Working);
             let is_linked = globals().env.links.known.borrow().covering(&place.path).is_some();
             if !is_linked && !place.link.is_of_everything() {
@@ -115,17 +124,19 @@ impl Succession {
         self.announce(Stage::Left);
     }
 
-    /// Says how the worker has ended.
+    /// Reports the final stage when the worker exits.
     pub fn end(mut self) {
         let status = sys::cfg_exit_status();
         let is_early = Duration::from_millis(boot_ms() - self.started_ms) < TRIAL;
-        let has_finished = self.is_well && ORDERLY_EXITS.contains(&status);
+        let has_finished = self.is_healthy && ORDERLY_EXITS.contains(&status);
 
         let stage = match self.seat.worker.stage {
             // A successor may have removed the note already.
             Stage::Left if self.is_outside_of_entrypoint() => return,
-            // The entrypoint compares this time with the end of its command.
+            // Write the stage again to update its time, which the entrypoint compares with the end of its command.
             Stage::Left => Stage::Left,
+            // An early exit is a failure if the worker has neither worked nor finished in good order, or if it has
+            // crashed.
             Stage::Starting if is_early && !has_finished => Stage::Failed,
             _ if is_early && CRASHES.contains(&status) => Stage::Failed,
             _ => Stage::Working,
@@ -157,6 +168,7 @@ impl Succession {
     }
 }
 
+/// Returns the directory of the notes: the container's, or else that of the host's copy of the store.
 fn notes_dir() -> Option<PathBuf> {
     container::notes_dir().or_else(notes::mirror_dir)
 }

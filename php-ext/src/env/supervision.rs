@@ -2,6 +2,9 @@
 //!
 //! A worker exits after a change of its variables. That is fine if it is the container's command, or has a supervisor.
 //! But one that a start script has put into the background with `&` would be gone for good.
+//!
+//! The *entrypoint* is `cfgctl entrypoint`, which starts the container's command. A shell starts a command with `&`
+//! with SIGQUIT ignored, so that signal's action shows how a process was started.
 
 use std::fs::File;
 use std::io::Write;
@@ -26,7 +29,7 @@ static IGNORED_QUIT: LazyLock<bool> = LazyLock::new(|| {
     }
 });
 
-/// Looks at SIGQUIT in time. PHP replaces its action before it runs any code.
+/// Records the action of SIGQUIT at module startup, because PHP replaces it before it runs any code.
 pub fn startup() {
     LazyLock::force(&IGNORED_QUIT);
 }
@@ -56,17 +59,20 @@ pub fn examine(role: Role) -> Position {
         tell_container(&wording::worker_without_pcntl());
     }
 
-    // Under `docker exec`, the parent is outside of the container and has the id 0. If the parent ignores SIGQUIT too,
-    // it is a loop in the background, which starts the worker again.
+    // Nothing restarts a worker under `docker exec`, whose parent is outside of the container and has the id 0. Nor
+    // does anything restart one that was started with `&`, unless its parent ignores SIGQUIT too. That parent is then a
+    // loop in the background.
     let parent = std::os::unix::process::parent_id();
-    let is_left_alone = parent == 0 || (*IGNORED_QUIT && !has_signal(parent, "SigIgn:", SIGQUIT));
-    if is_left_alone && role.follows_changes() {
+    let is_unsupervised = parent == 0 || (*IGNORED_QUIT && !has_signal(parent, "SigIgn:", SIGQUIT));
+    if is_unsupervised && role.follows_changes() {
         tell_container(&wording::worker_without_supervisor());
     }
 
-    // The entrypoint gives its command a process group, and a supervisor gives each child another.
+    // The entrypoint gives its command a process group, and a supervisor gives each child another. So no supervisor is
+    // in between if the leader of this group is the entrypoint's child.
     // SAFETY: the call has no arguments.
     let leader = unsafe { libc::getpgrp() }.cast_unsigned();
+    // If the entrypoint ignores SIGQUIT too, the worker has only inherited that.
     let is_in_background = *IGNORED_QUIT && !has_signal(entrypoint, "SigIgn:", SIGQUIT);
     Position {
         command: own_command(entrypoint),
@@ -75,7 +81,8 @@ pub fn examine(role: Role) -> Position {
     }
 }
 
-/// A start script may discard a worker's output, as in `nohup … >/dev/null 2>&1 &`. The line then goes to the container's log.
+/// Writes a warning to the standard error. If a start script discards that, as in `nohup … >/dev/null 2>&1 &`, the line
+/// also goes to the container's log, which is the standard error of process 1.
 fn tell_container(line: &str) {
     left_out::tell_user(line);
     let is_discarded = std::fs::read_link("/proc/self/fd/2").is_ok_and(|file| file == Path::new("/dev/null"));

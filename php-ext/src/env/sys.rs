@@ -22,6 +22,15 @@ pub type IniVariable = unsafe extern "C" fn(*const c_char, usize) -> *const c_ch
 /// PHP 8.1 lacks the last parameter. It is a register on all supported processors, and is only passed on.
 pub type CompileString = unsafe extern "C" fn(*mut ZendStr, *const c_char, c_int) -> *mut c_void;
 
+/// The argument with which `cfg_superglobal` returns `$_SERVER`.
+pub const SERVER_GLOBAL: bool = true;
+/// The argument with which `cfg_superglobal` returns `$_ENV`.
+pub const ENV_GLOBAL: bool = false;
+/// The depth at which `cfg_calling_class` returns the class of the frame itself.
+pub const OWN_FRAME: u32 = 0;
+/// The depth at which `cfg_calling_class` returns the class of the frame's caller.
+pub const DIRECT_CALLER: u32 = 1;
+
 unsafe extern "C" {
     pub fn cfg_function_handler(name: *const c_char) -> *mut Handler;
     pub fn cfg_superglobal_callback(name: *const c_char) -> *mut CreateGlobal;

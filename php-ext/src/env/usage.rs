@@ -1,7 +1,11 @@
 //! Records which values of an environment this process has, so that `cfgctl env status` can name those with old ones.
 //!
-//! A web request writes one word into its worker's *slot* in shared memory, which costs no system call. Everything
-//! else, and a request without a slot, keeps a [`Record`]. That is a lock on a file, and so outlasts the shared memory.
+//! A web request writes one *word*, a hash of the environment's name and values, into its worker's *slot* in shared
+//! memory, which costs no system call. A command, and a request without a slot, keeps a [`Record`]. That is a lock on a
+//! file, and so works without the shared memory.
+//!
+//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
+//! in the store. With the option `keep-config-cache`, Laravel runs on the values in its *kept cache* on disk instead.
 
 use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
@@ -21,18 +25,22 @@ use crate::failure::Result;
 use crate::module::globals;
 use crate::read::Store;
 
+/// The word in the slot of a worker that has no values.
+const NO_VALUES: u64 = 0;
+
 thread_local! {
     /// Whether this thread runs a linked command. Another extension's thread may fork too, and has none of PHP's
     /// globals.
     static IS_COMMAND: Cell<bool> = const { Cell::new(false) };
 }
 
-/// What this thread has recorded for the running request or command.
+/// This thread's slot and record for the running request or command.
 #[derive(Default)]
 pub struct Usage {
     /// The store whose slot shows the request's values, and the word to write there when the request ends.
     slot: Cell<Option<(Weak<Store>, u64)>>,
     record: RefCell<Option<Record>>,
+    /// Set while a command runs that may write the kept cache.
     caching: Cell<Option<Box<CachingCommand>>>,
 }
 
@@ -68,10 +76,12 @@ impl Usage {
         let word_afterwards = if has_setting {
             values.with(Fingerprint::NONE).word()
         } else {
-            0
+            NO_VALUES
         };
         self.slot.set(Some((Rc::downgrade(store), word_afterwards)));
-        if variant.is_saved || !store.stats.report_variables(values.word()) {
+        // A request that runs on the host's saved copy, as during an outage, uses a record instead of the slot.
+        let is_in_slot = !variant.is_saved && store.stats.report_variables(values.word());
+        if !is_in_slot {
             self.keep_record(store, values, Role::Request);
         }
         Ok(())
@@ -86,7 +96,8 @@ impl Usage {
         // A worker stops by itself only with pcntl, and only if no outdated cache would give its successor old values.
         // SAFETY: the name is a C string.
         let has_pcntl = unsafe { !sys::cfg_function_handler(c"pcntl_signal".as_ptr()).is_null() };
-        let role = if effective != values {
+        let has_outdated_cache = effective != values;
+        let role = if has_outdated_cache {
             plain_role
         } else if has_pcntl {
             plain_role.stopping_under(&place.link)
@@ -96,7 +107,8 @@ impl Usage {
             plain_role
         };
 
-        // Messenger's loop may lack the listeners through which it stops. The worker says so once it has met them.
+        // Symfony's Messenger may lack the listeners through which it stops on SIGTERM. So it is recorded as a worker
+        // that stays, until `worker.rs` has seen that it handles the signal.
         let is_unproven = plain_role == Role::StayingMessenger && role == Role::Worker;
         let recorded_role = if is_unproven { Role::StayingMessenger } else { role };
         self.keep_record(
@@ -124,7 +136,8 @@ impl Usage {
     }
 
     /// Records that a command has no values, because it asks for another `APP_ENV`. Without a record, it would look
-    /// like a command from before the link.
+    /// like a command from before the link. It gets the role of a launcher, which the status does not count as a user
+    /// of the values.
     #[cold]
     pub fn decline(&self, values: ValuesId) -> Result {
         self.keep_record(
@@ -142,7 +155,7 @@ impl Usage {
         // An older server has no file for records. The slot serves instead, which the server reads after its upgrade.
         if record.is_err() {
             store.stats.report_variables(values.word());
-            self.slot.set(Some((Rc::downgrade(store), 0)));
+            self.slot.set(Some((Rc::downgrade(store), NO_VALUES)));
         }
         self.record.replace(record.ok());
     }
@@ -191,9 +204,10 @@ extern "C" fn record_fork() {
     }
 }
 
+/// Returns whether the script runs in FrankenPHP's worker mode.
 fn is_frankenphp_worker() -> bool {
     // SAFETY: the result is null or a variable of the request.
-    let server = unsafe { sys::cfg_superglobal(true).as_ref() }.and_then(zval::as_array);
+    let server = unsafe { sys::cfg_superglobal(sys::SERVER_GLOBAL).as_ref() }.and_then(zval::as_array);
     server.is_some_and(|variables| zval::find(variables, b"FRANKENPHP_WORKER").is_some())
 }
 

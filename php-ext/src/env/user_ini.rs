@@ -1,7 +1,8 @@
 //! Gives `${NAME}` in a `.user.ini` the value of the container's start, as in every other ini file.
 //!
-//! A worker removes those values from its environment at its first request, but PHP reads such a file again every few
-//! minutes.
+//! A container's *entrypoint* passes the stored variables to the web server in its environment. A worker removes them
+//! from there at its first request, but PHP reads a `.user.ini` again every few minutes. So this module keeps a copy,
+//! and wraps the ini parser's look-up of variables.
 
 use std::collections::BTreeMap;
 use std::ffi::{CStr, CString, c_char};
@@ -60,6 +61,7 @@ unsafe extern "C" fn ini_variable(name: *const c_char, length: usize) -> *const 
     let mut given = None;
     ignore_panic(|| given = expand(name));
 
+    // The copy is only a fallback for a variable that the process no longer has.
     match given {
         Some(value) if found.is_null() => estrdup(value.to_bytes()),
         _ => found,
@@ -71,10 +73,12 @@ fn expand(name: &[u8]) -> Option<&'static CStr> {
     let (&name, value) = remember_given().get_key_value(str::from_utf8(name).ok()?)?;
 
     let mut announced = ANNOUNCED.lock().ignore_poison();
-    if !announced.contains(&name)
-        && announce_from_php(vec![ContainerFact::Expanded { name: name.into() }]).is_ok()
-    {
-        announced.push(name);
+    if !announced.contains(&name) {
+        // After a failure, the next look-up tries again.
+        let result = announce_from_php(vec![ContainerFact::Expanded { name: name.into() }]);
+        if result.is_ok() {
+            announced.push(name);
+        }
     }
     Some(value)
 }

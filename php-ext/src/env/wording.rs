@@ -1,6 +1,9 @@
 //! The sentences with which the extension tells a user about a problem with a request's variables.
 //!
 //! Most functions return a whole line for PHP's log. `cfgstore_links` words the decision about who gets variables.
+//!
+//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
+//! in the store. The comment of such a function describes the situation that its line reports.
 
 use std::io;
 use std::path::Path;

@@ -5,6 +5,9 @@
 //! raises SIGTERM there. Any other long-running command only logs the change.
 //!
 //! Horizon is Laravel's manager of workers. Its master starts supervisors, and those start the workers.
+//!
+//! The variables come from the store through a *link*. The process also keeps a *record* with its [`Role`], from which
+//! the host's status tells whether it restarts by itself or needs the user.
 
 use std::cell::{Cell, RefCell};
 use std::ffi::CStr;
@@ -40,10 +43,12 @@ use crate::read::now_ms;
 
 /// Each worker waits for a random part of this time, so that they do not all boot at once.
 const STAGGER_MS: u64 = 3_000;
-/// Horizon takes no new job while it stops, so it waits for the end of jobs that have run for this long.
+/// The bounds of the time after which a job counts as long. Horizon takes no new job while it stops, so its master does
+/// not begin to stop while a long job runs.
 const LONG_JOB_SECS: RangeInclusive<u32> = 2..=30;
 /// A busy Horizon may always have a long job. After this time, the status asks the user to restart it.
 const MAX_QUIET_WAIT_MS: u64 = 600_000;
+/// The limit for a call to the store during a check.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The classes that call [`FUNCTIONS`] only outside of a job, and stop in good order on SIGTERM.
@@ -67,18 +72,19 @@ pub struct Worker {
     succession: RefCell<Option<Succession>>,
 }
 
-/// What a command needs to notice a change, and to choose the moment for its exit.
+/// The state with which a command notices a change, and chooses the moment for its exit.
 struct Watch {
     place: Rc<Place>,
     /// A reader of its own, because the script may have pinned its store to one revision.
     source: Source,
     /// The digest of the variables with which the command has started.
     digest: u64,
-    /// Whether it has started with the candidates of a release. Otherwise only a publication restarts it.
+    /// Whether it has started with the new values that a gradual release is trying out. Otherwise it ignores such
+    /// values until they are published.
     is_canary: bool,
     next_check_ms: u64,
-    /// Whether the last check has found a change, so that the random delay has passed by the next one.
-    has_waited: bool,
+    /// Whether the last check has found a change. The random delay lies between that check and the next.
+    was_outdated: bool,
     /// Whether the command is known to run one of [`LOOPS`]. Calls from other code are ignored then.
     has_known_loop: bool,
     /// The command's role if it does not stop by itself.
@@ -87,12 +93,14 @@ struct Watch {
     /// Since when the command has been waiting for a good moment to exit.
     due_since_ms: Option<u64>,
     lacks_pcntl: bool,
-    /// Whether it should stop by itself, but its record does not say so yet.
+    /// Whether this is a Messenger worker that has not yet been seen to handle SIGTERM. Until then, its record says
+    /// that it does not stop by itself.
     is_unproven: bool,
 }
 
 /// The code that has called one of [`FUNCTIONS`].
 struct Caller<'a> {
+    /// The class of the calling method. It is empty for a caller outside of any class.
     class: &'a [u8],
     /// Whether the worker is paused, or is beginning a job.
     activity: Option<Activity>,
@@ -100,7 +108,7 @@ struct Caller<'a> {
     is_quitting: bool,
 }
 
-/// What a command does about a change of its variables.
+/// A command's reaction to a change of its variables.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Reaction {
     /// It exits in good order.
@@ -125,7 +133,7 @@ impl Worker {
             digest: variant.digest,
             is_canary: !variant.canaries.is_empty(),
             next_check_ms: now_ms() + CHECK_EVERY_MS,
-            has_waited: false,
+            was_outdated: false,
             has_known_loop: frameworks::follows_changes(command),
             staying_role: Role::of(command, &AT_START),
             started_ms: now_ms(),
@@ -177,7 +185,7 @@ impl Worker {
         // In a command with a known loop, a call from other code comes from a job, which must not be disturbed.
         watch.has_known_loop |= is_in_loop;
         let is_in_job = watch.has_known_loop && !is_in_loop;
-        if is_in_job || !watch.is_due() || watch.postpones_exit(caller) {
+        if is_in_job || !watch.poll_for_change() || watch.postpones_exit(caller) {
             self.watch.set(Some(watch));
             return Ok(());
         }
@@ -238,7 +246,8 @@ impl Watch {
         self.staying_role == Role::StayingHorizon
     }
 
-    /// Makes the status name the command that restarts this process.
+    /// Changes the record to a role that does not stop by itself, so that the status tells the user how to restart this
+    /// process.
     fn ask_for_restart(&self) {
         globals().env.usage.with_record(|record| {
             if record.role().follows_changes() {
@@ -249,7 +258,9 @@ impl Watch {
 
     /// Returns whether a worker with changed variables waits for a better moment, and keeps track of that wait.
     fn postpones_exit(&mut self, caller: &Caller<'_>) -> bool {
-        let waited_ms = now_ms() - *self.due_since_ms.get_or_insert_with(now_ms);
+        let checked_ms = now_ms();
+        let due_since_ms = *self.due_since_ms.get_or_insert_with(now_ms);
+        let waited_ms = checked_ms - due_since_ms;
         if !self.must_wait(caller, waited_ms) {
             return false;
         }
@@ -259,6 +270,7 @@ impl Watch {
             self.next_check_ms = 0;
             self.due_since_ms = None;
         }
+        // Horizon's master has waited too long for a quiet moment, so the status asks the user to restart it.
         if caller.class == laravel::HORIZON_LOOP && caller.activity.is_none() && waited_ms > MAX_QUIET_WAIT_MS
         {
             self.ask_for_restart();
@@ -301,8 +313,9 @@ impl Watch {
         })
     }
 
-    /// Returns whether the variables have changed, and the worker's random delay after that has passed.
-    fn is_due(&mut self) -> bool {
+    /// Checks for a change if that is due, and schedules the next check. Returns true only if two checks in a row have
+    /// found one, with the worker's random delay between them.
+    fn poll_for_change(&mut self) -> bool {
         if now_ms() < self.next_check_ms {
             return false;
         }
@@ -316,7 +329,8 @@ impl Watch {
         };
         self.next_check_ms = now_ms() + delay_ms;
 
-        let was_outdated = std::mem::replace(&mut self.has_waited, is_outdated);
+        let was_outdated = self.was_outdated;
+        self.was_outdated = is_outdated;
         was_outdated && is_outdated
     }
 
@@ -326,15 +340,19 @@ impl Watch {
         links.refresh();
         match links.known.borrow().covering(&self.place.path) {
             Some(place) => self.place = place,
-            // With CFGSTORE_LINK=on, it has the setting of its parent, which no change of the file ends.
+            // The link is the parent's `cfgstore.environment`, which this command uses with CFGSTORE_LINK=on. It is not
+            // in the file of links, and so has not been removed.
             None if AT_START.parent_link.as_ref() == Some(&self.place.link) => {}
+            // The link was removed, so a new process would get no variables.
             None => return Ok(true),
         }
 
         let name: Name = self.place.link.environment().parse()?;
+        // The basis is the host's live or saved copy of the store. The overrides are local values that outrank it.
         let basis = self.source.basis_of(&name)?;
         let overrides = self.source.overrides(&name)?;
-        if basis.digest(&name, self.is_canary)? ^ overrides.digest() == self.digest {
+        let present_digest = basis.digest(&name, self.is_canary)? ^ overrides.digest();
+        if present_digest == self.digest {
             return Ok(false);
         }
 

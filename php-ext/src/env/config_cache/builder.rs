@@ -1,8 +1,8 @@
 //! The extension's part in a *builder*: the `php artisan config:cache` that a web server runs in the background, to
 //! cache Laravel's configuration for one set of variables.
 //!
-//! A builder obeys no link, because it gets its variables on its standard input. It writes no cache to disk, but hands
-//! the configuration to its *supervisor*, the process that has started it and encrypts the result.
+//! A builder does not read the store, because it gets its variables on its standard input. It writes no cache to disk,
+//! but hands the configuration to its *supervisor*, the process that has started it and encrypts the result.
 
 use std::cell::RefCell;
 use std::ffi::c_void;
@@ -22,19 +22,22 @@ const SERIALIZE: &str = include_str!("serialize.php");
 /// The state of a process that is a builder.
 pub struct Builder {
     input: BuilderInput,
-    /// What `config:cache` has written.
+    /// The PHP code that `config:cache` has tried to write to its cache file.
     pub text: RefCell<Vec<u8>>,
 }
 
 impl Builder {
-    /// Returns `None` in an ordinary command. In a supervisor, it does all the work and ends the process.
+    /// Returns the state of this process if it is a builder, and `None` in an ordinary command. In a supervisor it
+    /// never returns: it runs the whole build and exits.
     ///
     /// # Safety
     /// Only one thread may run.
     pub unsafe fn of_process() -> Option<Builder> {
         // SAFETY: the caller guarantees the same.
-        if unsafe { BuildRole::take() }? == BuildRole::Supervisor {
-            std::process::exit(i32::from(supervise().is_err()));
+        let role = unsafe { BuildRole::take() }?;
+        if role == BuildRole::Supervisor {
+            let has_failed = supervise().is_err();
+            std::process::exit(i32::from(has_failed));
         }
         // Without its variables, the application would write a real cache of its defaults.
         let Ok(input) = BuilderInput::read() else {
@@ -51,7 +54,8 @@ impl Builder {
         cache::array_of(&cache::value_of(&self.input.variables)?)
     }
 
-    /// Compiles the script that hands the written cache to the supervisor.
+    /// Compiles the script that runs when `config:cache` requires the file that it believes to have written. The script
+    /// gets [`Builder::text`] as its value, and sends the configuration to the supervisor.
     pub fn compile(&self) -> Result<*mut c_void> {
         let result = format!("php://fd/{}", self.input.result);
         let script = SERIALIZE

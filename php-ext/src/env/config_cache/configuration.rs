@@ -25,7 +25,8 @@ pub struct Configuration {
 }
 
 impl Configuration {
-    /// Reads what `serialize.php` has written. Returns `None` if this PHP cannot restore it. It may run an autoloader.
+    /// Restores a configuration from the output of `serialize.php`. Returns `None` if this PHP cannot restore it. It
+    /// may run an autoloader.
     pub fn restore(mut serialized: Vec<u8>) -> Result<Option<Configuration>> {
         let length = serialized.len();
         serialized.push(0);
@@ -50,7 +51,8 @@ impl Configuration {
             Some(_) => return Ok(None),
         };
 
-        // The only immutable values that unserialize() uses are those that the master process has made.
+        // Copy the items into memory that outlasts the request. The copy may share immutable values, which is safe
+        // because unserialize() uses only those that the master process has made.
         let items = Value::of_plan(&ValueLayout::of_value(items));
         Ok(Some(Configuration { items, script }))
     }
@@ -59,13 +61,15 @@ impl Configuration {
         self.items.size_bytes + self.script.len()
     }
 
+    /// Compiles the script that returns the configuration. The result is a `zend_op_array`.
     pub fn compile(&self) -> Result<*mut c_void> {
         compile(&self.script, &self.items.zval)
     }
 }
 
-/// Tries whether this PHP can create the configuration's objects. It cannot if a file in `config/` declares their
-/// class. That error would be fatal once Laravel has heard of a cache.
+/// Returns whether this PHP can create the configuration's objects, by evaluating their expression once. It cannot if a
+/// file in `config/` declares their class. That must be known in advance, because the error would be fatal once Laravel
+/// has been told that a cache exists.
 fn can_create(objects: &[u8]) -> Result<bool> {
     let trial = [
         b"(static function () { try { return (bool) ",

@@ -2,6 +2,9 @@
 //!
 //! The worker looks among the finished builds in shared memory, and starts a build if none fits. It never waits: until
 //! the build has ended, its requests run without a cache.
+//!
+//! A *build* runs `config:cache` in the background for one set of stored variables, which this file calls a *variant*.
+//! An [`Offer`] holds the variant of the request.
 
 use std::cell::Cell;
 use std::path::Path;
@@ -21,7 +24,8 @@ use crate::env::{left_out, notes, wording};
 use crate::failure::Result;
 use crate::read::now_ms;
 
-/// A look at the builds makes an uncached request slower still, so a worker remembers a miss for a moment.
+/// How long a worker remembers that a build is still running, or that it has failed. Looking again on each request
+/// would make uncached requests slower still.
 const RECHECK_BUILD_MS: u64 = 50;
 const RECHECK_FAILURE_MS: u64 = 1_000;
 
@@ -38,6 +42,7 @@ pub fn answer_for(application: &Path, link: &Link, offer: &Offer) -> Result<Cach
         versions: inputs.versions(),
         inputs,
         configuration: None,
+        // The answer does not expire, unless a branch below says so.
         until_ms: u64::MAX,
         used_ms: Cell::new(now_ms()),
     };
@@ -57,7 +62,8 @@ pub fn answer_for(application: &Path, link: &Link, offer: &Offer) -> Result<Cach
         pool: pool::current()?,
         may_run: may_use(&application.join(laravel::CONSOLE))?,
     };
-    // The callback cannot return a failure of PHP, so that is kept and raised afterwards.
+    // The callback can return only a `bool`. So a failure of PHP is kept in `dotenv_check`, counts as "can load"
+    // meanwhile, and is raised afterwards.
     let mut dotenv_check = Ok(true);
     let fetched = wanted.fetch(|dotenv| {
         dotenv_check = can_load(dotenv);
@@ -83,7 +89,8 @@ pub fn answer_for(application: &Path, link: &Link, offer: &Offer) -> Result<Cach
         }
     }
 
-    // If this PHP cannot restore the build, even with a fatal error, the next request must not try the same.
+    // If this PHP cannot restore the build, even with a fatal error, mark the build as failed, so that the next request
+    // does not try again.
     let reject = || wanted.reject(Error::NotRestored);
     let restored = Configuration::restore(built.serialized).inspect_err(|_| _ = reject())?;
     if restored.is_none() {
@@ -101,6 +108,7 @@ fn after_failure(mut answer: CacheAnswer, application: &Path, error: &Error) -> 
     Ok(answer)
 }
 
+/// Collects the variables from which the request's configuration is built, with their revision and keys.
 fn request_values<'a>(offer: &'a Offer, origin: &Origin) -> RequestValues<'a> {
     let mut variables = offer.variant.values();
     if let Some(app_env) = &offer.server_app_env {
@@ -117,7 +125,8 @@ fn request_values<'a>(offer: &'a Offer, origin: &Origin) -> RequestValues<'a> {
     }
 }
 
-/// Asks the application's own phpdotenv whether it can parse a file. A version without this method counts as able to.
+/// Asks the application's own phpdotenv whether it can parse a file. A missing file is fine, and an unreadable one is
+/// not. If phpdotenv is too old to have `parse()`, the file counts as fine.
 fn can_load(dotenv: &Path) -> Result<bool> {
     // In hexadecimal, the path needs no quoting in PHP's code.
     let path_bytes = dotenv.as_os_str().as_encoded_bytes();

@@ -1,7 +1,10 @@
 //! Wraps the functions of PHP with which Laravel looks for its configuration cache, writes it and deletes it.
 //!
-//! A link gives Laravel a path for that cache which does not exist, so that no secret reaches the disk. For this one
-//! path, the wrappers pretend that the file is there. Every other call goes to PHP's own function.
+//! When Laravel gets its variables from the store, it also gets a path for that cache which does not exist, so that no
+//! secret reaches the disk. For this *pretended path*, the wrappers act as if the file were there. Every other call
+//! goes to PHP's own function.
+//!
+//! `boundary` runs Rust code on behalf of PHP. If that code fails, it raises the error in PHP and returns `None`.
 
 use cfgstore_links::frameworks::laravel::FOUNDATION_NAMESPACE;
 use ext_php_rs::types::{ZendStr, Zval};
@@ -14,7 +17,7 @@ use crate::env::sys::{self, Handler};
 use crate::failure::boundary;
 use crate::module::globals;
 
-/// What [`super::PATH`] adds to the path of Laravel's real cache.
+/// The suffix that turns the path of Laravel's real cache into the pretended one, [`super::PATH`].
 const SUFFIX: &str = ".cfgstore/disabled.php";
 
 static EXISTS: [Original<Handler>; 2] = [const { Original::new() }; 2];
@@ -62,7 +65,7 @@ unsafe extern "C" fn exists<const INDEX: usize>(frame: *mut ExecuteData, result:
 unsafe fn is_served(frame: *mut ExecuteData, path: &ZendStr) -> bool {
     let cache = &globals().env.config_cache;
     // SAFETY: the caller guarantees the frame.
-    let caller = unsafe { sys::cfg_calling_class(frame, 1).as_ref() };
+    let caller = unsafe { sys::cfg_calling_class(frame, sys::DIRECT_CALLER).as_ref() };
     // Only Laravel may choose the application, because a build runs the `artisan` at this path. Other code may be
     // testing a path that a visitor has chosen.
     let is_laravel = caller.is_some_and(|class| zval::bytes(class).starts_with(FOUNDATION_NAMESPACE));
@@ -110,6 +113,7 @@ unsafe extern "C" fn unlink(frame: *mut ExecuteData, result: *mut Zval) {
             }
             boundary(|| cache.clear(application_of(path)));
 
+            // Cut the suffix off the argument, so that PHP's own `unlink()` below deletes the real cache.
             let real_path = zval::bytes(path).as_ptr();
             let real_length = path.len - SUFFIX.len();
             sys::cfg_replace_with_string(argument, real_path, real_length);

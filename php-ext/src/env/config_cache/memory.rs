@@ -19,26 +19,28 @@ use crate::read::now_ms;
 const MAX_ENTRIES: usize = 512;
 const MAX_BYTES: usize = 32 << 20;
 
-/// What decides a request's configuration, apart from the application.
+/// The inputs of a request that select its configuration, apart from the application.
 pub struct Offer {
-    /// The request's linked variables.
+    /// The request's variables from the store.
     pub variant: Rc<Variant>,
     /// If no `APP_ENV` is stored, that of the web server chooses the dotenv file.
     pub server_app_env: Option<String>,
 }
 
-/// What a worker has found for one application and one set of variables: a configuration, or that there is none.
+/// The result of one look-up for an application and a set of variables. A miss is remembered too.
 pub struct CacheAnswer {
     pub application: OsString,
-    /// The variables. They are dropped when they change in the store, which makes this answer outdated.
+    /// The variables. Their owner drops them when they change in the store, so a dead reference means that this answer
+    /// is outdated.
     pub variant: Weak<Variant>,
     pub server_app_env: Option<String>,
     /// The application's files on which the configuration depends, such as `.env`.
     pub inputs: Inputs,
-    /// The state of those files when the answer was found.
+    /// The state of those files when the answer was found. It is `None` if no `config:cache` has turned caching on.
     pub versions: Option<Versions>,
+    /// `None` if requests must run without a cache.
     pub configuration: Option<Configuration>,
-    /// When to look again for a configuration that was missing.
+    /// When the answer expires, as it does while a build is running. `u64::MAX` means never.
     pub until_ms: u64,
     /// When a request has last used this answer.
     pub used_ms: Cell<u64>,
@@ -73,6 +75,7 @@ impl Memory {
         let has_old_values = answers.iter().any(|answer| answer.has_old_values());
         drop(by_application);
 
+        // Old values may be old passwords, so they are dropped at once, for all applications.
         if has_old_values {
             self.remove(CacheAnswer::has_old_values);
         }
@@ -101,14 +104,14 @@ impl Memory {
             .or_default()
             .push(answer.clone());
 
-        while let Some(oldest) = self.one_too_many() {
+        while let Some(oldest) = self.next_to_evict() {
             self.remove(|other| std::ptr::eq(other, &*oldest));
         }
         answer
     }
 
     /// Returns the answer that has been unused for the longest time, if the memory exceeds a limit.
-    fn one_too_many(&self) -> Option<Rc<CacheAnswer>> {
+    fn next_to_evict(&self) -> Option<Rc<CacheAnswer>> {
         let by_application = self.0.borrow();
         let answers = || by_application.values().flatten();
         let size_bytes: usize = answers()
@@ -122,9 +125,9 @@ impl Memory {
     }
 
     #[cold]
-    fn remove(&self, is_meant: impl Fn(&CacheAnswer) -> bool) {
+    fn remove(&self, should_remove: impl Fn(&CacheAnswer) -> bool) {
         self.0.borrow_mut().retain(|_, answers| {
-            answers.retain(|answer| !is_meant(answer));
+            answers.retain(|answer| !should_remove(answer));
             !answers.is_empty()
         });
     }

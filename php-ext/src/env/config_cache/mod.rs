@@ -6,6 +6,13 @@
 //!
 //! With the option `cache-config`, it also pretends to a web request that the file exists, and has the configuration
 //! for that request's values. [`cfgstore_config_cache`] builds it.
+//!
+//! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
+//! in the store. `cache-config` is an option of a link. A request that has it goes through these steps:
+//!
+//! 1. [`ConfigCache::offer`] remembers its variables before its first script runs.
+//! 2. Laravel asks whether the file exists, and [`ConfigCache::choose`] looks for a configuration with these variables.
+//! 3. If there is one, Laravel requires the file, and [`ConfigCache::compile`] returns a script that yields it.
 
 mod builder;
 mod configuration;
@@ -46,13 +53,14 @@ pub const PATH: &str = "bootstrap/cache/config.php.cfgstore/disabled.php";
 /// The variable that tells our Composer package that the link has `cache-config`.
 pub const VARIABLE: &str = "CFGSTORE_CACHE_CONFIG";
 
-/// What one thread of PHP knows about Laravel's configuration cache.
+/// One PHP thread's state of Laravel's configuration cache.
 #[derive(Default)]
 pub struct ConfigCache {
     /// The variables of a request that may use a cache, until Laravel first asks for one.
     offered: RefCell<Option<Offer>>,
     /// The configuration of the running request. Laravel asks several times, and would fail if the answer changed.
     chosen: RefCell<Option<Rc<CacheAnswer>>>,
+    /// The configurations that this thread keeps between requests.
     memory: Memory,
     /// It is set only in the command that builds a cache for a web server.
     builder: OnceCell<Builder>,
@@ -94,6 +102,7 @@ impl ConfigCache {
         }
     }
 
+    /// Returns `Some` if this process is a *builder*: the `config:cache` that a web server runs in the background.
     #[inline]
     pub fn builder(&self) -> Option<&Builder> {
         self.builder.get()
@@ -108,6 +117,7 @@ impl ConfigCache {
             Some(value.to_string_lossy())
         };
 
+        // A stored APP_ENV outranks that of the web server, which then does not matter.
         let server_app_env = match variant.app_env {
             Some(_) => None,
             None => server_variable(c"APP_ENV")
@@ -128,6 +138,7 @@ impl ConfigCache {
 
     /// Chooses the request's configuration when Laravel first asks for its cache. Later calls change nothing.
     fn choose(&self, application: &Path) -> Result {
+        // Taking the offer ensures that only the first call chooses.
         let Some(offer) = self.offered.take() else {
             return Ok(());
         };
@@ -188,7 +199,8 @@ impl ConfigCache {
 
     /// Handles the deletion of the cache: removes the stamp, and the application's builds with it.
     fn clear(&self, application: &Path) -> Result {
-        // `Artisan::call('config:cache')` goes on to boot another application, which must read `config/`.
+        // Forget the request's configuration. `Artisan::call('config:cache')` goes on to boot a second application,
+        // which must read `config/`.
         self.end_request();
         let stamp = application.join(STAMP);
         if may_use(&stamp)? && std::fs::remove_file(stamp).is_ok() {

@@ -1,8 +1,9 @@
 //! Remembers where a request's variables come from: the host's live copy of the store (its *mirror*), or the copy that
 //! the host has saved for an outage.
 //!
-//! With the link option `cache-config`, Laravel's configuration is cached in shared memory. The origin says to which
-//! values such a cache belongs, and has the keys that encrypt it.
+//! If an application has the option `cache-config`, Laravel's configuration is cached in shared memory. The origin says
+//! to which values such a cache belongs, and has the keys that encrypt it. An *environment* is the application's set of
+//! variables in the store.
 
 use std::cell::Cell;
 use std::rc::{Rc, Weak};
@@ -31,7 +32,7 @@ pub struct Origin {
     may_have_canaries: Cell<bool>,
 }
 
-/// What has the environment's encryption keys.
+/// The source of the environment's encryption keys.
 enum KeyHolder {
     Mirror(Weak<Store>),
     Saved(Rc<SavedEnvironment>),
@@ -47,12 +48,15 @@ impl Origin {
     #[cold]
     pub fn of_mirror(store: &Rc<Store>, name: &Name) -> Result<Origin> {
         let snapshot = store.snapshot()?;
+        // Only the published values count, and not those that a running release proposes.
+        let with_candidates = false;
         Ok(Origin {
             holder: KeyHolder::Mirror(Rc::downgrade(store)),
             name: name.clone(),
             cluster_id: snapshot.cluster_id(),
             revision: snapshot.revision(),
-            published: digest(&snapshot, &name.folder(), false)?,
+            published: digest(&snapshot, &name.folder(), with_candidates)?,
+            // Caches may be left from an earlier release, so the first request without one cleans up.
             may_have_canaries: Cell::new(true),
         })
     }
@@ -68,6 +72,7 @@ impl Origin {
         }
     }
 
+    /// Returns the environment's encryption keys, or `None` if this process cannot get them.
     pub fn keys(&self) -> Option<Keyring> {
         match &self.holder {
             KeyHolder::Mirror(store) => store.upgrade()?.source().environment_keyring(&self.name).ok()?,

@@ -23,7 +23,8 @@ use crate::module::globals;
 
 /// php-fpm clears these variables in its workers, after its master has used them. A builder needs them too.
 const OF_THE_MASTER: [&str; 3] = ["CFGSTORE_CONFIG", "CFGSTORE_LINKS", "LD_LIBRARY_PATH"];
-/// Only the command line has pcntl, so a pool's `disable_functions` need not name these functions.
+/// The dangerous functions that usually only the command line has. A pool's `disable_functions` need not name them, so
+/// a builder must have them disabled if the pool lacks them.
 const OF_THE_COMMAND_LINE: [&CStr; 2] = [c"pcntl_exec", c"pcntl_fork"];
 
 /// The variables of this process. They are read before any script runs, which could `putenv()` an `LD_PRELOAD`.
@@ -32,9 +33,11 @@ pub static PROCESS: LazyLock<Vec<(OsString, OsString)>> = LazyLock::new(|| {
     // With threads, the present variables also have what the scripts of other threads have set, so only those of the
     // start count.
     if !ext_php_rs::PHP_ZTS {
+        // Take the worker's present variables, and add those that php-fpm has cleared.
         variables.retain(|name, _| OF_THE_MASTER.iter().any(|kept| name == kept));
         variables.extend(std::env::vars_os());
     }
+    // The builder gets the store's password as a setting instead; see `add_login`.
     variables.remove(OsStr::new(PASSWORD_VARIABLE));
     variables.into_iter().collect()
 });
@@ -81,6 +84,8 @@ fn settings() -> Result<BTreeMap<String, Vec<u8>>> {
     let mut settings = BTreeMap::from_iter(list(sys::cfg_each_setting));
     add_disabled(&mut settings);
 
+    // A builder has no link, whose options decide whether child processes get the variables. So the request's result is
+    // passed as this setting.
     let reaches_children = !ext_php_rs::PHP_ZTS && globals().env.reaches_children();
     settings.insert(
         "cfgstore.env_children".into(),
