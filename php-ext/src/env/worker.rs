@@ -259,7 +259,7 @@ impl Watch {
     /// Returns whether a worker with changed variables waits for a better moment, and keeps track of that wait.
     fn postpones_exit(&mut self, caller: &Caller<'_>) -> bool {
         let checked_ms = now_ms();
-        let due_since_ms = *self.due_since_ms.get_or_insert_with(now_ms);
+        let due_since_ms = *self.due_since_ms.get_or_insert(checked_ms);
         let waited_ms = checked_ms - due_since_ms;
         if !self.must_wait(caller, waited_ms) {
             return false;
