@@ -2,6 +2,11 @@
 //!
 //! Each worker has one key that admits it. Each part has a queue of keys: the oldest belongs to the part's owner, or
 //! primary, and the others to its standbys. All keys are on their workers' leases, so they go when a worker ends.
+//!
+//! ```text
+//! state/workers/<lease>                  parts=16 standbys=1
+//! state/parts/<part>-<lease>-<revision>  empty, or a request such as "primary 4711 ready"
+//! ```
 
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb::RangeRequest;
@@ -10,7 +15,7 @@ use cfgstore_proto::mvccpb::KeyValue;
 use crate::error::{Error, ErrorKind, Result};
 use crate::recipes::keys::Keys;
 
-/// Contains the following two sets, so that one read and one watch cover them.
+/// The common prefix of [`WORKERS`] and [`PARTS`], so that one read and one watch cover both.
 pub(super) const STATE: &str = "state/";
 /// The admitted workers. Each value is the [`Shape`].
 pub(super) const WORKERS: &str = "state/workers/";
@@ -65,6 +70,7 @@ pub(super) struct QueueEntry {
     pub token: i64,
     /// The revision of the last write.
     pub written: i64,
+    /// The entry's value. It is `None` if the worker asks for no other role.
     pub request: Option<RoleRequest>,
 }
 
@@ -73,9 +79,10 @@ pub(super) struct QueueEntry {
 pub(super) struct RoleRequest {
     /// Whether the role is that of the primary, and not that of a standby.
     pub for_primary: bool,
-    /// The token of that entry.
+    /// The token of the entry that is asked.
     pub token: i64,
-    /// Whether the asking worker has had the chance to prepare as a standby. The other one waits for this.
+    /// Whether the asking worker has had the chance to prepare as a standby. The asked worker keeps its role until
+    /// then.
     pub is_ready: bool,
 }
 
@@ -102,6 +109,7 @@ pub(super) struct Board {
     pub workers: Vec<i64>,
     /// The entries of each part, oldest first.
     pub queues: Vec<Vec<QueueEntry>>,
+    /// The number of standbys that each part should have.
     pub standbys: usize,
 }
 
@@ -142,8 +150,8 @@ pub(super) fn workers<'a>(keys: &Keys, kvs: &'a [KeyValue]) -> impl Iterator<Ite
     kvs.iter().filter(move |kv| kv.key.starts_with(&prefix))
 }
 
-/// Returns the key of an entry that is decided at `revision`. It differs from the worker's earlier keys, so that one
-/// transaction can move the worker to the end of a queue.
+/// Returns the key for a new entry, on which the worker has decided after a read at `revision`. It differs from the
+/// worker's earlier keys, so that one transaction can move the worker to the end of a queue.
 pub(super) fn new_key(keys: &Keys, part: usize, lease: i64, revision: i64) -> Bytes {
     keys.entry(PARTS, format!("{part}-{lease:x}-{revision}"))
 }

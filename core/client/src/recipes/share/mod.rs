@@ -1,8 +1,9 @@
 //! Shared work: a fixed number of parts, which the live workers divide among themselves.
 //!
-//! Each part is a queue of keys on the workers' leases, ordered by create revision. The oldest key owns the part,
-//! and the next ones are its standbys. A key only moves forward, and only its own worker or the end of its lease
-//! removes it. So a part has one owner and growing tokens whatever the workers decide, and needs no coordinator.
+//! Each part is a queue of keys on the workers' leases, ordered by create revision. The oldest key owns the part, as
+//! its primary, and the next ones are its standbys, which are next in line. The owner's create revision is its fencing
+//! token. A key only moves forward, and only its own worker or the end of its lease removes it. So a part has one owner
+//! and growing tokens whatever the workers decide, and needs no coordinator.
 //!
 //! [`board`] reads the queues, [`rule`] decides which of its keys a worker changes, and [`worker`] turns that into
 //! transactions and results. None of them does I/O, so the simulation runs the same code as this module.
@@ -53,7 +54,9 @@ const MAX_BACKOFF: Duration = Duration::from_millis(320);
 pub struct Share(Arc<ShareState>);
 
 struct ShareState {
+    /// The worker's lease, and the names of its keys.
     me: Participant,
+    /// The lock that [`Client::share`] has returned. The locks of the parts end with it.
     lock: WeakLock,
     /// Never locked during a wait, so that signal handlers may use the share.
     worker: Mutex<Worker>,
@@ -106,9 +109,10 @@ impl Client {
     pub async fn rebalance(&self, share: &Share, wait: Duration) -> Result<Assignment> {
         let ShareState { me, lock, .. } = &*share.0;
         me.check_process()?;
-        let _turn = share.turn()?;
+        let _rebalance_guard = share.begin_rebalance()?;
 
         // The worker must be alive before, during and after the work.
+        // A dependent lock without a part ends exactly when the worker's own lock does.
         let mut alive = lock.dependent(me.keys.label(), None);
         alive.confirm().await?;
         let (roles, revision) = tokio::select! {
@@ -152,14 +156,14 @@ impl Share {
     }
 
     /// Admits one call of [`Client::rebalance`] at a time.
-    fn turn(&self) -> Result<Turn<'_>> {
+    fn begin_rebalance(&self) -> Result<RebalanceGuard<'_>> {
         if self.0.is_rebalancing.swap(true, SeqCst) {
             let label = self.0.me.keys.label();
             return Err(Error::invalid(format!(
                 "{label}: another call is rebalancing this worker; wait until it returns"
             )));
         }
-        Ok(Turn(&self.0.is_rebalancing))
+        Ok(RebalanceGuard(&self.0.is_rebalancing))
     }
 
     /// Ends the worker's locks if an error says that the worker has ended. The server can report that before the hold
@@ -171,7 +175,8 @@ impl Share {
         error
     }
 
-    /// Adds the worker to the admitted ones, and tries again if another worker was faster.
+    /// Registers the worker, and tries again if another worker was faster. The result is never `None`, which
+    /// [`admitted`] would take for a refusal.
     async fn enter(&self, client: &Client) -> Result<Option<()>> {
         let me = &self.0.me;
         let mut waiter = Waiter::new(client, me, Duration::ZERO);
@@ -198,7 +203,8 @@ impl Share {
             // Claims for more work can wait for the next call. So they are left out when a full store has just refused
             // them, and when the worker keeps losing races although its time is over.
             let was_refused = take(&mut is_store_full);
-            let may_claim = !was_refused && (backoff < MAX_BACKOFF || !waiter.is_over());
+            let has_lost_too_often = || backoff >= MAX_BACKOFF && waiter.is_over();
+            let may_claim = !was_refused && !has_lost_too_often();
             let next = self
                 .worker()
                 .next(&state.kvs, waiter.revision, Instant::now(), may_claim)?;
@@ -222,6 +228,7 @@ impl Share {
     async fn write(&self, client: &Client, step: Step, backoff: &mut Duration) -> Result<()> {
         let me = &self.0.me;
         let found = me.send(client, step).await?;
+        // The step's only read returns a key that was written after the worker's decision, if there is one.
         if found.first(0).is_some_and(|newer| newer.lease != me.lease) {
             sleep(*backoff * (random()? % 100) as u32 / 100).await;
             *backoff = MAX_BACKOFF.min(*backoff * 2);
@@ -250,15 +257,15 @@ impl std::fmt::Debug for Share {
 }
 
 /// Admits the next call of [`Client::rebalance`] when it is dropped.
-struct Turn<'a>(&'a AtomicBool);
+struct RebalanceGuard<'a>(&'a AtomicBool);
 
-impl Drop for Turn<'_> {
+impl Drop for RebalanceGuard<'_> {
     fn drop(&mut self) {
         self.0.store(false, SeqCst);
     }
 }
 
-/// What the lock of a part has besides its worker's lease.
+/// The state behind the lock of one part. Releasing that lock deletes the part's key, and keeps the worker's lease.
 struct Part {
     client: Client,
     share: Share,
@@ -270,7 +277,8 @@ impl lock::Part for Part {
         self.owned.is_given_up()
     }
 
-    /// If the request fails, the next call of [`Client::rebalance`] removes the key.
+    /// Deletes the worker's entry in the part's queue. If the request fails, the next call of [`Client::rebalance`]
+    /// removes the key.
     fn give_up(&self) -> BoxFuture<'_, Result<()>> {
         let OwnedPart { key, token, .. } = &self.owned;
         self.owned.give_up();

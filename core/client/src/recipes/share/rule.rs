@@ -1,9 +1,20 @@
 //! The rule by which workers balance shared work without a coordinator. Each worker applies it to the [`Board`] that it
 //! has read, and changes only its own entries.
 //!
-//! Each part of the work has a queue, whose first entry is the primary and whose others are standbys. A worker with too
-//! little joins a queue, and asks an older entry for its role. Nobody gives up a role unasked, so a worker that makes
-//! no calls attracts no work, and no part moves back and forth. Workers are identified by their leases.
+//! The work is split into a fixed number of parts. Each part has a queue of entries, at most one for each worker. The
+//! first entry is the part's owner, or primary, and the others are standbys, which are next in line. Workers are
+//! identified by their leases.
+//!
+//! A worker with too little work makes a *claim*: it joins a queue, and may ask an older entry for its role. The moves
+//! with which the workers then serve that request, or *handover*, are their *duties*. Nobody gives up a role unasked,
+//! so a worker that makes no calls attracts no work, and no part moves back and forth. For example, with two standbys,
+//! C gets A's part like this:
+//!
+//! ```text
+//! [A, B, C]  C asks for A's role, prepares as a standby, and says that it is ready.
+//! [A, C, B]  B has moved behind C.
+//! [C, B, A]  A has stepped down, so C is the primary.
+//! ```
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,8 +24,9 @@ use super::board::{Board, QueueEntry, RoleRequest};
 /// A change of a worker's entry in one queue.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Move {
-    /// Writes the entry. A new one is the last of its queue.
-    Write(Option<RoleRequest>),
+    /// Creates the entry at the end of the queue, or rewrites it in its place. Its value is the request, or empty for
+    /// `None`.
+    Write { request: Option<RoleRequest> },
     /// Removes the entry.
     Leave,
     /// Moves the entry to the end of its queue.
@@ -45,8 +57,8 @@ fn hash(part: usize, worker: i64) -> u64 {
 }
 
 impl Board {
-    /// Returns what the entry at `at` owes to the handover in its queue. `is_prepared` says whether its worker has
-    /// been told that it is a standby of this part.
+    /// Returns the move that the entry at position `at` must make now for the handover in its queue, if any.
+    /// `is_prepared` says whether its worker has been told that it is a standby of this part.
     pub fn duty(&self, queue: &[QueueEntry], at: usize, is_prepared: bool) -> Option<Move> {
         let Handover { request, from, to } = self.handover(queue)?;
 
@@ -59,7 +71,7 @@ impl Board {
                 is_ready: true,
                 ..request
             };
-            return Some(Move::Write(Some(ready)));
+            return Some(Move::Write { request: Some(ready) });
         }
 
         // Then the standbys between the primary and the asking worker move behind that worker.
@@ -67,7 +79,8 @@ impl Board {
             return Some(Move::Requeue);
         }
 
-        // The primary goes last, so that the part passes directly to the worker that asked for it.
+        // The asked entry steps down. A primary waits until the asking worker is next in line, so that the part passes
+        // directly to the worker that asked for it.
         let is_asker_next = !request.for_primary || to == 1;
         (at == from && is_asker_next).then(|| self.step_down(queue))
     }
@@ -92,7 +105,7 @@ impl Board {
         let mut open: Vec<usize> = (0..self.queues.len())
             .filter(|&part| position(&self.queues[part], me) != Some(0))
             .collect();
-        // Parts without an owner come first, and then those of which the worker has a copy. The hash spreads the
+        // Parts without an owner come first, and then those of which the worker is a standby. The hash spreads the
         // standbys of one worker's parts, which inherit them, over the other workers.
         open.sort_by_cached_key(|&part| {
             let queue = &self.queues[part];
@@ -100,16 +113,19 @@ impl Board {
         });
 
         // A worker looks for roles as a standby only when it has enough parts of its own.
-        let BoardLoads { primaries, copies } = self.loads();
+        let BoardLoads {
+            primaries,
+            entry_counts,
+        } = self.loads();
         let claims = self.claim_primaries(me, &open, primaries, is_overdue);
         if !claims.is_empty() {
             return claims;
         }
         open.retain(|&part| !self.queues[part].is_empty() && position(&self.queues[part], me).is_none());
-        self.claim_standbys(me, &open, copies, is_overdue)
+        self.claim_standbys(me, &open, entry_counts, is_overdue)
     }
 
-    /// While `me` has less than its share, it takes parts without an owner, and asks for those whose owner has too
+    /// While `me` has less than its fair share, it takes parts without an owner, and asks for those whose owner has too
     /// many. `open` has the candidates, the best first.
     fn claim_primaries(&self, me: i64, open: &[usize], loads: Loads, is_overdue: bool) -> Vec<(usize, Move)> {
         let mut surplus = self.surplus(loads);
@@ -118,6 +134,7 @@ impl Board {
             let queue = &self.queues[part];
             let has_too_few = surplus.of(me) < 0;
             let request = match queue.first() {
+                // Nobody owns the part, so a new entry becomes its owner without a request.
                 None if has_too_few || is_overdue => None,
                 Some(owner)
                     if has_too_few && surplus.of(owner.worker) > 0 && self.handover(queue).is_none() =>
@@ -126,13 +143,14 @@ impl Board {
                     Some(RoleRequest {
                         for_primary: true,
                         token: owner.token,
+                        // Without standbys, there is no phase of preparation.
                         is_ready: self.standbys == 0,
                     })
                 }
                 _ => continue,
             };
             surplus.add(me, 1);
-            claims.push((part, Move::Write(request)));
+            claims.push((part, Move::Write { request }));
         }
         claims
     }
@@ -143,7 +161,7 @@ impl Board {
         &self,
         me: i64,
         open: &[usize],
-        mut copies: Loads,
+        mut entry_counts: Loads,
         is_overdue: bool,
     ) -> Vec<(usize, Move)> {
         // With an even spread, every worker has between `floor` and `ceiling` entries.
@@ -155,34 +173,42 @@ impl Board {
         // Fill vacancies, unless a worker with fewer entries could do so.
         for &part in open {
             let queue = &self.queues[part];
-            let mine = copies.of(me);
-            let is_better = |&other: &i64| copies.of(other) < mine && position(queue, other).is_none();
+            let mine = entry_counts.of(me);
+            let is_better_placed =
+                |&other: &i64| entry_counts.of(other) < mine && position(queue, other).is_none();
             if self.has_vacancy(queue, me)
-                && (is_overdue || mine < floor || !self.workers.iter().any(is_better))
+                && (is_overdue || mine < floor || !self.workers.iter().any(is_better_placed))
             {
-                copies.add(me, 1);
-                claims.push((part, Move::Write(None)));
+                entry_counts.add(me, 1);
+                claims.push((part, Move::Write { request: None }));
             }
         }
 
         // In a full queue, ask for the role of a standby that has clearly more entries.
         for &part in open {
             let queue = &self.queues[part];
-            let mine = copies.of(me);
+            let mine = entry_counts.of(me);
             if mine < ceiling
                 && queue.len() == self.standbys + 1
                 && self.handover(queue).is_none()
-                && let Some(busiest) = queue[1..].iter().max_by_key(|entry| copies.of(entry.worker))
-                && copies.of(busiest.worker) > floor.max(mine + 1)
+                && let Some(busiest) = queue[1..]
+                    .iter()
+                    .max_by_key(|entry| entry_counts.of(entry.worker))
+                && entry_counts.of(busiest.worker) > floor.max(mine + 1)
             {
-                copies.add(busiest.worker, -1);
-                copies.add(me, 1);
+                entry_counts.add(busiest.worker, -1);
+                entry_counts.add(me, 1);
                 let request = RoleRequest {
                     for_primary: false,
                     token: busiest.token,
                     is_ready: false,
                 };
-                claims.push((part, Move::Write(Some(request))));
+                claims.push((
+                    part,
+                    Move::Write {
+                        request: Some(request),
+                    },
+                ));
             }
         }
         claims
@@ -191,23 +217,27 @@ impl Board {
     /// Counts each worker's parts, and its entries of either role, as they are after the present handovers.
     fn loads(&self) -> BoardLoads {
         let mut primaries = Loads::default();
-        let mut copies = Loads::default();
+        let mut entry_counts = Loads::default();
         for queue in self.queues.iter().filter(|queue| !queue.is_empty()) {
             for entry in queue {
-                copies.add(entry.worker, 1);
+                entry_counts.add(entry.worker, 1);
             }
+            // This is the position of the entry that owns the part after the handover.
             let mut primary = 0;
             if let Some(Handover { request, from, to }) = self.handover(queue) {
                 if request.for_primary {
                     primary = to;
                 }
                 if self.is_overfull(queue) {
-                    copies.add(queue[from].worker, -1);
+                    entry_counts.add(queue[from].worker, -1);
                 }
             }
             primaries.add(queue[primary].worker, 1);
         }
-        BoardLoads { primaries, copies }
+        BoardLoads {
+            primaries,
+            entry_counts,
+        }
     }
 
     /// Returns how many parts each worker has beyond its share, which may be negative. If the parts do not divide
@@ -247,6 +277,7 @@ impl Board {
         self.workers.len().min(self.standbys + 1)
     }
 
+    /// Returns whether the queue has more entries than a primary and its standbys, as it may during a handover.
     fn is_overfull(&self, queue: &[QueueEntry]) -> bool {
         queue.len() > self.standbys + 1
     }
@@ -257,7 +288,7 @@ struct BoardLoads {
     /// The parts that it owns.
     primaries: Loads,
     /// Its entries, as the primary or as a standby.
-    copies: Loads,
+    entry_counts: Loads,
 }
 
 /// A number for each worker.

@@ -1,7 +1,32 @@
-//! The state of one worker of shared work, which decides on its next transaction from the keys that it has read.
+//! The state machine of one worker of shared work. It takes the keys that the worker has read, and decides on the next
+//! transaction. It does no I/O.
+//!
+//! Shared work is a job, such as consuming a partitioned log, that is split into a fixed number of *parts*. The live
+//! workers divide the parts among themselves without a coordinator. The *caller* is the application that does the work,
+//! and that learns its parts from each call of `Client::rebalance`.
+//!
+//! ```text
+//! state/workers/<lease>                  one key for each worker
+//! state/parts/<part>-<lease>-<revision>  one entry of a worker in the queue of a part
+//! ```
+//!
+//! - A part's *queue* is its entries, oldest first. The first belongs to the part's *owner*, or *primary*. The others
+//!   belong to its *standbys*, which are next in line.
+//! - An entry's *token* is its create revision. The owner uses it as a fencing token.
+//! - The *board* is the parsed form of all these keys at one revision.
+//! - A *vacancy* is a queue that lacks an owner or a standby.
+//! - A *move* changes the worker's own entry in one queue. A *claim* is a move that gets the worker more work, and a
+//!   *duty* is a move that it must make, mostly so that a handover can go on.
 //!
 //! `rule.rs` says which moves balance the work. This file makes them safe: a part is handed over only after the caller
-//! has been told to stop working on it, and a transaction that commits late does no harm. It does no I/O.
+//! has been told to stop working on it, and a transaction that commits late does no harm. For example, with one standby
+//! for each part, a part passes from worker A to worker B like this:
+//!
+//! 1. B claims the part: it adds an entry behind A's, whose value asks for A's role.
+//! 2. Once B's caller has been told that it is a standby, B rewrites its entry to say that it is ready.
+//! 3. A leaves the part out of its next result, but keeps its entry, so that its caller can finish.
+//! 4. In its caller's next call, A moves its entry to the end of the queue. B's entry is now the oldest, so B owns the
+//!    part.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,16 +52,19 @@ const MAX_MOVES_PER_STEP: usize = 60;
 
 pub(super) struct Worker {
     keys: Keys,
+    /// The lease to which all keys of this worker are attached. It also serves as the worker's id.
     lease: i64,
+    /// The numbers of parts and of standbys.
     shape: Shape,
-    /// How long a vacancy is left to the workers for which it is meant.
-    patience: Duration,
+    /// How long this worker leaves a vacancy to less loaded workers before it fills the vacancy itself.
+    vacancy_timeout: Duration,
     /// Since when some queue has had a vacancy that this worker could fill.
     vacant_since: Option<Instant>,
     /// The parts for which the caller may have a lock, while their keys exist.
     owned: BTreeMap<usize, OwnedPart>,
-    /// For each part, the revision at which the worker last decided to remove an entry that was not the owner.
-    left_at: Vec<i64>,
+    /// For each part, the revision at which the worker last decided to remove its entry as a standby, or 0. That
+    /// transaction may still be in flight, so the worker must not rely on an entry that it has not written since.
+    removal_decided_at: Vec<i64>,
     /// The roles that the caller has last been told.
     reported: Roles,
 }
@@ -45,6 +73,7 @@ pub(super) struct Worker {
 #[derive(Debug, Clone)]
 pub(super) struct OwnedPart {
     pub part: usize,
+    /// The key of the worker's entry in the part's queue.
     pub key: Bytes,
     pub token: i64,
     /// Set before a request can remove the key, and never cleared, because that request may commit late.
@@ -67,14 +96,14 @@ impl PartialEq for OwnedPart {
     }
 }
 
-/// What the caller should work on, in order of the parts.
+/// The parts that the worker owns, and those of which it is a standby. Both lists are sorted by part.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Roles {
     pub primary: Vec<OwnedPart>,
     pub standby: Vec<usize>,
 }
 
-/// What the worker does next.
+/// The worker's next action.
 pub(super) enum Decision {
     /// The worker must send this transaction, and read again. If another worker was faster, the transaction's one read
     /// returns a key of that worker.
@@ -89,10 +118,10 @@ impl Worker {
             keys,
             lease,
             shape,
-            patience: ttl / 4,
+            vacancy_timeout: ttl / 4,
             vacant_since: None,
             owned: BTreeMap::new(),
-            left_at: vec![0; shape.parts],
+            removal_decided_at: vec![0; shape.parts],
             reported: Roles::default(),
         }
     }
@@ -102,11 +131,13 @@ impl Worker {
         &self.reported
     }
 
+    /// Records the roles that are being returned to the caller. Later handovers rely on the caller knowing them.
     pub fn report(&mut self, roles: Roles) {
         self.reported = roles;
     }
 
-    /// Returns the step that adds this worker to [`WORKERS`], or `None` if `kvs` show it there.
+    /// Returns the transaction that registers this worker in [`WORKERS`], or `None` if `kvs` show it there already.
+    /// Fails if the other workers use another [`Shape`], or if there are too many.
     pub fn admission(&self, kvs: &[KeyValue], revision: i64) -> Result<Option<Step>> {
         let workers: Vec<_> = board::workers(&self.keys, kvs).collect();
         if workers.iter().any(|kv| kv.lease == self.lease) {
@@ -135,7 +166,8 @@ impl Worker {
         )))
     }
 
-    /// Decides on the keys of [`STATE`] at `revision`. Unless `may_claim`, the worker makes only the moves that it owes.
+    /// Decides on the next action. `kvs` are the keys of [`STATE`] at `revision`. If `may_claim` is false, the worker
+    /// only carries out its duties, and asks for no more work.
     pub fn next(
         &mut self,
         kvs: &[KeyValue],
@@ -147,10 +179,10 @@ impl Worker {
             return Ok(Decision::Write(step));
         }
 
-        // What the worker owes to others comes before its claims for more work.
+        // Duties come first. The worker claims more work only if it has none.
         let board = Board::read(&self.keys, self.shape, kvs);
         self.forget_lost(&board);
-        let (roles, mut moves) = self.roles_and_duties(&board, revision);
+        let (roles, mut moves) = self.update_ownership(&board, revision);
         if moves.is_empty() && may_claim {
             let is_overdue = self.is_vacancy_overdue(&board, now);
             moves = board.claims(self.lease, is_overdue);
@@ -176,7 +208,7 @@ impl Worker {
             return false;
         }
         let since = *self.vacant_since.get_or_insert(now);
-        now - since >= self.patience
+        now - since >= self.vacancy_timeout
     }
 
     /// Gives up the parts whose keys are gone.
@@ -192,8 +224,11 @@ impl Worker {
         });
     }
 
-    /// Returns the roles that the worker has if it need not move, and the moves that it owes to others.
-    fn roles_and_duties(&mut self, board: &Board, revision: i64) -> (Roles, Vec<(usize, Move)>) {
+    /// Goes through the worker's entries, and records in `self` which parts it has gained, which it gives up, and which
+    /// entries it is about to remove.
+    ///
+    /// Returns the worker's roles, and its duties with their parts. The roles are valid only if no move is made.
+    fn update_ownership(&mut self, board: &Board, revision: i64) -> (Roles, Vec<(usize, Move)>) {
         let mut roles = Roles::default();
         let mut duties = Vec::new();
         for (part, queue) in board.queues.iter().enumerate() {
@@ -203,11 +238,13 @@ impl Worker {
             let is_prepared = self.reported.standby.binary_search(&part).is_ok();
             let mut duty = board.duty(queue, at, is_prepared);
 
-            if at == 0 && queue[0].written <= self.left_at[part] {
+            let is_owner = at == 0;
+            if is_owner && queue[0].written <= self.removal_decided_at[part] {
                 // The worker had decided to remove this entry, and then the deletion of older ones made it the owner.
-                // That removal can still commit, so the entry is not safe to use until a new write has invalidated it.
-                duty = Some(Move::Write(None));
-            } else if at == 0 {
+                // That removal can still commit, so the entry is not safe to use yet. Writing it again, with an empty
+                // value, makes the condition of that removal fail (see `step`).
+                duty = Some(Move::Write { request: None });
+            } else if is_owner {
                 let owned = self.owned.entry(part).or_insert_with(|| OwnedPart {
                     part,
                     key: queue[0].key.clone(),
@@ -215,8 +252,10 @@ impl Worker {
                     given_up: Arc::default(),
                 });
                 if owned.is_given_up() {
+                    // The part was released or is being handed over, but its key still exists.
                     duty = Some(board.step_down(queue));
                 } else if duty.is_none() {
+                    // No handover needs this worker to step down, so it keeps the part.
                     roles.primary.push(owned.clone());
                     continue;
                 } else if self.reported.primary.contains(owned) {
@@ -228,10 +267,11 @@ impl Worker {
                 }
             }
 
-            if at > 0 && matches!(duty, Some(Move::Leave | Move::Requeue)) {
-                self.left_at[part] = revision;
+            if !is_owner && matches!(duty, Some(Move::Leave | Move::Requeue)) {
+                self.removal_decided_at[part] = revision;
             }
             duties.extend(duty.map(|duty| (part, duty)));
+            // An owner that is losing the part also gets here, and is reported as a standby.
             if self.shape.standbys > 0 {
                 roles.standby.push(part);
             }
@@ -241,16 +281,16 @@ impl Worker {
 
     /// Returns the operations that make a move in the queue of a part.
     fn writes(&self, queue: &[QueueEntry], part: usize, change: Move, revision: i64) -> Vec<Operation> {
-        let own = position(queue, self.lease).map(|at| queue[at].key.clone());
-        let new = board::new_key(&self.keys, part, self.lease, revision);
-        let remove = own.clone().map(|key| delete(single(key))).into_iter();
+        let own_key = position(queue, self.lease).map(|at| queue[at].key.clone());
+        let new_key = board::new_key(&self.keys, part, self.lease, revision);
+        let remove = own_key.clone().map(|key| delete(single(key))).into_iter();
         match change {
-            Move::Write(request) => {
+            Move::Write { request } => {
                 let value = request.map(RoleRequest::text).unwrap_or_default();
-                vec![put(own.unwrap_or(new), value, self.lease)]
+                vec![put(own_key.unwrap_or(new_key), value, self.lease)]
             }
             Move::Leave => remove.collect(),
-            Move::Requeue => remove.chain([put(new, "", self.lease)]).collect(),
+            Move::Requeue => remove.chain([put(new_key, "", self.lease)]).collect(),
         }
     }
 
@@ -259,6 +299,8 @@ impl Worker {
     /// That condition puts the decisions of all workers in one order. It also keeps a step that commits late, or twice,
     /// from touching a key that was written after its decision. It does not see deletions.
     fn step(&self, set: &str, revision: i64, writes: Vec<Operation>) -> Step {
+        // This read finds a key that was written after the decision. Its lease shows whether another worker won the
+        // race.
         let newer = RangeRequest {
             min_mod_revision: revision + 1,
             limit: 1,
