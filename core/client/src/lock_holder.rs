@@ -4,8 +4,8 @@ use std::fmt;
 
 use chrono::{DateTime, SecondsFormat};
 
-/// The process that holds a lock or waits for it, in its own words. Nobody has verified them, but its texts are
-/// bounded and consist of printable ASCII.
+/// The process that holds a lock or waits for it, as it has described itself. Nobody has verified the description, but
+/// its texts are bounded and consist of printable ASCII.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LockHolder {

@@ -1,7 +1,7 @@
 //! Locks that have no lease of their own, but rest on that of another lock.
 //!
-//! A worker of shared work, for example, has one lock with a lease, and a dependent lock for each of its parts. When
-//! the main lock is released or lost, all its dependents end with it, and none of them can recover.
+//! A worker of shared work, for example, has one lock with a lease, and a dependent lock for each part of the work that
+//! it owns. When the main lock is released or lost, all its dependents end with it, and none of them can recover.
 
 use std::sync::{Arc, Weak};
 
@@ -15,13 +15,14 @@ use crate::error::Result;
 /// Refers to the main lock without keeping it held.
 #[derive(Clone)]
 pub(crate) struct WeakLock {
+    /// The object that keeps the main lock's lease alive.
     hold: Weak<Hold>,
-    /// Why the main lock has ended, once it has. Its hold cannot be asked for that: a hold can recover from a stall,
-    /// and a running call of a dependent lock can keep it alive beyond the release.
+    /// The reason why the main lock has ended, or `None` while it is held. `hold` cannot answer that: a hold can
+    /// recover from a stall, and a running call of a dependent lock can keep it alive beyond the release.
     end: watch::Sender<Option<String>>,
 }
 
-/// The main lock owns this. Dropping it ends all dependent locks.
+/// A guard that the main lock owns. Dropping it ends all dependent locks.
 pub(super) struct Anchor(WeakLock);
 
 impl Drop for Anchor {
@@ -30,16 +31,17 @@ impl Drop for Anchor {
     }
 }
 
-/// What a dependent lock holds besides the lease, and can give up alone.
+/// A resource that a dependent lock holds, and that can be released without ending the main lock.
 pub(crate) trait Part: Send + Sync {
     fn is_given_up(&self) -> bool;
     fn give_up(&self) -> BoxFuture<'_, Result<()>>;
 }
 
-/// What makes a [`Lock`] a dependent one.
+/// The extra state of a [`Lock`] that is a dependent one.
 pub(super) struct Dependent {
     /// The main lock.
     on: WeakLock,
+    /// `None` for a lock that only follows the main lock, and holds nothing of its own.
     pub part: Option<Box<dyn Part>>,
 }
 
@@ -62,6 +64,7 @@ impl Lock {
     }
 
     /// Passes a loss of the lease on to the locks that share it, and returns the first loss that any of them saw.
+    /// `seen` is the reason for a loss that this lock has noticed, if any.
     pub(super) fn first_loss(&self, seen: Option<String>) -> Option<String> {
         let Some(shared) = self.shared() else {
             return seen;
@@ -74,7 +77,8 @@ impl Lock {
 }
 
 impl WeakLock {
-    /// Returns a lock that is held while this one is, and while `part` is not given up. It has no fence yet.
+    /// Returns a lock that is held while this one is, and while `part` is not given up. The caller still has to set its
+    /// key and its fencing token.
     pub fn dependent(&self, name: String, part: Option<Box<dyn Part>>) -> Lock {
         let on = self.clone();
         Lock {
@@ -101,7 +105,7 @@ impl WeakLock {
         }
     }
 
-    /// Returns false if the lock had already ended.
+    /// Records why the lock has ended. Returns false, and keeps the earlier reason, if it had already ended.
     fn set_end(&self, reason: &str) -> bool {
         self.end.send_if_modified(|end| {
             let is_first = end.is_none();
@@ -124,7 +128,8 @@ impl WeakLock {
 }
 
 impl Dependent {
-    /// Returns what keeps the main lock's lease, or `None` once that lock has ended or the part is given up.
+    /// Returns the object that keeps the main lock's lease alive, or `None` once that lock has ended or the part is
+    /// given up.
     pub fn hold(&self) -> Option<Arc<Hold>> {
         if self.on.end.borrow().is_some() || self.part.as_ref().is_some_and(|part| part.is_given_up()) {
             return None;

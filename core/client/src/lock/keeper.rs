@@ -1,11 +1,12 @@
 //! The background task that watches over a lock which the host's agent keeps for this client, through one gRPC stream.
 //!
-//! The agent renews the lease, but an agent that stalls cannot say that it has stopped doing so. The keeper
-//! therefore asks how long the lease is valid, and counts each answer from the time of its question. When the
-//! agent stops, the keeper resumes the lock at the next one.
+//! The agent is the local `cfgstored`. It renews the lock's lease, but an agent that stalls cannot say that it has
+//! stopped doing so. The keeper therefore asks how long the lease is valid, and counts each answer from the time of its
+//! question. When the agent stops, as for a restart, the keeper resumes the lock: it asks the next agent to take the
+//! lease over.
 //!
-//! In a client without a thread, the task runs only during calls and can be suspended for any time. It
-//! therefore never gives up by itself. Those who wait for its [`Knowledge`] decide when the lock is lost.
+//! In a client without a thread, the task runs only during calls and can be suspended for any time. It therefore never
+//! gives up by itself. It only publishes its [`Knowledge`], and the readers of that decide when the lock is lost.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -32,18 +33,19 @@ use crate::transport::refusal::{Effect, Failure};
 /// Minimum time between two questions, or two attempts to resume.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// What the holder knows about its lock.
+/// The state of the lock as the keeper last learned it. The lock's holder reads it through a watch channel.
 pub(super) struct Knowledge {
     /// The lease cannot expire before this time.
     pub valid_until: Instant,
     /// Since when the keeper waits for an answer or for the next agent.
     pub waiting_since: Option<Instant>,
-    /// `None` from the stop of an agent until the lock is resumed.
+    /// The way to send requests to the agent. It is `None` from the stop of an agent until the lock is resumed.
     pub link: Option<Link>,
     /// Set once the lock has ended for good.
     pub end: Option<End>,
 }
 
+/// The way in which a lock has ended. A loss has its reason.
 #[derive(Clone)]
 pub(super) enum End {
     Released,
@@ -53,14 +55,15 @@ pub(super) enum End {
 /// The sending side of a stream.
 #[derive(Clone)]
 pub(super) struct Link {
-    /// `None` once it is shut down, or free for another lock.
+    /// The stream's own connection. It is `None` once it is shut down, or has been freed for another lock.
     connection: Arc<Mutex<Option<Connection>>>,
     requests: mpsc::Sender<pb::HoldRequest>,
 }
 
 impl Link {
     pub fn send(&self, request: Request) {
-        // At most a check and the release are pending. The keeper notices a closed stream.
+        // The error is ignored. The channel has room for the only two requests that can be pending, a check and the
+        // release, and the keeper notices a closed stream by itself.
         let _ = self.requests.try_send(pb::HoldRequest {
             request: Some(request),
         });
@@ -103,7 +106,8 @@ impl Stream {
         first: Request,
     ) -> Result<(Stream, Option<Response>), Status> {
         if client.options().has_private_agent() {
-            // The lock would end with this token. The agent has the same user, and can log in again.
+            // The agent serves only this client's user, and can log in again by itself. With the client's login token,
+            // the lock would end when that token expires.
             connection = connection.without_token();
         }
         let mut service = on!(AgentClient, connection.clone());
@@ -147,12 +151,14 @@ impl Stream {
 /// The task for one lock.
 pub(super) struct Keeper {
     pub client: Client,
-    /// What the next agent needs to take the lock over.
+    /// The request with which the next agent takes the lock over.
     pub lock: pb::Resume,
     /// The store in which the lock was acquired, or 0 if its agent did not say.
     pub cluster_id: u64,
-    /// Whether the agent answers checks. One of an earlier release ignores them.
+    /// Whether the agent answers checks, which are the questions about the lease's validity. An agent of an earlier
+    /// release ignores them.
     pub can_check: bool,
+    /// The file lock that shows a restarted agent that this lock is still in use.
     pub mark: Mark,
     pub knowledge: Arc<watch::Sender<Knowledge>>,
 }
@@ -287,6 +293,7 @@ impl Keeper {
                 return Ok(stream);
             }
             sleep(PAUSE).await;
+            // Only a client with its own thread gives up here. In any other, this task may just have been suspended.
             if self.client.always_driven() && Instant::now() >= self.knowledge.borrow().valid_until {
                 return Err(NO_SUCCESSOR.to_owned());
             }
@@ -318,6 +325,7 @@ impl Keeper {
             }
             Ok((_, Some(Response::Lost(lost)))) => Err(lost.reason),
             Ok(_) => Ok(None),
+            // A refusal is final, unless it is only for lack of resources. Any other failure may be temporary.
             Err(status) => match connection.failure(&status) {
                 failure if failure.effect == Effect::Refused && failure.kind != ErrorKind::Exhausted => {
                     Err(format!(

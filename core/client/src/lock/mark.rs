@@ -1,5 +1,5 @@
-//! When a host's agent restarts, the new one must find out which of the old one's locks are still in use, although
-//! their holders may be busy and make no call.
+//! A host's agent, the local `cfgstored`, renews the leases of its clients' locks. When it restarts, the new agent must
+//! find out which of the old one's locks are still in use, although their holders may be busy and make no call.
 //!
 //! So a holder leaves a mark: it locks the byte of the agent's file [`LOCK_HOLDERS`] whose offset is the lease id. A
 //! process id would not do: a php-fpm worker outlives its request, a process keeps its id through `exec`, and an agent
@@ -19,15 +19,17 @@ use crate::client::Client;
 use crate::fork::SocketFd;
 use crate::transport::endpoint::Endpoint;
 
-/// The mark of one lock.
+/// The byte lock that shows that one lock is still in use.
 #[derive(Clone)]
 pub(super) struct Mark {
-    /// If the file is out of reach, only the holder itself can resume the lock.
+    /// The agent's file, or `None` if this process cannot open it. Only the holder itself can then resume the lock at a
+    /// new agent.
     file: Option<Arc<SocketFd>>,
     lease: i64,
 }
 
 impl Mark {
+    /// Locks the byte for a lock that has just been acquired.
     pub fn set(client: &Client, held: &pb::Acquired) -> Mark {
         let mark = Mark {
             file: open(client, Path::new(&held.data_dir)),
@@ -43,6 +45,7 @@ impl Mark {
 
     fn lock(&self, kind: ByteLock) {
         if let Some(file) = self.file.as_ref().and_then(|file| file.get()) {
+            // A failure has the same effect as a file that cannot be opened, and is not reported.
             let _ = cfgstore_os::set_byte_lock(file, kind, self.lease.cast_unsigned());
         }
     }

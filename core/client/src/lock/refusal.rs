@@ -16,10 +16,11 @@ use crate::data::keyspace::end_of_prefix;
 use crate::error::Result;
 use crate::transport::call::Call;
 
-/// The largest number of readers or permits among which a refusal looks for the caller's own process.
+/// The largest number of holders that are read for a refusal. The error names the caller's own process if that is among
+/// them.
 pub const MAX_REPORTED_HOLDERS: usize = 32;
 
-/// What a caller learns who does not get a lock.
+/// The information for a caller that did not get a lock.
 #[derive(Debug, Default)]
 pub struct LockRefusal {
     /// The values of the holders, the oldest first, or `None` if nobody has looked them up.
@@ -30,13 +31,14 @@ pub struct LockRefusal {
 pub(crate) type Answer<T> = std::result::Result<T, LockRefusal>;
 
 impl LockRefusal {
+    /// Wraps the holders that a server has sent with its refusal. `None` means that it has sent none.
     pub(super) fn reported(holders: Option<LockHolders>) -> LockRefusal {
         LockRefusal {
             holders: holders.map(|holders| holders.values),
         }
     }
 
-    /// Returns a refusal after which a read would find no holder either, as with etcd's Lock service.
+    /// Returns a refusal whose holder is unknown and not worth looking up, as with etcd's Lock service.
     pub fn by_unknown_holder() -> LockRefusal {
         LockRefusal {
             holders: Some(Vec::new()),
@@ -45,7 +47,7 @@ impl LockRefusal {
 }
 
 /// Reads the value of the holder of the exclusive lock `name`, unless that has the lease `own_lease`. A failure only
-/// leaves the holder unknown, because the caller has its answer already.
+/// leaves the holder unknown, because the caller has its answer already. The result has one value, or none.
 pub(super) async fn read_holder(client: &Client, name: &[u8], own_lease: i64) -> Vec<Bytes> {
     match holding_entry(client, name).await {
         Ok(Some(entry)) if entry.lease != own_lease && entry.value.len() <= MAX_HOLDER_BYTES => {

@@ -1,8 +1,8 @@
-//! Takes a lock with the call `Locks/Take`, which only members of cfgstore offer.
+//! Takes a lock with the call `Locks/Take`, which only the members of a cfgstore cluster offer, and etcd does not.
 //!
 //! In one commit, the member grants a lease and adds an entry to the lock's queue. The call is a stream: its first
 //! response says that the lock is acquired, refused or queued for, and a queued caller gets another when its turn
-//! comes.
+//! comes. The queue is the keys below the lock's name, and the oldest of them holds the lock.
 
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -30,6 +30,9 @@ use crate::transport::connection::Connection;
 use crate::transport::refusal::{Effect, Failure};
 use crate::transport::replaced::StoreRevision;
 
+/// Stands for the absence of a lease. No lease has this id.
+const NO_LEASE: i64 = 0;
+
 /// Takes the lock with the full name `key`. `name` is for messages, and `holder` is the value that describes the
 /// caller.
 ///
@@ -43,14 +46,14 @@ pub(super) async fn take(
 ) -> Result<Answer<Taken>> {
     let mut wait_deadline = None;
     loop {
-        let (hold, mut call) = match join(client, name, key, holder, options).await? {
+        let (hold, mut call) = match join_queue(client, name, key, holder, options).await? {
             Ok(joined) => joined,
             Err(refusal) => return Ok(Err(refusal)),
         };
 
         if call.latest.state() == State::Queued {
             let deadline = *wait_deadline.get_or_insert(Instant::now() + options.wait.min(LONGEST_WAIT));
-            match timeout_at(deadline, wait(client, key, &hold, &mut call)).await {
+            match timeout_at(deadline, await_turn(client, key, &hold, &mut call)).await {
                 Ok(true) => {}
                 // The place in the queue is lost, so the caller joins again with another lease. If the failure lasts,
                 // that call reports it.
@@ -81,7 +84,7 @@ async fn give_up(client: &Client, name: &Bytes, hold: &LeaseHold) -> Result<Lock
 }
 
 /// Waits for the last response, at another member if this one fails. Returns `false` if the place in the queue is lost.
-async fn wait(client: &Client, name: &Bytes, hold: &LeaseHold, call: &mut OpenCall) -> bool {
+async fn await_turn(client: &Client, name: &Bytes, hold: &LeaseHold, call: &mut OpenCall) -> bool {
     while call.latest.state() == State::Queued {
         match next(&mut call.responses).await {
             Ok(response) => call.latest = response,
@@ -91,6 +94,7 @@ async fn wait(client: &Client, name: &Bytes, hold: &LeaseHold, call: &mut OpenCa
                 }
                 *call = loop {
                     sleep(RETRY_DELAY).await;
+                    // The loop goes on only after a temporary failure, and while the lease is alive.
                     match resume(client, name, hold.lease(), call.latest.clone()).await {
                         _ if hold.lost().is_some() => return false,
                         Ok(Some(resumed)) => break resumed,
@@ -108,6 +112,7 @@ async fn wait(client: &Client, name: &Bytes, hold: &LeaseHold, call: &mut OpenCa
 async fn resume(client: &Client, name: &Bytes, lease: i64, queued: TakeResponse) -> Result<Option<OpenCall>> {
     // This read also waits for the end of an election, which could leave the outcome of the write unknown.
     let (created, read_at) = create_revision(client, &queued.key).await?;
+    // An entry with another create revision, or in another store, is not the one that this caller has made.
     if created != Some(queued.token) || read_at.cluster_id != queued.header.unwrap_or_default().cluster_id {
         return Ok(None);
     }
@@ -129,6 +134,7 @@ async fn resume(client: &Client, name: &Bytes, lease: i64, queued: TakeResponse)
 struct OpenCall {
     connection: Connection,
     sent_at: Instant,
+    /// The last response that has arrived on the stream.
     latest: TakeResponse,
     responses: Streaming<TakeResponse>,
 }
@@ -149,6 +155,7 @@ impl OpenCall {
         }))
     }
 
+    /// Returns the store and the revision of the latest response.
     fn position(&self) -> StoreRevision {
         let header = self.latest.header.unwrap_or_default();
         StoreRevision {
@@ -159,7 +166,7 @@ impl OpenCall {
 }
 
 /// Joins the queue and starts renewing the lease.
-async fn join(
+async fn join_queue(
     client: &Client,
     name: &str,
     key: &Bytes,
@@ -169,7 +176,7 @@ async fn join(
     client.connections().test_shared(client.deadline()).await?;
     let unclaimed = UnclaimedLease {
         client,
-        lease: AtomicI64::new(0),
+        lease: AtomicI64::new(NO_LEASE),
     };
     // Each attempt has a new lease id. The shift keeps the ids below those of expiring keys, even after many attempts.
     let next_lease = AtomicI64::new((random()? >> 2).cast_signed() + 1);
@@ -187,7 +194,7 @@ async fn join(
     // Each attempt undoes the previous one, so the call is repeated like a read.
     let call = client.call(Call::read("lock", b""), attempt).await?;
     if call.latest.state() == State::Refused {
-        unclaimed.lease.store(0, Relaxed);
+        unclaimed.lease.store(NO_LEASE, Relaxed);
         return Ok(Err(LockRefusal::reported(call.latest.holders)));
     }
 
@@ -203,15 +210,17 @@ async fn join(
             .ok_or_else(|| ended_during_wait(name))?;
     }
 
-    unclaimed.lease.store(0, Relaxed);
+    // From here on, `hold` is responsible for the lease.
+    unclaimed.lease.store(NO_LEASE, Relaxed);
     let hold = LeaseHold::renewing(client, lease, since, ttl, Some(call.position().cluster_id));
     Ok(Ok((hold, call)))
 }
 
-/// The lease of the latest attempt to join the queue, while it may be in the queue although nobody renews it. Otherwise
-/// it is 0. Such a lease is revoked on drop, as when the call fails or is cancelled.
+/// A guard that revokes the lease of an unfinished attempt to join the queue, as when the call fails or is cancelled.
+/// Such a lease may have an entry in the queue although nobody renews it.
 struct UnclaimedLease<'a> {
     client: &'a Client,
+    /// The lease of the latest attempt, or [`NO_LEASE`] if there is nothing to revoke.
     lease: AtomicI64,
 }
 
@@ -223,7 +232,7 @@ impl UnclaimedLease<'_> {
         request: TakeRequest,
     ) -> std::result::Result<Response<OpenCall>, Status> {
         let id = self.lease.load(Relaxed);
-        if id != 0 {
+        if id != NO_LEASE {
             // The previous attempt's entry would make the lock look held.
             let mut leases = on!(LeaseClient, connection.clone());
             match leases.lease_revoke(LeaseRevokeRequest { id }).await {
@@ -234,8 +243,9 @@ impl UnclaimedLease<'_> {
 
         self.lease.store(request.lease, Relaxed);
         OpenCall::open(connection, request).await.inspect_err(|status| {
+            // A request that has certainly had no effect has granted no lease.
             if Failure::of(status).effect != Effect::Unknown {
-                self.lease.store(0, Relaxed);
+                self.lease.store(NO_LEASE, Relaxed);
             }
         })
     }
@@ -244,7 +254,7 @@ impl UnclaimedLease<'_> {
 impl Drop for UnclaimedLease<'_> {
     fn drop(&mut self) {
         match *self.lease.get_mut() {
-            0 => {}
+            NO_LEASE => {}
             lease => revoke_later(self.client, lease),
         }
     }

@@ -1,8 +1,9 @@
 //! The value with which a caller of a lock describes itself.
 //!
 //! It is a JSON object: `{"v":1,"host":"web1","pid":4711,"client":"php-cli","since_ms":1798761600000,"instance":"…"}`.
-//! A later release may add members, and raises `v` only if this reader would misunderstand the value. Servers store
-//! the value without reading it, so it needs no feature level. Any other value stands for an unknown holder.
+//! A later release may add members, and raises `v` only if this reader would misunderstand the value. Servers store the
+//! value without reading it, so a change does not depend on their versions. Any other value stands for an unknown
+//! holder.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -38,9 +39,9 @@ pub(crate) fn describe_caller(client: &Client) -> Result<Bytes> {
     let instance = INSTANCE.get_or_try_init(|| sys::random().map(|number| format!("{number:016x}")))?;
     let value = HolderRecord {
         v: VERSION,
-        host: harmless(&sys::host_name(), LockHolder::MAX_HOST_BYTES),
+        host: sanitized(&sys::host_name(), LockHolder::MAX_HOST_BYTES),
         pid: std::process::id(),
-        client: harmless(&client.options().client_name, LockHolder::MAX_CLIENT_BYTES),
+        client: sanitized(&client.options().client_name, LockHolder::MAX_CLIENT_BYTES),
         since_ms: now_unix_ms(),
         instance: instance.clone(),
     };
@@ -59,9 +60,9 @@ pub(crate) fn parse_holder(value: &[u8]) -> Option<LockHolder> {
     }
 
     Some(LockHolder {
-        host: harmless(&value.host, LockHolder::MAX_HOST_BYTES),
+        host: sanitized(&value.host, LockHolder::MAX_HOST_BYTES),
         pid: value.pid,
-        client: harmless(&value.client, LockHolder::MAX_CLIENT_BYTES),
+        client: sanitized(&value.client, LockHolder::MAX_CLIENT_BYTES),
         since_unix_ms: value.since_ms,
         is_this_process: INSTANCE.get() == Some(&value.instance),
     })
@@ -73,7 +74,7 @@ pub(crate) fn holder_among(values: &[Bytes]) -> Option<LockHolder> {
 }
 
 /// Shortens a text, and replaces everything but printable ASCII, as the history does with a client's name.
-fn harmless(text: &str, max_bytes: usize) -> String {
+fn sanitized(text: &str, max_bytes: usize) -> String {
     let replace = |character| match character {
         ' '..='~' => character,
         _ => '?',

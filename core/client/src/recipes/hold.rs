@@ -3,15 +3,18 @@
 //!
 //! The name says what the caller wants: `…##rwlock/holds/[try-]<read|write>-<random>` for a reader-writer lock, and
 //! `…##queue/holds/take-<random>` for a queue. A member that reads this adds the caller to the right sets of keys in
-//! the same commit, and refuses by a read a caller that does not wait. Older servers and etcd see only an ordinary
-//! lock, and leave both steps to the client.
+//! the same commit, and needs only a read to refuse a caller that does not want to wait. Older servers and etcd see
+//! only an ordinary lock, and leave both steps to the client.
+//!
+//! A set is a folder of keys beside `holds/`, such as `participants/` or `writers/`, with one key for each caller.
 
 use super::keys::{HOLDS, PARTICIPANTS, WAITING, WRITERS};
 
+/// The start of the last part of a hold's name, if the caller is a queue's worker.
 pub(super) const WORKER_TAG: &str = "take-";
 const READ_WRITE: &[u8] = b"##rwlock/";
 
-/// What the caller of a reader-writer lock asks for.
+/// The request of a caller of a reader-writer lock, as the name of its hold encodes it.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadWriteClaim {
     /// Whether it excludes readers.
@@ -28,7 +31,8 @@ fn split<'a>(name: &'a [u8], kind: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
     base.ends_with(kind).then_some((base, own))
 }
 
-/// Returns the sets that the caller of a lock joins with it, and their prefix.
+/// Returns the sets to which the caller of the lock `name` must be added, and their common prefix. Returns `None` if
+/// the lock is no such hold.
 pub fn sets_of_hold(name: &[u8]) -> Option<(&'static [&'static str], &[u8])> {
     match split(name, b"##queue/") {
         Some((base, own)) if own.starts_with(WORKER_TAG.as_bytes()) => Some((&[PARTICIPANTS, WAITING], base)),

@@ -1,8 +1,8 @@
-//! Decides which participants of a reader-writer lock or a semaphore hold it, and which only wait. A refusal uses this
-//! to name a holder.
+//! Decides which participants of a reader-writer lock or a semaphore hold it, and which only wait. The error for a
+//! caller that did not get the lock uses this to name a holder.
 //!
 //! Each participant has a key on its lease, whose create revision is its place in line. A writer, and a waiter for a
-//! permit, also has a key in a second set.
+//! permit, also has a key in a second folder, or set: `writers/` or `waiting/`.
 
 use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
 use cfgstore_proto::mvccpb::KeyValue;

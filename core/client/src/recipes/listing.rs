@@ -2,6 +2,14 @@
 //!
 //! The store keeps no such list. Each caller has keys on its lease below the lock's name, so this file reads those
 //! keys, groups them by lock, and works out from their order who holds it.
+//!
+//! ```text
+//! NAME/LEASE                          a caller of an exclusive lock; the oldest holds it
+//! NAME##rwlock/participants/LEASE     a reader or a writer
+//! NAME##rwlock/writers/LEASE          that caller writes, or wants to
+//! NAME##semaphore/participants/LEASE  a caller of a semaphore
+//! NAME##semaphore/waiting/LEASE       that caller has no permit yet
+//! ```
 
 mod read;
 
@@ -18,7 +26,8 @@ use crate::error::Result;
 use crate::lock::parse_holder;
 use crate::lock_holder::LockHolder;
 
-/// The keys of the other recipes contain one of these. An exclusive lock may have `##share` in its name.
+/// The keys of latches, barriers, queues and shared work contain one of these, and are not listed. The folders of
+/// shared work are spelt out, because an exclusive lock may have `##share` in its name.
 const OTHER_RECIPES: [&str; 6] = [
     "##latch/",
     "##barrier/",
@@ -28,7 +37,7 @@ const OTHER_RECIPES: [&str; 6] = [
     "##share/state/",
 ];
 
-/// Each kind of lock has its own names.
+/// The kind of a lock. Locks of different kinds are independent, even if they have the same name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LockKind {
     /// See [`Client::lock`].
@@ -53,7 +62,7 @@ pub enum LockMode {
 pub struct ListedLock {
     /// The name, without the client's prefix.
     pub name: Bytes,
-    /// What kind of lock it is.
+    /// The kind of the lock.
     pub kind: LockKind,
     /// The holders, in order of arrival.
     pub holders: Vec<LockCaller>,
@@ -74,17 +83,17 @@ pub struct LockCaller {
     pub process: Option<LockHolder>,
 }
 
-/// What a key says about its caller.
+/// The meaning of a key for the caller on whose lease it is.
 #[derive(Clone, Copy, PartialEq)]
 enum KeyRole {
-    /// It takes part, and the key's value describes it.
+    /// The caller holds the lock or waits for it, and the key's value describes the caller.
     Caller,
-    /// It is a writer of a reader-writer lock, or waits for a permit.
-    Marked,
+    /// The caller is a writer of a reader-writer lock, or waits for a permit.
+    WriterOrWaiter,
 }
 
-/// The lock to which a key belongs.
-struct KeyPlace {
+/// The lock to which a key belongs, and the key's role in it.
+struct ParsedKey {
     name: Bytes,
     kind: LockKind,
     role: KeyRole,
@@ -94,7 +103,7 @@ struct KeyPlace {
 #[derive(Default)]
 struct LockKeys {
     callers: Vec<KeyValue>,
-    marked: Vec<KeyValue>,
+    writers_or_waiters: Vec<KeyValue>,
 }
 
 impl Client {
@@ -102,16 +111,18 @@ impl Client {
     /// may not read, and fails with [`Denied`](crate::ErrorKind::Denied) if it may read no such name.
     pub async fn locks(&self, prefix: &[u8]) -> Result<Vec<ListedLock>> {
         let prefix = self.keyspace().joined(prefix)?;
-        let is_wanted = |key: &Bytes| place_of(key).is_some_and(|place| place.name.starts_with(&prefix));
+        let is_wanted = |key: &Bytes| parse_key(key).is_some_and(|parsed| parsed.name.starts_with(&prefix));
         let keys = read::leased_keys(self, &[LOCK_PREFIX, &prefix].concat(), is_wanted).await?;
 
         let mut locks: BTreeMap<(Bytes, LockKind), LockKeys> = BTreeMap::new();
         for kv in keys {
-            let Some(place) = place_of(&kv.key) else { continue };
-            let entries = locks.entry((place.name, place.kind)).or_default();
-            match place.role {
+            let Some(parsed) = parse_key(&kv.key) else {
+                continue;
+            };
+            let entries = locks.entry((parsed.name, parsed.kind)).or_default();
+            match parsed.role {
                 KeyRole::Caller => entries.callers.push(kv),
-                KeyRole::Marked => entries.marked.push(kv),
+                KeyRole::WriterOrWaiter => entries.writers_or_waiters.push(kv),
             }
         }
 
@@ -124,35 +135,39 @@ impl Client {
 
 /// Finds the lock to which a key belongs. The key is `NAME/LEASE` for an exclusive lock, and `NAME##KIND/SET/LEASE` for
 /// the others. Returns `None` for a key that says nothing about the callers of a lock.
-fn place_of(key: &Bytes) -> Option<KeyPlace> {
+fn parse_key(key: &Bytes) -> Option<ParsedKey> {
     let path = key.strip_prefix(LOCK_PREFIX)?;
     let (queue, lease) = path.split_at(path.iter().rposition(|&byte| byte == b'/')? + 1);
     if lease.is_empty() || !lease.iter().all(u8::is_ascii_hexdigit) {
         return None;
     }
 
-    let find = |mark: &str| queue.windows(mark.len()).position(|part| part == mark.as_bytes());
-    let place = |name_bytes: usize, kind, role| KeyPlace {
+    let find = |infix: &str| {
+        queue
+            .windows(infix.len())
+            .position(|part| part == infix.as_bytes())
+    };
+    let parsed = |name_bytes: usize, kind, role| ParsedKey {
         name: key.slice_ref(&queue[..name_bytes]),
         kind,
         role,
     };
-    for (mark, kind, marked_set) in [
+    for (infix, kind, second_set) in [
         ("##rwlock/", LockKind::ReadWrite, WRITERS),
         ("##semaphore/", LockKind::Semaphore, WAITING),
     ] {
-        let Some(name_bytes) = find(mark) else { continue };
-        return match &queue[name_bytes + mark.len()..] {
-            set if set == PARTICIPANTS.as_bytes() => Some(place(name_bytes, kind, KeyRole::Caller)),
-            set if set == marked_set.as_bytes() => Some(place(name_bytes, kind, KeyRole::Marked)),
+        let Some(name_bytes) = find(infix) else { continue };
+        return match &queue[name_bytes + infix.len()..] {
+            set if set == PARTICIPANTS.as_bytes() => Some(parsed(name_bytes, kind, KeyRole::Caller)),
+            set if set == second_set.as_bytes() => Some(parsed(name_bytes, kind, KeyRole::WriterOrWaiter)),
             _ => None,
         };
     }
 
-    if OTHER_RECIPES.into_iter().any(|mark| find(mark).is_some()) {
+    if OTHER_RECIPES.into_iter().any(|infix| find(infix).is_some()) {
         return None;
     }
-    Some(place(queue.len() - 1, LockKind::Exclusive, KeyRole::Caller))
+    Some(parsed(queue.len() - 1, LockKind::Exclusive, KeyRole::Caller))
 }
 
 impl LockKeys {
@@ -167,7 +182,7 @@ impl LockKeys {
         for (index, caller) in self.callers.iter().enumerate() {
             match kind {
                 LockKind::Exclusive => lock.add(caller, None, index == 0),
-                LockKind::Semaphore => lock.add(caller, None, holds_permit(caller, &self.marked)),
+                LockKind::Semaphore => lock.add(caller, None, holds_permit(caller, &self.writers_or_waiters)),
                 LockKind::ReadWrite => self.add_reader_or_writer(caller, &mut lock),
             }
         }
@@ -175,15 +190,17 @@ impl LockKeys {
     }
 
     fn add_reader_or_writer(&self, caller: &KeyValue, lock: &mut ListedLock) {
-        let holds = holds_read_write(caller, &self.callers, &self.marked);
+        let holds = holds_read_write(caller, &self.callers, &self.writers_or_waiters);
         let Some(writing_since) = self.writing_since(caller) else {
             return lock.add(caller, Some(LockMode::Read), holds);
         };
+        // A caller that asked to write from the start has created both its keys in one revision.
         if writing_since == caller.create_revision {
             return lock.add(caller, Some(LockMode::Write), holds);
         }
 
-        // A reader has asked for an upgrade. It has that once the readers that came before its request have left.
+        // A reader has asked for an upgrade. It gets the upgrade once the readers that came before its request have
+        // left. Callers that asked to write from the start do not delay it.
         let is_in_the_way = |other: &KeyValue| {
             other.lease != caller.lease
                 && other.create_revision < writing_since
@@ -198,7 +215,10 @@ impl LockKeys {
 
     /// Returns the revision at which a caller of a reader-writer lock joined the writers.
     fn writing_since(&self, caller: &KeyValue) -> Option<i64> {
-        let entry = self.marked.iter().find(|writer| writer.lease == caller.lease)?;
+        let entry = self
+            .writers_or_waiters
+            .iter()
+            .find(|writer| writer.lease == caller.lease)?;
         Some(entry.create_revision)
     }
 }

@@ -1,6 +1,6 @@
 //! Reads the keys of locks for a listing.
 //!
-//! The jobs of queues lie among those keys, and may be many and large. So the names are read first, skipping each
+//! The jobs of work queues lie among those keys, and may be many and large. So the names are read first, skipping each
 //! queue's jobs, and then only the wanted values.
 
 use bytes::Bytes;
@@ -34,6 +34,7 @@ pub(super) async fn leased_keys(
     is_wanted: impl Fn(&Bytes) -> bool,
 ) -> Result<Vec<KeyValue>> {
     let mut keys = Vec::new();
+    // The first page is read at the newest revision, for which 0 stands. All later reads use that page's revision.
     let mut read_at = 0;
     for Span { mut start, end } in readable_spans(client, prefix).await? {
         while start < end {
@@ -86,7 +87,7 @@ async fn readable_spans(client: &Client, prefix: &[u8]) -> Result<Vec<Span>> {
     let mut spans = Vec::new();
     for range in readable {
         let end = match &range.range_end[..] {
-            // A permission on one key covers no queue.
+            // A permission on one key cannot cover the keys of a lock's callers.
             [] => continue,
             // In etcd's format, this range has no end.
             [0] => whole.end.clone(),
