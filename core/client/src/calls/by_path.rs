@@ -1,7 +1,8 @@
 //! Changes one field of a JSON document, given a name such as `database.port`.
 //!
-//! The client reads the document, changes its text, and writes it back unless somebody else has written it
-//! meanwhile. So schemas and history see an ordinary put, a sealed value is opened only here, and etcd works too.
+//! The client reads the document, changes its text, and writes it back unless somebody else has written it meanwhile.
+//! So schemas and history see an ordinary put, a sealed (encrypted) value is decrypted only in the client, and etcd
+//! works too.
 
 use std::time::Duration;
 
@@ -33,9 +34,10 @@ pub struct PathOptions {
 
 /// The key and the path to which a name refers. `a.b.c` may be a key, the path `c` in `a.b`, or the path `b.c` in `a`.
 struct ResolvedName<'a> {
-    /// The longest key at the start of the name that exists. The path is `None` if that is the name itself.
+    /// The longest existing key at the start of the name, and the path in it, or `None` if there is no such key. The
+    /// path is `None` if the key is the whole name.
     found: Option<(KeyValue, Option<&'a [u8]>)>,
-    /// The conditions under which this is still so.
+    /// A transaction without writes, whose conditions hold while the key is unchanged and no longer key has appeared.
     unchanged: Txn,
 }
 
@@ -104,7 +106,7 @@ impl Client {
 
         let unchanged = unchanged.comment(&options.comment);
         match (found, json) {
-            (Some((kv, path)), _) => changed(unchanged, kv, path, json),
+            (Some((kv, path)), _) => with_change(unchanged, kv, path, json),
             // Only a name without a dot creates a key.
             (None, Some(json)) if path::parent(&name[prefix.len()..]).is_none() => {
                 Ok(unchanged.put(name, json.to_vec()))
@@ -134,6 +136,7 @@ impl Client {
         }
 
         match denial {
+            // Each readable candidate has added a condition, so without any, all of them were denied.
             Some(error) if unchanged.is_empty() => Err(error),
             _ => Ok(ResolvedName {
                 found: None,
@@ -189,7 +192,7 @@ fn no_document(name: &[u8]) -> Error {
 }
 
 /// Adds the write that sets the key or its path to `json`, or removes it.
-fn changed(txn: Txn, kv: KeyValue, path: Option<&[u8]>, json: Option<&[u8]>) -> Result<Txn> {
+fn with_change(txn: Txn, kv: KeyValue, path: Option<&[u8]>, json: Option<&[u8]>) -> Result<Txn> {
     let value = match (path, json) {
         (None, None) => return Ok(txn.delete(&kv.key)),
         (None, Some(json)) => Ok(json.to_vec()),

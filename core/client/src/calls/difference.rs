@@ -62,6 +62,7 @@ fn differences(before: Vec<KeyAt>, after: Vec<KeyAt>) -> Vec<KeyDifference> {
             after: after.map(|state| state.value),
         }
     });
+    // `is_none` means that the key has no difference, apart from the formatting of its document.
     all.filter(|difference| !difference.is_none()).collect()
 }
 

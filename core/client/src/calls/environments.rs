@@ -30,7 +30,7 @@ pub use pb::{
 /// An environment's variables by name.
 pub type Variables = BTreeMap<String, Stored>;
 
-/// Says that an environment does not exist, and suggests one of the others.
+/// Returns the message that an environment does not exist, and suggests one of the others.
 pub fn undeclared<'a>(environment: &Name, others: impl IntoIterator<Item = &'a str>) -> Message {
     let hint = match closest(environment.as_str(), others) {
         Some(other) if other != environment.as_str() => format!("did you mean {other}?"),
@@ -39,7 +39,7 @@ pub fn undeclared<'a>(environment: &Name, others: impl IntoIterator<Item = &'a s
     cause!("the environment {environment} does not exist").hint(hint)
 }
 
-/// Returns one variable, and all to which it refers, directly or through others.
+/// Returns the variable `name`, and all variables to which its value refers, directly or through others.
 pub fn needed_for(name: &str, variables: &Variables) -> Variables {
     let mut needed = Variables::new();
     let mut waiting = BTreeSet::from([name]);
@@ -113,7 +113,8 @@ impl Client {
         ))
     }
 
-    /// Reads an environment's variables as they were stored at a revision, or now for 0. Redacted ones are left out.
+    /// Reads an environment's variables as they were stored at a revision, or now for 0. Redacted ones, whose values
+    /// have been erased from the history, are left out.
     pub async fn variables(&self, environment: &Name, revision: i64) -> Result<Variables> {
         let folder = environment.folder();
         let entries = self.entries_below(&folder, revision).await?;
@@ -199,8 +200,8 @@ impl Client {
         Ok(texts)
     }
 
-    /// Tells the store that an exported copy of this revision was written. This needs the permission to reveal, and an
-    /// older server ignores it.
+    /// Tells the store that the environment, as of this revision, was exported to a file. It is sent as a request to
+    /// reveal no variables. This needs the permission to reveal, and an older server ignores it.
     pub async fn note_exported_copy(&self, environment: &Name, revision: i64) -> Result<()> {
         let request = pb::RevealRequest {
             environment: environment.to_string(),

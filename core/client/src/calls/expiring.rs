@@ -1,8 +1,8 @@
 //! Writes keys that expire, such as a framework's cached values and locks.
 //!
-//! Each write of such a key grants a lease for that key alone, which nobody renews. A member of cfgstore grants it
-//! together with the write. At etcd and older servers, the client grants the leases first, and revokes them if the
-//! write fails.
+//! Each write of such a key grants a lease for that key alone, which nobody renews. A member of a cfgstore cluster
+//! grants it together with the write. At etcd and older servers, the client grants the leases first, and revokes them
+//! if the write fails.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::sys::random;
 use crate::transport::call::{Call, send};
 
-/// The leases of a transaction are granted at the same time.
+/// The limit on the expiring keys of one transaction, whose leases are all granted at the same time.
 const MAX_EXPIRING_WRITES: usize = 128;
 
 impl Client {
@@ -54,6 +54,7 @@ impl Client {
             let found = self.range(&Range::key(key).keys_only()).await?;
             let lease = match found.kvs.first().ok_or_else(|| missing(key))?.lease {
                 0 => return Ok(None),
+                // The lease has ended, but the store has not deleted the key yet.
                 lease if lease == ended_lease => return Ok(Some(Duration::ZERO)),
                 lease => lease,
             };
@@ -120,6 +121,7 @@ impl Client {
             response => return response,
         }
 
+        // The server cannot grant the leases with the write, so the client grants them first.
         let mut leases = Vec::new();
         let response = match self.attach_leases(call, txn, &mut request, &mut leases).await {
             Ok(()) => send!(self, call, KvClient, txn, request, comment).await,
@@ -137,8 +139,9 @@ impl Client {
         request: TxnRequest,
         comment: &Comment,
     ) -> Result<TxnResponse> {
-        // This read refuses a held lock without a commit. It also waits for the end of an election, and fails in an
-        // outage, where a write would leave it unknown whether a lock is taken.
+        // The conditions are first checked by a read, without the values. If the key is a lock that somebody holds,
+        // this avoids a commit. The read also waits for the end of an election, and fails cleanly in an outage, where a
+        // write would leave it unknown whether the lock is taken.
         let read = Call::read(call.name, call.about);
         let mut without_values = request.clone();
         for op in &mut without_values.success {
@@ -152,6 +155,7 @@ impl Client {
             return Ok(checked);
         }
 
+        // There is one time to live for each operation, and 0 means that it has none.
         let mut request = WriteExpiringRequest {
             ttl_secs: vec![0; request.success.len()],
             txn: Some(request),
@@ -213,7 +217,7 @@ impl Client {
             _ => drop(join_all(leases.iter().map(|&lease| self.lease_revoke(lease))).await),
         }
 
-        // What the server has not found is one of the leases.
+        // `NotFound` can only refer to one of the leases, which has then expired already.
         outcome.map_err(|error| match error.kind {
             ErrorKind::NotFound => Error::new(
                 ErrorKind::Timeout,

@@ -42,7 +42,8 @@ impl Client {
 
         let path = format!("/v3/{name}");
         let known = RPCS.iter().find(|rpc| rpc.json_paths().contains(&path));
-        // A snapshot only reads, although an agent does not repeat its stream.
+        // A method counts as a write unless the table marks it as safe to retry. The exception is a snapshot: it only
+        // reads, and lacks that mark because a host's agent does not repeat its stream.
         let writes = name != "maintenance/snapshot" && known.is_none_or(|rpc| !rpc.retryable);
         let why_missing = match known {
             Some(_) => "it lacks this JSON path, as do older members and agents, and etcd without TLS",
@@ -68,6 +69,7 @@ impl Client {
             about: name.as_bytes(),
             writes,
         };
+        // The response is `None` if its body was too large.
         let response = self.call(call, attempt).await?;
         response.ok_or_else(|| response_too_large(&name, writes))
     }

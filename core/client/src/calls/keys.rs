@@ -1,6 +1,7 @@
 //! The basic calls of a client: get, range, put, delete and transactions.
 //!
-//! Each adds the client's prefix to its keys, and seals or opens values with the client's keyring.
+//! Each adds the client's prefix to its keys, and seals (encrypts) or opens (decrypts) values with the client's
+//! keyring.
 
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
@@ -150,6 +151,7 @@ impl Client {
             let revision = self.commit("delete", key, txn).await?.revision;
             return Ok(Deleted {
                 revision,
+                // The condition has held, so the key existed unless the caller has demanded its absence with 0.
                 deleted: if_revision != 0,
             });
         }

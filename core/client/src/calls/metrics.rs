@@ -18,6 +18,7 @@ impl Client {
     }
 }
 
+/// Makes one attempt to fetch `/metrics`.
 async fn page(connection: Connection) -> std::result::Result<Response<String>, Status> {
     let request = Request::get(format!("{}metrics", connection.origin()));
     let missing = "the server has no metrics page on its gRPC connections";

@@ -1,4 +1,7 @@
 //! The kinds of event that a notification rule can select.
+//!
+//! A notification rule tells the server whom to inform about which events. A change set is a proposed change of several
+//! keys, and a release tries one on a part of the requests. Protected keys change only through reviewed change sets.
 
 use crate::kinds::kinds;
 

@@ -1,7 +1,11 @@
 //! Sets and lists the rules of protected prefixes, whose keys change only through reviewed change sets.
 //!
-//! An older member silently ignores the parts of a rule that it does not know, which would weaken the protection. So
-//! support is checked before a rule is set, and the stored rule is checked afterwards.
+//! Besides approvals, a rule can require a release, which tries a change on a part of the requests first, and a
+//! comparison of the responses in it. It can also name a role with a kill switch, which may turn feature flags off
+//! without a review.
+//!
+//! An older member of the cluster silently ignores the parts of a rule that it does not know, which would weaken the
+//! protection. So support is checked before a rule is set, and the stored rule is checked afterwards.
 
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::protection_client::ProtectionClient;

@@ -1,7 +1,7 @@
 //! Copies and moves keys in one revision.
 //!
-//! The client reads both sides and sends one transaction, so schemas, permissions and history see ordinary writes,
-//! a sealed value is opened only here, and etcd works too.
+//! The client reads both sides and sends one transaction, so schemas, permissions and history see ordinary writes, a
+//! sealed (encrypted) value is decrypted only in the client, and etcd works too.
 
 use std::collections::HashMap;
 
@@ -24,7 +24,8 @@ use crate::data::txn::Txn;
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::call::{Call, send};
 
-/// The default of `--max-txn-ops`. It limits the sum of the longest lists from a transaction to its innermost one.
+/// The default of `--max-txn-ops`. With nested transactions, the server adds up the longest list of conditions or
+/// operations at each level, and applies the limit to that sum.
 const MAX_TXN_OPS: usize = 128;
 /// A large transfer nests its writes in transactions of this length. Three levels of them stay within [`MAX_TXN_OPS`].
 const GROUP: usize = 40;
@@ -73,7 +74,8 @@ pub struct Transferred {
     pub keys: Vec<TransferredKey>,
 }
 
-/// What a transfer has read, and what it would write. The three lists correspond to each other.
+/// The keys that a transfer has read, and the puts that it would send. The three lists have one item for each key, in
+/// the same order.
 #[derive(Default)]
 struct TransferPlan {
     /// The revision at which both sides were read.
@@ -129,7 +131,7 @@ impl Client {
             !transfer.dry_run,
         );
         let response = send!(self, call, KvClient, txn, request, comment).await;
-        let response = response.map_err(|error| with_limits(error, &puts))?;
+        let response = response.map_err(|error| explain_size_limits(error, &puts))?;
         self.record_cluster_id(response.header.as_ref());
 
         if transfer.dry_run {
@@ -168,7 +170,7 @@ impl Client {
 
     /// Reads both sides at one revision, and prepares the puts.
     async fn plan_transfer(&self, transfer: &Transfer, from: &Span, to: &Span) -> Result<TransferPlan> {
-        let mut sources = reading(from);
+        let mut sources = range_request(from);
         sources.limit = MAX_KEYS as i64;
         let sources = self.range_as_is(sources).await?;
         if sources.more {
@@ -190,7 +192,7 @@ impl Client {
             });
         }
 
-        let mut targets = reading(to);
+        let mut targets = range_request(to);
         targets.revision = read_at;
         targets.keys_only = true;
         let targets = self.range_as_is(targets).await?.kvs;
@@ -281,6 +283,7 @@ impl Client {
             return Err(*error);
         }
         let value = self.keyspace().seal(target, plain)?;
+        // A secret must not be stored as plain text, or under a seal that only fits its old name.
         if is_envelope(&source.value) && (self.options().keyring.is_none() || !is_envelope(&value)) {
             let message = format!(
                 "nothing is written: key {} is sealed for its name; use a keyring that decrypts it and whose patterns \
@@ -305,6 +308,7 @@ impl Client {
                 dry_run: true,
                 ..Apply::default()
             };
+            // A server without this call, such as etcd, has no schemas to check.
             match self.apply(&apply).await {
                 Err(error) if error.kind != ErrorKind::Unsupported => return Err(error),
                 _ => {}
@@ -314,7 +318,7 @@ impl Client {
     }
 }
 
-fn reading(span: &Span) -> pb::RangeRequest {
+fn range_request(span: &Span) -> pb::RangeRequest {
     pb::RangeRequest {
         key: span.key.clone(),
         range_end: span.range_end.clone(),
@@ -336,7 +340,7 @@ fn check_absent(keys: &[TransferredKey]) -> Result<()> {
 }
 
 /// If a request was too large, this explains which limits apply.
-fn with_limits(error: Error, puts: &[pb::PutRequest]) -> Error {
+fn explain_size_limits(error: Error, puts: &[pb::PutRequest]) -> Error {
     if error.kind != ErrorKind::TooLarge {
         return error;
     }

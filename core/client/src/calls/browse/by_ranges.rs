@@ -19,13 +19,16 @@ const MAX_RANGE_KEYS: i64 = 4_096;
 /// The number of keys in a range is adjusted to reach about this size.
 const RANGE_BYTES: usize = 4 << 20;
 
+/// Builds one page of a listing. It visits each span, which is a range of keys that the caller may read, in as many
+/// range requests as it takes.
 pub(super) async fn list(
     client: &Client,
     request: &ListKeysRequest,
     with_sizes: bool,
 ) -> Result<ListKeysResponse> {
     let mut listing = Listing::new(request);
-    let mut reader = RangeReader::new(client, 0, with_sizes);
+    let newest_revision = 0;
+    let mut reader = RangeReader::new(client, newest_revision, with_sizes);
     'page: for span in spans(client, &request.prefix, &request.cursor).await? {
         let mut rest = Some(span);
         while let Some(span) = rest {
@@ -64,6 +67,7 @@ pub(super) async fn list(
     })
 }
 
+/// Builds one page of a search. Values are read only if they are searched.
 pub(super) async fn search(client: &Client, request: &SearchKeysRequest) -> Result<SearchKeysResponse> {
     let mut search = Search::new(request)?;
     let mut reader = RangeReader::new(client, request.revision, request.scope() != Scope::Names);
@@ -93,7 +97,8 @@ async fn spans(client: &Client, prefix: &Bytes, cursor: &Bytes) -> Result<Spans>
             .into_iter()
             .map(|range| (range.key, range.range_end))
             .collect(),
-        // An agent of etcd does not tell which keys its user may read, but the prefix may be among them.
+        // A host's agent in front of etcd does not tell which keys its user may read. So this assumes the whole key
+        // space, and leaves any refusal to the range requests.
         Err(error) if error.kind == ErrorKind::Denied => vec![(Bytes::new(), Bytes::from_static(b"\0"))],
         Err(error) => return Err(error),
     };
@@ -111,7 +116,7 @@ fn rest_of(span: &Span, range: &RangeResponse) -> Option<Span> {
 /// Reads ranges at one revision, and adapts their length to the size of the values.
 struct RangeReader<'a> {
     client: &'a Client,
-    /// 0 until the first response fixes it.
+    /// The revision of all reads. If it is 0, the first read gets the newest one, and fixes it for the others.
     revision: i64,
     header: Option<ResponseHeader>,
     with_values: bool,

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::ValueMatch;
 
-/// Bytes that an excerpt shows on each side of the match.
+/// The number of bytes that an excerpt shows on each side of the match.
 const CONTEXT_BYTES: usize = 40;
 
 /// A longer or deeper path is omitted.
@@ -14,6 +14,7 @@ const MAX_PATH_BYTES: usize = 256;
 /// Describes the match at the bytes `found`. The excerpt stays within the line, or in a JSON document within the name
 /// or the scalar, because their neighbours may be secrets.
 pub(super) fn of(value: &[u8], found: Range<usize>) -> ValueMatch {
+    // In a value that is not JSON, the path is empty, and the line takes the place of the token.
     let (path, token) = locate(value, found.start).unwrap_or_else(|| (String::new(), line(value, &found)));
     let start = token.start.min(found.start);
     let end = token.end.max(found.end);
@@ -65,7 +66,9 @@ enum OpenBracket {
 }
 
 /// Returns the path and the extent of the token at an offset of a JSON object or array. The text is not validated.
+/// Returns `None` for any other text. The path, such as `servers.0.host`, is empty if it is too long or too deep.
 fn locate(json: &[u8], offset: usize) -> Option<(String, Range<usize>)> {
+    // The scan goes token by token up to the offset. `levels` has the brackets that are open, outermost first.
     let mut levels = Vec::new();
     // Levels that are too deep for a path are only counted, which bounds the memory.
     let mut hidden_levels = 0_usize;

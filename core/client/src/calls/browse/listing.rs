@@ -1,6 +1,10 @@
 //! Builds one page of a listing, which shows keys like a directory: all keys below a certain slash become one folder.
 //!
 //! The caller reads the keys in their order and adds them. Servers and clients share this code, so their pages agree.
+//!
+//! For example, with the prefix `/shop/` and the depth 1, the keys `/shop/db/host`, `/shop/db/port` and `/shop/name`
+//! give the folder `/shop/db/` with two keys, and the key `/shop/name`. A [`Span`] is a range of keys that the caller
+//! may read.
 
 use bytes::Bytes;
 
@@ -19,12 +23,13 @@ pub struct Listing {
     pub page: ListKeysResponse,
 }
 
-/// What the reader of the keys has to do after [`Listing::add`].
+/// The caller's next action after [`Listing::add`].
 #[derive(Debug)]
 pub enum Next {
     /// Add the next key.
     Key,
-    /// Pass the number of keys in the first span to [`Listing::count`], and continue with the second span.
+    /// The key is in a folder. Pass the number of keys in the first span, which is that folder, to [`Listing::count`].
+    /// Continue with the second span, which is `None` if the folder reaches to the end of the current span.
     Folder(Span, Option<Span>),
     /// Stop, because the page is full.
     Full,

@@ -64,7 +64,7 @@ impl Search {
             Scope::Names => None,
             _ => Some(compile(
                 text.chars()
-                    .map(|character| spellings(character, ignores_case))
+                    .map(|character| pattern_with_json_escapes(character, ignores_case))
                     .collect(),
             )?),
         };
@@ -79,7 +79,8 @@ impl Search {
         })
     }
 
-    /// Searches one key. Breaks without doing so if the page is complete.
+    /// Searches one key. If the page is complete, it only makes the key the cursor for the next page, and returns
+    /// `Break`.
     pub fn visit(&mut self, key: &[u8], value: &[u8], mod_revision: i64) -> ControlFlow<()> {
         if self.page.matches.len() >= self.max_matches
             || self.searched_bytes >= MAX_SEARCHED_BYTES
@@ -118,7 +119,7 @@ impl Search {
 
 /// Returns a pattern for a character and its JSON escapes. No usual encoder escapes ASCII letters and digits, and
 /// the search is much faster without alternatives for them.
-fn spellings(character: char, ignores_case: bool) -> String {
+fn pattern_with_json_escapes(character: char, ignores_case: bool) -> String {
     if character.is_ascii_alphanumeric() {
         return character.to_string();
     }

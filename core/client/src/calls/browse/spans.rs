@@ -25,6 +25,7 @@ impl Span {
 
     /// Returns the keys that are at or after `start` and before `end`, if there are any.
     fn within(&self, start: &Bytes, end: &Bytes) -> Option<Span> {
+        // `end` shortens this span only if it is a real bound, and lies before the span's own end.
         let is_cut = *end != ZERO && self.ends_after(end);
         let part = Span {
             start: start.max(&self.start).clone(),
@@ -86,6 +87,7 @@ impl Spans {
             if prefix.starts_with(RESERVED_PREFIX) {
                 spans.push(span);
             } else {
+                // Keep the parts before and after the reserved keys.
                 spans.extend(span.within(&ZERO, &Bytes::from_static(RESERVED_PREFIX)));
                 spans.extend(span.starting_at(&after_reserved()));
             }

@@ -8,8 +8,9 @@ const MAX_LISTINGS: usize = 16;
 
 /// A search for similar names, whose work does not grow with the store.
 ///
-/// It sees only what `list` returns: the first keys and folders that begin with a prefix, in order and up to a limit,
-/// or `None` after a failure. A folder ends in a slash. `list` must omit what the caller may not read.
+/// It reads the store only through the callback `list(prefix, limit)`. That returns the first keys and folders that
+/// begin with a prefix, in order and up to a limit, or `None` after a failure. A folder ends in a slash. `list` must
+/// omit what the caller may not read.
 pub struct Suggestions<List> {
     list: List,
     page_names: u32,
@@ -26,7 +27,8 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
         }
     }
 
-    /// Returns the first key or folder that begins with `prefix`. The outer `None` means that this is unknown.
+    /// Returns the first key or folder that begins with `prefix`. `Some(None)` means that there is none, and `None`
+    /// that the listing has failed or that the search has used up its listings.
     pub async fn first(&mut self, prefix: &str) -> Option<Option<String>> {
         Some(self.names(prefix, 1).await?.into_iter().next())
     }
@@ -39,6 +41,7 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
     /// Returns a key, a path into a key, or a folder that differs from `name` only in slashes, case and typos.
     /// That may be `name` itself. If it ends in a slash, a folder is preferred to a key.
     pub async fn similar(&mut self, name: &str) -> Option<String> {
+        // The leading slash may be the mistake, so the name is tried as it is written, and then in the other form.
         let roots = if name.starts_with('/') {
             ["/", ""]
         } else {
@@ -74,6 +77,7 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
         let (key, is_exact_key) = closest_key_or_path(last, &children);
         let folder = closest(last, folders(&children));
 
+        // A folder wins if the name ends in a slash, or if it is spelt exactly like a folder and not like a key.
         let prefers_folder = name.ends_with('/') || (folder == Some(last) && !is_exact_key);
         let folder = folder.map(|folder| format!("{folder}/"));
         let corrected = if prefers_folder {
@@ -84,7 +88,8 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
         Some(parent + &corrected?)
     }
 
-    /// Returns the keys and folders in `parent`. Of very many, it returns the first, and those that begin like `near`.
+    /// Returns the keys and folders in `parent`. If they exceed one page, it returns the first page, and further pages
+    /// of the names that begin like `near`.
     async fn children(&mut self, parent: &str, near: &str) -> Option<Vec<String>> {
         // Each listing shares a longer start with `near`, until one is complete.
         let length = near.chars().count();

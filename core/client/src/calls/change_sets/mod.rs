@@ -1,5 +1,15 @@
 //! Change sets: proposals that are reviewed and then published as one revision. These calls are cfgstore
 //! extensions, and fail with [`Unsupported`](crate::ErrorKind::Unsupported) against etcd.
+//!
+//! A change set is open from its proposal until it is published, rejected or discarded. It can also have:
+//!
+//! - a *schedule*, which is the time at which the leader publishes it;
+//! - a *period*, which is a start and possibly an end. At the end, the earlier values return, so the change set is
+//!   *temporary*;
+//! - a *release*, which tries it on a part of the requests first (see `releases.rs`).
+//!
+//! A *member* is a server of the cluster. An older member ignores the fields of a request that it does not know, so
+//! several calls check for support first, or check the result afterwards.
 
 mod releases;
 mod timelines;
@@ -19,6 +29,9 @@ use crate::transport::call::{Call, send};
 pub use releases::{ReleasePlan, ReleaseProgress, ReleaseStep, ReleaseVerdict, RequestCounts};
 pub use timelines::{Timeline, TimelineOutcome, TimelineStep, TimelineStepKind};
 pub use types::{ChangeSet, ChangeSetState, Period, ProposedChange, Requirement, Review, Schedule};
+
+/// The limit with which a listing returns all change sets.
+const NO_LIMIT: usize = 0;
 
 /// Returns the request for a list of change sets in these states, or for only the scheduled ones.
 fn listing(states: &[ChangeSetState], scheduled: bool) -> pb::ListChangeSetsRequest {
@@ -73,10 +86,12 @@ impl Client {
 
     /// Returns a change set. Fails with [`NotFound`](crate::ErrorKind::NotFound) unless the caller may read all its keys.
     pub async fn change_set(&self, id: i64) -> Result<ChangeSet> {
-        self.change_set_at(id, 0, false).await
+        let (at_unix_ms, merges) = (0, false);
+        self.change_set_at(id, at_unix_ms, merges).await
     }
 
-    /// Like [`Client::change_set`], with the warnings of a publication at a time, and with a period if it `merges`.
+    /// Like [`Client::change_set`], but the warnings are those for a publication at `at_unix_ms`. With `merges`, they
+    /// assume that the change set has a period, and so is merged field by field.
     pub async fn change_set_at(&self, id: i64, at_unix_ms: i64, merges: bool) -> Result<ChangeSet> {
         let request = pb::GetChangeSetRequest {
             id,
@@ -90,15 +105,17 @@ impl Client {
     /// Lists the change sets of the whole store, newest first, without their differences and violations. Empty
     /// `states` selects all states, and a `limit` of 0 means no limit.
     pub async fn change_sets(&self, states: &[ChangeSetState], limit: usize) -> Result<Vec<ChangeSet>> {
-        self.list_change_sets(listing(states, false), limit).await
+        let only_scheduled = false;
+        self.list_change_sets(listing(states, only_scheduled), limit)
+            .await
     }
 
     /// Lists the change sets that wait for their time or for their end, like [`Client::change_sets`].
     pub async fn scheduled_change_sets(&self) -> Result<Vec<ChangeSet>> {
-        // An older member lists all that are open.
-        let mut found = self
-            .list_change_sets(listing(&[ChangeSetState::Open], true), 0)
-            .await?;
+        let only_scheduled = true;
+        let request = listing(&[ChangeSetState::Open], only_scheduled);
+        let mut found = self.list_change_sets(request, NO_LIMIT).await?;
+        // An older member ignores `only_scheduled`, and lists all that are open.
         found.retain(|set| set.schedule.is_some() || set.awaits_end);
         Ok(found)
     }
@@ -118,7 +135,7 @@ impl Client {
             running_at_revision: running_at.unwrap_or(0),
             ..listing(states, running_at.is_some())
         };
-        let mut found = self.list_change_sets(request, 0).await?;
+        let mut found = self.list_change_sets(request, NO_LIMIT).await?;
 
         // An older member ignores both filters, so they are applied again. Of a change set's keys, a listing has only
         // the common prefix.
@@ -175,7 +192,8 @@ impl Client {
         self.approve_values(id, seen, "", comment).await
     }
 
-    /// Like [`Client::approve_period`], and covers the values over time with this [`ChangeSet::timelines_digest`].
+    /// Like [`Client::approve_period`], and also approves the values that the keys will have over time. `digest` is the
+    /// [`ChangeSet::timelines_digest`] that the reviewer has seen.
     pub async fn approve_values(
         &self,
         id: i64,
@@ -223,8 +241,9 @@ impl Client {
 
     /// Writes all changes in one revision. With the reason for an `emergency`, root needs no approvals.
     ///
-    /// Fails with [`Protected`](crate::ErrorKind::Protected) if approvals are missing, and with [`Conflict`](crate::ErrorKind::Conflict) if a key has
-    /// changed since the proposal. [`Client::change_set`] then has the three values.
+    /// Fails with [`Protected`](crate::ErrorKind::Protected) if approvals are missing, and with
+    /// [`Conflict`](crate::ErrorKind::Conflict) if a key has changed since the proposal. [`Client::change_set`] then
+    /// has the original, the proposed and the current value.
     pub async fn publish(&self, id: i64, emergency: Option<&str>) -> Result<ChangeSet> {
         let emergency_reason = checked_comment(emergency.unwrap_or_default().as_bytes())?.to_owned();
         if emergency.is_some() && emergency_reason.is_empty() {
@@ -239,8 +258,8 @@ impl Client {
 
     /// Lets the leader publish a change set, or start its release, at a given time and as this caller.
     ///
-    /// Fails now for every reason for which that step would. If the step fails later, the change set stays open, and its
-    /// last review is [`Missed`](crate::NotificationKind::Missed).
+    /// Fails at once if the publication or the start would fail now. If the step fails later, the change set stays
+    /// open, and its last review is [`Missed`](crate::NotificationKind::Missed).
     pub async fn schedule(&self, id: i64, schedule: Schedule) -> Result<ChangeSet> {
         let compares = |schedule: &Schedule| {
             schedule
@@ -285,7 +304,7 @@ impl Client {
         if from_permanent {
             // An older member would ignore the option. It also lacks timelines, so asking for them makes it fail first.
             let prefix = self.change_set(id).await?.prefix;
-            self.send_timelines(Vec::new(), prefix, false).await?;
+            self.scheduled_keys_below(prefix).await?;
         }
         let period = Some(period);
         let request = pb::SetPeriodRequest {
@@ -316,8 +335,9 @@ impl Client {
         self.change_set_of(send!(self, call, ChangeSetsClient, revert, request).await)
     }
 
-    /// Returns a new change set that replaces a running temporary one. It takes the values of one's own open change set
-    /// `values_from`, and 0 keeps the values or the end. It stays open with `propose`, or if a key is protected.
+    /// Returns a new change set that replaces a running temporary one. It takes the values of the caller's open change
+    /// set `values_from`, or keeps the values if that is 0. An `end_unix_ms` of 0 keeps the end. It stays open with
+    /// `propose`, or if a key is protected.
     pub async fn amend(
         &self,
         id: i64,
@@ -338,7 +358,8 @@ impl Client {
         self.change_set_of(send!(self, call, ChangeSetsClient, amend, request).await)
     }
 
-    /// Turns a protected flag off without a review, if its rules give the caller a kill switch.
+    /// Turns a protected feature flag off without a review, if the protection rules give that right, the kill switch,
+    /// to a role of the caller.
     pub async fn kill_flag(&self, key: &[u8], reason: &str) -> Result<pb::KillFlagResponse> {
         let request = pb::KillFlagRequest {
             key: self.keyspace().joined(key)?,
@@ -350,7 +371,8 @@ impl Client {
 
     /// Removes the schedule of an open change set, if it has one.
     pub async fn unschedule(&self, id: i64, comment: &str) -> Result<ChangeSet> {
-        self.send_unschedule(id, comment, false).await
+        let cancels_end = false;
+        self.send_unschedule(id, comment, cancels_end).await
     }
 
     /// Cancels the end of a published change set, whose values then stay.
@@ -361,9 +383,11 @@ impl Client {
                 "change set {id} is not waiting for its end, so there is none to cancel"
             )));
         }
-        self.send_unschedule(id, comment, true).await
+        let cancels_end = true;
+        self.send_unschedule(id, comment, cancels_end).await
     }
 
+    /// Cancels the scheduled end of a change set if `end` is true, and otherwise its scheduled start.
     async fn send_unschedule(&self, id: i64, comment: &str, end: bool) -> Result<ChangeSet> {
         let comment = checked_comment(comment.as_bytes())?.to_owned();
         let request = pb::UnscheduleChangeSetRequest { id, comment, end };

@@ -1,4 +1,9 @@
-//! Releases, which try a change set on a part of the requests before they publish it.
+//! Releases, which try a change set (a proposed change of several keys) on a part of an application's requests before
+//! they publish it.
+//!
+//! A release goes through steps, in each of which a share of the requests gets the proposed values, or *candidates*.
+//! Meanwhile its keys are *frozen* against other writes. The server's *judge* compares the requests with the old and
+//! the new values, and advances or withdraws the release.
 //!
 //! A release has the id of its change set. A call that has already taken effect does nothing, and each one returns the
 //! change set without its differences. Against a server without releases, they fail with
@@ -17,14 +22,14 @@ use crate::transport::call::{Call, send};
 pub use cfgstore_proto::cfgstore::v1::release_progress::Verdict as ReleaseVerdict;
 pub use cfgstore_proto::cfgstore::v1::{ReleasePlan, ReleaseProgress, ReleaseStep, RequestCounts};
 
-/// Returns whether a release must compare the responses under the old and the new values. An older member would ignore
-/// that.
+/// Returns whether a release must compare the responses under the old and the new values. A plan that names an expected
+/// difference waives that. An older member of the cluster would ignore the demand.
 pub(super) fn compares_responses(plan: &ReleasePlan) -> bool {
     plan.compare_responses && plan.expected_difference.trim().is_empty()
 }
 
 impl Client {
-    /// Begins the first step, and freezes the keys. What the plan leaves unset has the server's default.
+    /// Begins the first step, and freezes the keys. The server has defaults for the fields that the plan leaves unset.
     ///
     /// Fails like [`Client::publish`], and with [`Protected`](crate::ErrorKind::Protected) if another release has frozen a key.
     pub async fn start_release(&self, id: i64, plan: ReleasePlan) -> Result<ChangeSet> {

@@ -1,7 +1,7 @@
 //! Asks how scheduled change sets will affect some keys, so that a writer can be warned before it collides with one.
 //!
-//! A change set can have a start and an end in the future. A key's timeline has its value now, after a write, and after
-//! each such step.
+//! A change set is a proposed change of several keys. It can have a start and an end in the future, which are its
+//! pending steps. A key's timeline has its value now, after a write, and after each such step.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,8 @@ use crate::client::Client;
 use crate::error::{ErrorKind, Result};
 use crate::transport::call::{Call, send};
 
-/// This is sent in place of a secret. A sealed value counts as one field and differs after each write, so its content
-/// does not matter for a timeline.
+/// This is sent in place of a secret. A sealed (encrypted) value counts as one field and differs after each write, so
+/// its content does not matter for a timeline.
 const SECRET: &[u8] = br#"{"$sealed":"v1.new.AA.AA"}"#;
 /// With an older member, each change set costs a call, so only this many are examined.
 const MAX_EXAMINED: usize = 20;
@@ -25,16 +25,20 @@ const MAX_EXAMINED: usize = 20;
 type Writes<'a> = BTreeMap<Bytes, &'a Option<Bytes>>;
 
 impl Client {
-    /// Returns the values over time of each written key that has a pending start or end. `None` deletes a key. Only
-    /// those keys' values are sent, and none that is or will be sealed. The result has full keys and stored values.
+    /// Previews some writes: returns the timeline of each key in `writes` that has a pending start or end. A value of
+    /// `None` stands for a deletion. Only those keys' values are sent, and none that is or will be sealed. The result
+    /// has full keys and stored values.
     pub async fn timelines(&self, writes: &[(Bytes, Option<Bytes>)]) -> Result<Vec<Timeline>> {
-        self.timelines_of(writes, false).await
+        let is_written = false;
+        self.timelines_of(writes, is_written).await
     }
 
-    /// Like [`Client::timelines`], for keys as they are. Repeating a write that has been made would look like a kill switch.
+    /// Like [`Client::timelines`], but for the keys' present values, without a further write. Use it after a write: the
+    /// server would take a preview of the same write for the use of a kill switch.
     pub async fn pending_steps(&self, keys: impl Iterator<Item = Bytes>) -> Result<Vec<Timeline>> {
-        self.timelines_of(&Vec::from_iter(keys.map(|key| (key, None))), true)
-            .await
+        let without_values = Vec::from_iter(keys.map(|key| (key, None)));
+        let is_written = true;
+        self.timelines_of(&without_values, is_written).await
     }
 
     /// `is_written` asks for the timelines of the keys as they are, and ignores the values in `writes`.
@@ -57,10 +61,7 @@ impl Client {
             .zip(last)
             .take_while(|(left, right)| left == right)
             .count();
-        let scheduled = match self
-            .send_timelines(Vec::new(), first.slice(..shared_bytes), false)
-            .await
-        {
+        let scheduled = match self.scheduled_keys_below(first.slice(..shared_bytes)).await {
             Err(error) if error.kind == ErrorKind::Unsupported => return self.steps_only(&writes).await,
             found => found?,
         };
@@ -96,7 +97,13 @@ impl Client {
         }
     }
 
-    pub(super) async fn send_timelines(
+    /// Asks which keys below `prefix` have a pending step. It sends no values.
+    pub(super) async fn scheduled_keys_below(&self, prefix: Bytes) -> Result<pb::TimelinesResponse> {
+        let is_written = false;
+        self.send_timelines(Vec::new(), prefix, is_written).await
+    }
+
+    async fn send_timelines(
         &self,
         writes: Vec<pb::Difference>,
         prefix: Bytes,
@@ -114,12 +121,14 @@ impl Client {
     /// Builds timelines without values from the list of scheduled change sets, for a member that cannot compute them.
     async fn steps_only(&self, writes: &Writes<'_>) -> Result<Vec<Timeline>> {
         let mut sets = self.scheduled_change_sets().await?;
+        // A listing has only the common prefix of a change set's keys. Keep those with a written key below it.
         sets.retain(|set| {
             let first_write_from_prefix = writes.range(set.prefix.clone()..).next();
             first_write_from_prefix.is_some_and(|(key, _)| key.starts_with(&set.prefix))
         });
 
         let mut steps = BTreeMap::<_, Vec<_>>::new();
+        // The listing has the newest first. This takes the newest ones, and adds their steps oldest first.
         for set in sets.iter().take(MAX_EXAMINED).rev() {
             let (kind, at_unix_ms) = match &set.schedule {
                 Some(schedule) => (TimelineStepKind::Start, schedule.at_unix_ms),

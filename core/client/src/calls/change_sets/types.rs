@@ -1,6 +1,10 @@
 //! A change set as a client sees it: a proposal to change several keys, with its reviews.
 //!
 //! A change set can reach beyond the client's prefix, so all its keys are full keys.
+//!
+//! A *release* tries a change set on a part of the requests before it is published, and the server's *judge* decides
+//! from their outcome whether it goes on. A *listing* is the result of a call that returns many change sets, with fewer
+//! details.
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
@@ -40,11 +44,11 @@ pub struct ChangeSet {
     pub revision: i64,
     /// The changes, in key order. Empty in a listing.
     pub differences: Vec<ProposedChange>,
-    /// What the current schemas refuse in an open change set. Empty in a listing.
+    /// The violations of the current schemas, for an open change set. Empty in a listing.
     pub violations: Violations,
     /// Number of keys of an open change set that have changed since the proposal.
     pub conflicts: u64,
-    /// One for each rule that covers a key of an open change set.
+    /// One for each protection rule that covers a key of an open change set.
     pub requirements: Vec<Requirement>,
     /// Set from the start of a release on. Only the calls for releases have the counts and the verdict of a running step.
     pub release: Option<ReleaseProgress>,
@@ -62,7 +66,7 @@ pub struct ChangeSet {
     pub timelines: Vec<Timeline>,
     /// Identifies those values for an approval. Empty in a listing, and from an older member.
     pub timelines_digest: String,
-    /// The proposal, for each key whose published difference is another one because it was merged.
+    /// The change as it was proposed, for each key whose published change differs from that because it was merged.
     pub as_proposed: Vec<ProposedChange>,
     /// The temporary change set that this one replaces, or 0.
     pub amends: i64,
@@ -71,7 +75,7 @@ pub struct ChangeSet {
 /// An approval, a step of a release, or the step that closed a change set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Review {
-    /// What was done.
+    /// The kind of step, such as an approval.
     pub kind: NotificationKind,
     /// Who did it.
     pub author: Author,
@@ -84,11 +88,13 @@ pub struct Review {
 /// The change of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProposedChange {
-    /// From the value at the time of the proposal to the proposed one. Its `unopened` also covers `current`.
+    /// From the value at the time of the proposal to the proposed one. Its `unopened` also reports a failure to decrypt
+    /// `current`.
     pub change: KeyDifference,
     /// Whether the key of an open change set has changed since the proposal.
     pub conflict: bool,
-    /// The value that conflicts, or else the base. `None` if the key does not exist.
+    /// The key's present value if there is a conflict, and otherwise its value at the time of the proposal. `None` if
+    /// the key does not exist.
     pub current: Option<Bytes>,
 }
 

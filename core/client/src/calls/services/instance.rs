@@ -35,7 +35,7 @@ pub fn key_of(service: &str, id: &str, host: &str) -> String {
 pub enum Health {
     /// It works.
     Passing,
-    /// It works, and gets the share of its second weight.
+    /// It works, and is chosen according to [`Weights::warning`].
     Warning,
     /// It does not work, and look-ups omit it.
     Critical,
@@ -60,7 +60,7 @@ impl Health {
     }
 }
 
-/// An instance's share of the choices in each healthy state.
+/// The relative weights with which a look-up chooses an instance, for each healthy state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Weights {
@@ -79,7 +79,7 @@ impl Default for Weights {
     }
 }
 
-/// What every host knows of a check. Its target and its output stay on its own host.
+/// The part of a health check that is published to every host. Its target and its output stay on its own host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckState {
     /// Unique on its host.
@@ -117,7 +117,7 @@ pub struct Instance {
     /// Labels that a look-up can demand.
     #[serde(default)]
     pub tags: Vec<String>,
-    /// Whatever its clients need to know.
+    /// Free-form metadata for its clients.
     #[serde(default)]
     pub meta: BTreeMap<String, String>,
     /// How often it is chosen, relative to the other instances.

@@ -1,4 +1,5 @@
-//! Service discovery: the records that all parts share, and the calls to the host's agent.
+//! Service discovery: the records that all parts share, and the calls to the host's agent. The agent is the local
+//! `cfgstored`, which runs the health checks of the host's instances and publishes them.
 
 mod instance;
 mod query;
@@ -18,7 +19,7 @@ pub use registration::{
     Check, MAINTENANCE_CHECK, MAX_REGISTRATION_BYTES, Registration, check_name, is_address,
 };
 
-/// What a host knows of itself.
+/// The instances that are registered on this host, and the data centres that it knows.
 #[derive(Clone, Debug)]
 pub struct LocalServices {
     /// Its instances, with the output of their checks.

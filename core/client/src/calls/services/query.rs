@@ -2,7 +2,7 @@
 
 use super::Instance;
 
-/// A look-up.
+/// The criteria for a look-up of a service's instances.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Query {
     /// The name of the service.
@@ -48,6 +48,7 @@ impl Choice {
             };
             ends.push(sum);
         }
+        // The running sums are 1, 2, 3 and so on exactly if every weight is 1.
         let is_even = ends.iter().copied().eq(1..=sum);
         Choice { ends, is_even }
     }

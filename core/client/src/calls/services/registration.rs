@@ -19,7 +19,8 @@ use crate::error::{Error, Result};
 /// Maximum size of a registration as JSON. Every host keeps a copy of most of it.
 pub const MAX_REGISTRATION_BYTES: usize = 16 << 10;
 const MAX_NAME_BYTES: usize = 128;
-/// Decoding takes about 1 KiB of stack for each level, and a thread of musl has 128 KiB.
+/// The limit on the nesting of the JSON text. Decoding takes about 1 KiB of stack for each level, and a thread of musl
+/// has 128 KiB.
 const MAX_DEPTH: usize = 64;
 const MAX_TAGS: usize = 64;
 const MAX_CHECKS: usize = 8;
@@ -35,7 +36,7 @@ pub const MAINTENANCE_CHECK: &str = "_service_maintenance:";
 pub struct Registration {
     /// The name of the service.
     pub name: String,
-    /// Empty for the name.
+    /// The id of the instance, which is unique on its host. If it is empty, the name is used.
     pub id: String,
     /// An IP address or a host name. Empty for the address of the host.
     pub address: String,
@@ -43,7 +44,7 @@ pub struct Registration {
     pub port: u16,
     /// Labels that a look-up can demand.
     pub tags: Vec<String>,
-    /// Whatever its clients need to know.
+    /// Free-form metadata for its clients.
     pub meta: BTreeMap<String, String>,
     /// How often it is chosen, relative to the other instances.
     pub weights: Weights,
@@ -56,7 +57,7 @@ pub struct Registration {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Check {
-    /// Empty for `service:ID`, with `:1`, `:2` and so on if there are several.
+    /// The id of the check. If it is empty, it becomes `service:ID`, with `:1`, `:2` and so on if there are several.
     pub id: String,
     /// A label for people.
     pub name: String,
@@ -70,7 +71,7 @@ pub struct Check {
     /// `host:port`, or empty for the instance's address and port. JSON may say `true` for that.
     #[serde(deserialize_with = "text_or_true")]
     pub tcp: Option<String>,
-    /// A program and its arguments. Only the agent's own files may have it.
+    /// A program and its arguments. Only the registration files of the host's agent may have it.
     pub command: Option<Vec<String>>,
     /// The time between two runs. The default is 10 s.
     #[serde(with = "time")]
@@ -94,6 +95,7 @@ pub struct Check {
 impl Registration {
     /// Reads JSON text. The result is not yet [`completed`](Registration::completed).
     pub fn parse(json: &[u8]) -> Result<Registration> {
+        // This only bounds the work of parsing. `completed` applies the exact limit to the compact form.
         if json.len() > 4 * MAX_REGISTRATION_BYTES {
             return Err(too_large());
         }
