@@ -1,5 +1,5 @@
 //! The vocabulary in which a cluster's health is reported: how urgent a finding is, what it is about, and the states of
-//! members and hosts.
+//! members (the cluster's servers) and of application hosts.
 //!
 //! The server's `features/status` decides what is wrong, and sends these terms by name. Commands and metrics show them.
 
@@ -10,12 +10,12 @@ use cfgstore_proto::cfgstore::v1::ClusterStatus;
 /// The advice of a member without a backup command.
 pub const BACKUPS_NEVER_LEAVE: &str = "backups never leave the machine that takes them";
 
-/// What to do about a certificate that does not renew itself.
+/// The remedy for a certificate that does not renew itself.
 pub const RENEW: &str = "install a valid one, for example from `cfgctl tls init --renew --dir DIR` with --member or --client; no restart is needed";
 /// Continues the message of a member that waits for `cfgctl auth init`.
 pub const INIT_AUTH: &str =
     "run it there as root and without --endpoints, and then add the users of your programs";
-/// What to do about a stalled member.
+/// The remedy for a stalled member.
 pub const UNSTALL: &str =
     "check that member's disk, and the firewalls, MTU and bandwidth of its links to the others";
 
@@ -45,13 +45,14 @@ macro_rules! named {
 }
 
 named! {
-    /// Only a problem makes a cluster unhealthy. Advice raises no alert.
+    /// The urgency of a finding. Only a problem makes a cluster unhealthy. Advice raises no alert.
     Level { Advice, Warning, Problem }
-    /// What a finding is about.
+    /// The subject of a finding.
     Topic { Leader, Member, Address, Stall, Alarm, Mirror, Host, Clone, Secrets, Token, Certificate, Backup, Restore, Exposure }
     /// The state of a member or an application host.
     NodeState { Up, Joining, Unknown, Down, Stalled, Behind, Gone }
-    /// The state of a process that reports. It is updating if it follows the store, but has not reported the last write.
+    /// The state of a process that reports which revision it has. It is updating if it follows the store, but has not
+    /// reported the last write.
     HostState { Current, Updating, Behind, Silent, Stopped, Replaced }
 }
 

@@ -10,7 +10,8 @@ use std::fmt;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
-/// Repeats the hint with which a status's message ends. It is empty if the message has none.
+/// The gRPC metadata that repeats the hint with which a status's message ends. Its value is empty if the message has
+/// none.
 pub(crate) const HINT_METADATA: &str = "cfgstore-hint-bin";
 /// A longer hint is sent as a part of the cause, because some clients accept only 8 KiB of metadata.
 const MAX_HINT_BYTES: usize = 1_024;
@@ -22,13 +23,14 @@ macro_rules! cause {
     ($($format:tt)*) => { $crate::Message::new(format!($($format)*)) };
 }
 
-/// What went wrong, and what to do next. It is displayed as one sentence, usually `cause; hint`.
+/// An error's cause and its hint. It is displayed as one sentence, usually `cause; hint`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Message {
-    /// What went wrong.
+    /// The description of the failure.
     pub cause: String,
+    /// The punctuation between the cause and the hint. It is empty without a hint.
     separator: &'static str,
-    /// What to do next, or nothing.
+    /// The advice on what to do next. It is empty if there is none.
     pub hint: String,
 }
 
@@ -55,7 +57,8 @@ impl Message {
         Message::new(text)
     }
 
-    /// Guesses the hint of another crate's error, but only after the user's `name` in it.
+    /// Converts another crate's error, which quotes a `name` that a user has chosen. The hint is guessed only in the
+    /// text after that name, so that no part of the name is taken for one.
     pub fn naming(name: &str, text: &str) -> Message {
         let (start, rest) = text.split_at(text.find(name).map_or(0, |at| at + name.len()));
         Message::new(start).followed_by("", rest.into())
@@ -87,7 +90,8 @@ impl Message {
         self.followed_by(": ", reason.into())
     }
 
-    /// Appends `link` and another message. The first hint of the two begins the hint of the result.
+    /// Appends `link` and another message. If this message has a hint, all of `next` is appended to that hint.
+    /// Otherwise the causes are joined, and the result has the hint of `next`.
     pub(crate) fn followed_by(mut self, link: &str, next: Message) -> Message {
         let end = if self.hint.is_empty() {
             &mut self.cause
@@ -98,7 +102,8 @@ impl Message {
         self.hint_after(next.separator, next.hint)
     }
 
-    /// Returns a server's error, which has the whole text for every client and the hint for ours.
+    /// Returns a server's error, whose message is the whole text. The metadata repeats the hint for cfgstore's own
+    /// clients.
     pub fn into_status(self, code: Code) -> Status {
         let mut status = Status::new(code, self.to_string());
         let hint = if self.hint.len() > MAX_HINT_BYTES {

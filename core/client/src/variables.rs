@@ -1,8 +1,9 @@
 //! Turns keys into environment variables, for `cfgctl exec` and the PHP extension.
 //!
 //! Each leaf of a document becomes one variable: `host` in the key `database` gives `DATABASE_HOST`. The members of the
-//! key `env` keep their names. Keys come in layers, of which the first wins. A variable that cannot or must not be set
-//! is reported as a [`Problem`].
+//! key `env` keep their names. Keys come in numbered layers, such as a specific prefix and then a general one. If
+//! several give the same name, the first layer wins. A variable that cannot or must not be set is reported as a
+//! [`Problem`].
 
 pub mod php;
 mod problem;
@@ -18,11 +19,11 @@ use crate::error::{Error, ErrorKind, Result};
 use problem::Flaw;
 pub use problem::{Problem, Reason};
 
-/// The key that `apply` makes of a file `.env`. Its members are variables already.
+/// The key in which `cfgctl apply` stores a file `.env`. Its members have the names of variables already.
 pub const DOTENV_KEY: &[u8] = b"env";
 
-/// Gives PHP the keyring of `cfgctl exec --pass-keyring`. PHP ignores `CFGSTORE_KEYRING`,
-/// which shells export for `cfgctl` alone.
+/// The variable that gives PHP the keyring of `cfgctl exec --pass-keyring`. PHP ignores `CFGSTORE_KEYRING`, which
+/// shells export for `cfgctl` alone.
 pub const EXEC_KEYRING: &str = "CFGSTORE_EXEC_KEYRING";
 
 /// Linux accepts no larger environment, whatever the size of the stack. This also bounds the work for long names with
@@ -54,7 +55,7 @@ const RUNS_CODE: &[&str] = &[
 /// The value of one variable, and where it comes from.
 #[derive(Clone)]
 pub struct Variable {
-    /// It contains no zero byte.
+    /// The value. In a checked result, it contains no zero byte.
     pub value: Vec<u8>,
     /// The key, and the path in its document, in printable form.
     pub origin: String,
@@ -79,6 +80,7 @@ pub struct Variables {
     /// `database_host`.
     as_written: Vec<(String, Variable)>,
     problems: Vec<Problem>,
+    /// The size of all candidates so far, which counts towards [`MAX_ENVIRONMENT_BYTES`].
     size_bytes: usize,
 }
 
@@ -144,7 +146,7 @@ impl Variables {
             _ if value.is_sealed() && is_envelope(value.to_json().as_bytes()) => {
                 let message = format!("{origin} is sealed, but only a whole key can be decrypted");
                 self.problems.push(Problem::new(name, Reason::Sealed, message));
-                return self.spend(origin, name.len());
+                return self.charge_size(origin, name.len());
             }
             Value::Object(members) if !members.is_empty() => members
                 .iter()
@@ -172,7 +174,7 @@ impl Variables {
 
     fn insert(&mut self, rank: Rank, origin: &str, name: &str, value: Vec<u8>) -> Result<()> {
         // The origin is kept too, and may be the longer of the two.
-        self.spend(
+        self.charge_size(
             origin,
             name.len().max(origin.len()) + value.len().min(MAX_VARIABLE_BYTES),
         )?;
@@ -185,7 +187,7 @@ impl Variables {
     }
 
     /// Counts a variable towards the limit. It takes two more bytes, for its `=` and its final zero.
-    fn spend(&mut self, origin: &str, bytes: usize) -> Result<()> {
+    fn charge_size(&mut self, origin: &str, bytes: usize) -> Result<()> {
         self.size_bytes += bytes + 2;
         if self.size_bytes > MAX_ENVIRONMENT_BYTES {
             return Err(Error::new(
@@ -199,8 +201,8 @@ impl Variables {
         Ok(())
     }
 
-    /// Returns each name with the value of its first layer, or all reasons why that is no environment.
-    /// `refusal` returns why a name is not accepted, as a clause that follows the name.
+    /// Returns each name with the value of its first layer, or an error that lists the problems. `refusal` returns why
+    /// a name is not accepted, as a clause that follows the name.
     pub fn checked(self, refusal: impl Fn(&str) -> Option<String>) -> Result<BTreeMap<String, Variable>> {
         let Chosen { usable, problems } = self.choose(|name| Some((Reason::Reserved, refusal(name)?)));
         Problem::refuse(&problems)?;
@@ -221,6 +223,7 @@ impl Variables {
             let mut is_usable = true;
             for flaw in flaws_of(&name, &variable, candidates.first(), &refusal) {
                 let problem = flaw.into_problem(&name, &variable.origin);
+                // A duplicate is reported, but the winning value stays usable. Any other problem excludes the variable.
                 is_usable &= problem.reason == Reason::Duplicate;
                 problems.push(problem);
             }
@@ -244,7 +247,7 @@ impl Variables {
 /// The result of [`Variables::choose`].
 struct Chosen {
     usable: BTreeMap<String, Variable>,
-    /// What is wrong with the other variables, and with whole documents.
+    /// The problems of the other variables, and of whole documents.
     problems: Vec<Problem>,
 }
 

@@ -17,8 +17,10 @@ use crate::sys::ForkLocal;
 
 const FIRST_DELAY: Duration = Duration::from_secs(1);
 const LONGEST_DELAY: Duration = Duration::from_secs(8);
-/// A new client may follow a repair, so it tries at once unless this many starts in a row have failed.
+/// A new client may have been created after the fault was repaired, so it tries at once unless this many starts in a
+/// row have failed.
 const FAILURES_FOR_ALL_CLIENTS: u32 = 3;
+/// A failure that is older than this no longer counts towards a series.
 const FORGET_AFTER: Duration = Duration::from_secs(60);
 
 /// The failures of this process, by the hash of the settings. They outlive a client, because a program may create
@@ -92,6 +94,7 @@ fn failures() -> MutexGuard<'static, HashMap<u64, FailedStart>> {
     failures.lock().ignore_poison()
 }
 
+/// Returns the delay after this many failures in a row. It doubles with each, up to [`LONGEST_DELAY`].
 fn delay(in_a_row: u32) -> Duration {
     LONGEST_DELAY.min(FIRST_DELAY * 2_u32.saturating_pow(in_a_row - 1))
 }

@@ -11,7 +11,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::settings::credentials::{Credentials, Password, Secret, TlsOptions};
 use crate::settings::join_token;
 
-/// Makes the server an agent of these members.
+/// Makes the server an agent, which forwards the host's requests to these members of a cluster.
 pub fn pass_members(
     command: &mut Command,
     members: &[String],
@@ -35,6 +35,7 @@ pub fn pass_members(
     command.args(tls.skip_verify.then_some("--insecure-skip-tls-verify"));
 
     if let Some(Credentials { user, password }) = login {
+        // The password is read even if only its file is passed on, so an unreadable file fails here.
         let secret = password.read()?;
         command.arg(format!("--user={user}"));
         if let Some(file) = shareable_file(password) {

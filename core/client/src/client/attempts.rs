@@ -42,7 +42,8 @@ impl Client {
                 Ok(Err(status)) => Some(status),
                 Err(_) => None,
             };
-            if let Some(next) = attempts.failed(&connection, status, began)? {
+            let retry_at = attempts.after_failure(&connection, status, began)?;
+            if let Some(next) = retry_at {
                 tokio::time::sleep_until(next).await;
             }
         }
@@ -69,8 +70,9 @@ struct Attempts<'a> {
     /// The pause before the next attempt.
     backoff: Duration,
     last_transport_error: Option<Error>,
-    /// This says more than a transport error, so it is preferred in messages.
+    /// The last error that a server has sent. It says more than a transport error, so it is preferred in messages.
     last_server_error: Option<Error>,
+    /// The number of attempts whose login token the server has rejected.
     rejected_tokens: usize,
 }
 
@@ -98,7 +100,7 @@ impl Attempts<'_> {
 
     /// Takes the status of a failed attempt, or `None` after a timeout. Returns the time of the next attempt
     /// (`None`: at once), or the error with which the call ends.
-    fn failed(
+    fn after_failure(
         &mut self,
         connection: &Connection,
         status: Option<RpcStatus>,
@@ -115,6 +117,8 @@ impl Attempts<'_> {
         let failure = connection.failure(&status);
         let needs_login = failure.needs_login();
         self.rejected_tokens += usize::from(needs_login);
+        // A refusal is final. A request that was certainly not executed can be repeated. After an unknown outcome, only
+        // a read can.
         let may_retry = match failure.effect {
             Effect::Refused => false,
             Effect::NotDone => self.rejected_tokens < MAX_REJECTED_TOKENS,
@@ -175,6 +179,7 @@ fn with_previous(before: Option<&Error>, error: Error) -> Error {
     let Some(before) = before else {
         return error;
     };
+    // If the deadline has merely cut the retries short, the earlier error is the real cause.
     let is_cut_off = error.kind == ErrorKind::Timeout && !error.maybe_committed;
     let link = "; before that, ";
     let exact = format!("{error}{link}{before}");
@@ -248,7 +253,7 @@ mod tests {
                 rejected_tokens: 0,
             };
             let refusal = crate::transport::upstream::not_sent("", None);
-            let next = attempts.failed(&connection, Some(refusal), Instant::now());
+            let next = attempts.after_failure(&connection, Some(refusal), Instant::now());
             assert_eq!(next.is_ok(), is_repeated, "{next:?}");
         }
     }

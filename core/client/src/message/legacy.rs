@@ -51,7 +51,7 @@ pub(super) fn split_next_step(message: &str) -> (&str, Option<&str>) {
 /// Returns whether the text after a punctuation mark gives an instruction.
 fn is_next_step(clause: &str, separator: char) -> bool {
     let (first, rest) = clause.split_once(' ').unwrap_or((clause, ""));
-    let begins_clause = separator != ':';
+    let is_new_clause = separator != ':';
     let first = match separator {
         '.' if first.starts_with(char::is_uppercase) => &first.to_lowercase(),
         '.' => return false,
@@ -64,8 +64,9 @@ fn is_next_step(clause: &str, separator: char) -> bool {
     };
 
     match first.trim_end_matches(',') {
-        "if" | "unless" | "first" | "to" | "for" | "otherwise" | "`cfgctl" | "`sudo" => begins_clause,
-        option if option.starts_with("--") => begins_clause,
+        // These words begin an instruction after a semicolon or a full stop, but not after a colon.
+        "if" | "unless" | "first" | "to" | "for" | "otherwise" | "`cfgctl" | "`sudo" => is_new_clause,
+        option if option.starts_with("--") => is_new_clause,
         "did" => rest.starts_with("you "),
         // Some verbs are also nouns, as in `put of "a" failed` and `change set 3 is open`.
         verb => {

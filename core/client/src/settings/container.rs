@@ -16,19 +16,21 @@ use crate::settings::trust;
 
 /// The start of each such directory's path.
 pub const PREFIX: &str = "/dev/shm/cfgstore.container.";
-/// Takes the place of the host's settings file.
+/// The file that takes the place of the host's settings file.
 pub const SETTINGS: &str = "client.conf";
-/// Takes the place of the host's links.
+/// The entry that takes the place of the host's links, which assign applications to their environments of variables.
 pub const LINKS: &str = "links";
-/// The folder of the socket and the mirror, if the container has an agent.
+/// The folder of the socket and the mirror, if the container has an agent. An agent is a local `cfgstored` that follows
+/// a cluster, and its mirror is a copy of the keys in shared memory.
 pub const AGENT: &str = "agent";
-/// Without the cluster's CA, an agent could trust no member. So until it has joined, it follows this missing socket.
+/// A socket path that never exists, which the agent uses as its upstream until it has joined. Without the cluster's CA,
+/// it could trust no member.
 pub const NOT_JOINED: &str = "/proc/this-host-has-not-joined-yet";
 /// A symbolic link to the data directory that the entrypoint was given.
 pub const VOLUME: &str = "volume";
 /// A symbolic link to the socket of a standalone store that another container may run.
 pub const SHARED_STORE: &str = "shared-store";
-/// Exists until the entrypoint can read the variables.
+/// A marker that exists until the entrypoint can read the variables.
 pub const STARTING: &str = "starting";
 /// The variable that names a container's environment.
 pub const ENVIRONMENT_VARIABLE: &str = "CFGSTORE_ENVIRONMENT";
@@ -89,7 +91,8 @@ pub fn await_start() -> bool {
     true
 }
 
-/// Returns a variable, unless the entrypoint has applied that value for all processes.
+/// Returns an environment variable that is meant for this process in particular. Returns `None` if it is unset or
+/// empty, or if the entrypoint has applied the same value for all processes.
 pub fn own_variable(name: &str) -> Option<OsString> {
     environment::variable(name).filter(|value| !value.is_empty() && !is_applied(name, value.as_ref()))
 }

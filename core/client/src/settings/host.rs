@@ -3,6 +3,10 @@
 //! The host's server, `cfgstored`, keeps its socket there, and links to its mirrors. A mirror is a copy of the keys in
 //! shared memory. Besides the main one, each local access rule and each site's unix user has one with only the keys
 //! that it may read.
+//!
+//! A local access rule gives a role to a unix user, a group or a php-fpm pool. A site is a web application that is
+//! linked to an environment of variables. An agent is a `cfgstored` that holds no store itself, and follows the members
+//! of a cluster. Clients may start agents too, each in a data directory of its own.
 
 mod denial;
 mod process;
@@ -24,7 +28,7 @@ pub const SHARED_MEMORY: &str = "/dev/shm";
 pub const SHARED_MEMORY_REMEDY: &str = "mount a writable tmpfs at /dev/shm (in Kubernetes, an emptyDir with \
     `medium: Memory`), or name a directory on a tmpfs in --mirror-dir and cfgstore.mirror_dir";
 
-/// Says why [`SHARED_MEMORY`] cannot hold a mirror, and what follows from that.
+/// Returns a warning if [`SHARED_MEMORY`] is not writable and so cannot hold a mirror, and otherwise `None`.
 pub fn shared_memory_fault() -> Option<String> {
     let error = rustix::fs::access(SHARED_MEMORY, rustix::fs::Access::WRITE_OK).err()?;
     Some(format!(
@@ -49,7 +53,10 @@ pub fn default_data_dir() -> PathBuf {
 pub(crate) fn default_private_data_dir() -> PathBuf {
     match crate::settings::trust::check_private(Path::new(SYSTEM_DATA_DIR)) {
         Ok(()) => default_data_dir(),
-        Err(_) => resolve_data_dir(path_variable, false),
+        Err(_) => {
+            let use_system = false;
+            resolve_data_dir(path_variable, use_system)
+        }
     }
 }
 
@@ -61,6 +68,7 @@ pub(crate) fn packaged_agents_dir() -> Option<PathBuf> {
     }
     let user = effective_user_id();
     let own = Path::new(AGENTS_DIR).join(user.to_string());
+    // Root can create its folder there. Any other user has one only if an administrator has made it.
     Some(if user == 0 || own.is_dir() {
         own
     } else {
@@ -93,10 +101,11 @@ pub(crate) fn path_variable(name: &str) -> Option<PathBuf> {
 
 const DATA_DIR_VARIABLE: &str = "CFGSTORE_DATA_DIR";
 const SYSTEM_DATA_DIR: &str = "/var/lib/cfgstore";
+/// The directory that a package provides for the agents that clients start, with a folder for each user id.
 const AGENTS_DIR: &str = "/var/lib/cfgstore-agents";
 /// The runtime directory of `cfgstored.service`, which systemd keeps while the service restarts or is stopped.
 pub const SERVICE_DIR: &str = "/run/cfgstored";
-/// Early in a boot, only this shows that the service is going to start.
+/// The link that enables the service. Early in a boot, only this shows that the service is going to start.
 const ENABLED_UNIT: &str = "/etc/systemd/system/multi-user.target.wants/cfgstored.service";
 const SERVICE_USER: &str = "cfgstore";
 
@@ -105,6 +114,8 @@ pub fn is_service_enabled() -> bool {
     Path::new(ENABLED_UNIT).exists() && cfgstore_os::container::runs_systemd()
 }
 
+/// Applies the order of [`default_data_dir`]. `use_system` says whether `/var/lib/cfgstore` comes before the user's own
+/// directories.
 fn resolve_data_dir(variable: impl Fn(&str) -> Option<PathBuf>, use_system: bool) -> PathBuf {
     if let Some(dir) = variable(DATA_DIR_VARIABLE) {
         return dir;
@@ -253,7 +264,8 @@ impl HostPaths {
     /// Searches for the link to the mirror that this process should read in place of the `main` one.
     ///
     /// An access rule that applies to the process comes first. The mirror of a site's unix user only adds rights, so
-    /// the process takes that one only if it may not enter the main mirror.
+    /// the process takes that one only if it may not enter the main mirror. `None` means that the process should read
+    /// the main mirror.
     pub fn own_link(&self, main: Option<&Path>) -> Option<PathBuf> {
         let process = Process::current();
         if let Some(link) = self.rule_link_of(&process) {
@@ -315,12 +327,12 @@ impl HostPaths {
         self.data_dir.join(data_dir::RULES)
     }
 
-    /// The permissions that an agent last received from the members.
+    /// File with the permissions that an agent last received from the members.
     pub fn last_rights(&self) -> PathBuf {
         self.data_dir.join(data_dir::LAST_RIGHTS)
     }
 
-    /// The addresses of the members that an agent last received.
+    /// File with the addresses of the members that an agent last received.
     pub fn last_members(&self) -> PathBuf {
         self.data_dir.join(data_dir::LAST_MEMBERS)
     }

@@ -26,6 +26,7 @@ const MAX_FILE_BYTES: u64 = 16 << 10;
 
 /// The token that the environment had when [`capture`] was called.
 static CAPTURED: OnceLock<Option<ConfiguredToken>> = OnceLock::new();
+/// Set once [`ignore`] has been called.
 static IGNORED: OnceLock<()> = OnceLock::new();
 
 /// A token that the environment names.
@@ -54,7 +55,8 @@ pub fn is_set() -> bool {
         && (is_captured || variable(VARIABLE).is_some() || path_variable(FILE_VARIABLE).is_some())
 }
 
-/// Returns the token. A file is read again, because its token may have been replaced.
+/// Returns the token. A file is read again, because its token may have been replaced. `None` means that the process has
+/// no token, and an error that its token is unusable.
 pub fn read() -> Option<Result<Secret>> {
     let captured = CAPTURED.get().cloned().flatten();
     let current = of_environment();
@@ -68,6 +70,7 @@ pub fn read() -> Option<Result<Secret>> {
             Some(captured.token)
         }
         (Some(current), _) => Some(current.token),
+        // The variables are gone, as in a web server's worker. The captured file may still have a newer token.
         (None, Some(captured)) => match captured.file.as_deref().map(read_file) {
             Some(Ok(newest)) => Some(Ok(newest)),
             _ => Some(captured.token),
@@ -117,8 +120,9 @@ fn read_file(path: &Path) -> Result<Secret> {
     }
 }
 
-/// Returns this process's token if it shares neither a CA nor a member with the cluster that the host has joined. It
-/// asks nobody, so it also works during an outage.
+/// Returns this process's token if it is for another cluster than the one that the host has joined, which means that
+/// they share neither a CA nor a member. A person's token never counts. It reads only local files, so it also works
+/// during an outage.
 pub fn of_other_cluster(paths: &HostPaths) -> Option<Token> {
     let known = read_file(&paths.data_dir().join(cfgstore_os::data_dir::KNOWN_CLUSTERS)).ok()?;
     let secret = read()?.ok()?;
@@ -143,7 +147,7 @@ pub(crate) fn check_joined(paths: &HostPaths) -> Result<()> {
         ));
     }
 
-    // A server without any store is still joining, and serves a seed until then.
+    // A server without any store is still joining, and until then serves the initial values that it was given.
     let role = cfgstore_os::data_dir::role(paths.data_dir());
     if role.has_store && !role.has_joined {
         return Err(Error::invalid(

@@ -1,4 +1,4 @@
-//! Which store a client uses, as whom, and where its files are.
+//! A client's settings: which store it uses, as whom, and where its files are.
 
 pub(crate) mod credentials;
 pub(crate) mod environment;

@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::settings::host::{HostPaths, data_dir_variable, default_data_dir};
 use crate::settings::{container, join_token};
 
-/// The setting `require_endpoints`. Of several sources, the greatest value counts.
+/// The setting `require_endpoints`. If the program and the environment differ, the variant that is declared later wins.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RequireEndpoints {
     /// Like `Warn` in a container, and like `Off` elsewhere.
@@ -26,15 +26,15 @@ pub enum RequireEndpoints {
 }
 
 impl RequireEndpoints {
-    /// What is logged and reported about a store that may be private by accident.
+    /// The warning about a store that may be private by accident.
     pub const WARNING: &str = "no endpoints are set, so this store is private to this host or container, and other \
         hosts share neither its values nor its locks";
     /// The remedy for [`RequireEndpoints::WARNING`].
     pub const REMEDY: &str = "join a cluster with CFGSTORE_JOIN_TOKEN or `cfgctl join`, or set cfgstore.endpoints; if \
         one host is intended, set cfgstore.require_endpoints=Off or CFGSTORE_REQUIRE_ENDPOINTS=0";
 
-    /// An unknown word counts as `On`, so that a typing error cannot turn the guard off. php.ini turns `Off` into an
-    /// empty text.
+    /// Parses the setting. An unknown word counts as `On`, so that a typing error cannot turn the guard off. php.ini
+    /// turns `Off` into an empty text.
     pub fn parse(text: &[u8]) -> RequireEndpoints {
         match &text.trim_ascii().to_ascii_lowercase()[..] {
             b"auto" => RequireEndpoints::Auto,
@@ -84,8 +84,9 @@ impl RequireEndpoints {
             ));
         }
 
-        // A container's entrypoint keeps the join token to itself, so a server in another directory would start with an
-        // empty store.
+        // In a container with an agent (a local `cfgstored` that follows a cluster), a program must not choose a data
+        // directory that has no connection to a cluster. The entrypoint keeps the join token to itself, so a server in
+        // that directory would start with an empty store.
         if effective != RequireEndpoints::Off
             && let Some(dir) = data_dir.map(Path::to_owned).or_else(data_dir_variable)
             && container::file(container::AGENT).is_some()

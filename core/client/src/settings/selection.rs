@@ -2,6 +2,9 @@
 //!
 //! A program may name a store itself. Otherwise the host's settings file, `/etc/cfgstore/client.conf`, chooses one for
 //! all programs. This file also parses that file's `name = value` lines.
+//!
+//! In a container, `cfgctl entrypoint` writes such a file for all processes. An *agent* is a local `cfgstored` that
+//! follows the *members* of a cluster, and serves reads from shared memory.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -78,8 +81,8 @@ impl Selection {
         }
 
         let host = of_host()?;
-        // `docker exec` passes on the container's variables. The login in them is meant for the container's agent,
-        // which already uses it.
+        // The program's own credentials usually win. But `docker exec` passes on the container's variables, and the
+        // login in them is meant for the container's agent, which already uses it. That login is ignored here.
         let is_login_of_agent = host.endpoints.contains(container::PREFIX)
             && environment::variable("CFGSTORE_ENDPOINTS").is_some();
         Ok(Selection {
@@ -158,8 +161,9 @@ fn parse(bytes: &[u8]) -> std::result::Result<Selection, String> {
             "it is larger than {MAX_FILE_BYTES} bytes; is it the right file?"
         ));
     }
-    // A comment may be in any encoding. `setting` refuses the replaced characters elsewhere.
+    // A comment may be in any encoding. `parse_line` refuses the replaced characters elsewhere.
     let lossy = String::from_utf8_lossy(bytes);
+    // UTF-16 and UTF-32 are decoded from the original bytes, which the lossy conversion would damage.
     let is_wide = Encoding::of(bytes).unit_bytes() > 1;
     let text =
         text::decode(if is_wide { bytes } else { lossy.as_bytes() }).map_err(|error| error.to_string())?;
@@ -168,7 +172,7 @@ fn parse(bytes: &[u8]) -> std::result::Result<Selection, String> {
     let mut seen: Vec<(&str, usize)> = Vec::new();
     for (line, number) in text.lines().zip(1..) {
         let at = |reason: String| format!("line {number}: {reason}");
-        let Some((name, value)) = setting(line).map_err(|reason| at(reason.to_owned()))? else {
+        let Some((name, value)) = parse_line(line).map_err(|reason| at(reason.to_owned()))? else {
             continue;
         };
         if let Some((_, first)) = seen.iter().find(|(known, _)| *known == name) {
@@ -182,7 +186,7 @@ fn parse(bytes: &[u8]) -> std::result::Result<Selection, String> {
 
 /// Returns the name and the value in a line, or `None` for a comment. Errors quote nothing, because the line may
 /// be a password in the wrong file.
-fn setting(line: &str) -> std::result::Result<Option<(&str, &str)>, &'static str> {
+fn parse_line(line: &str) -> std::result::Result<Option<(&str, &str)>, &'static str> {
     let is_comment = |text: &str| text.is_empty() || text.starts_with(['#', ';']);
     if is_comment(line.trim()) {
         return Ok(None);
@@ -196,6 +200,7 @@ fn setting(line: &str) -> std::result::Result<Option<(&str, &str)>, &'static str
             None => return Err("the closing quote is missing"),
         },
         _ => {
+            // Without quotes, `#` or `;` begins a comment only at the start or after white space.
             let starts_comment = |&at: &usize| at == 0 || rest[..at].ends_with(char::is_whitespace);
             let comment = rest
                 .match_indices(['#', ';'])

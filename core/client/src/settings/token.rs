@@ -21,7 +21,7 @@ use crate::error::{Error, Result};
 
 const MAX_ENDPOINTS: usize = 9;
 
-/// What a token makes of its user.
+/// The role in which the holder of a token joins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
@@ -47,13 +47,13 @@ impl Kind {
 /// A parsed token. It has no `Debug`, so that no log gets its secret.
 #[derive(Clone)]
 pub struct Token {
-    /// The cluster trusts its own record, and not this field.
+    /// The role that the token claims. The cluster decides by its own record of the token, and not by this field.
     pub kind: Kind,
     /// The members' client ports, as `host:port`.
     pub endpoints: Vec<String>,
     /// The SHA-256 of the CA's certificate.
     authority: Vec<u8>,
-    /// The id and the secret.
+    /// The id in 5 bytes, and then the secret in 19.
     random: [u8; 24],
 }
 
@@ -134,7 +134,7 @@ impl Token {
         hex(&self.random[..5])
     }
 
-    /// Returns what the cluster stores in place of the secret.
+    /// Returns the hash that the cluster stores in place of the secret.
     pub fn secret_hash(&self) -> String {
         cfgstore_tls::fingerprint(&self.random)
     }

@@ -2,6 +2,14 @@
 //!
 //! A client starts the host's server in this way, from inside an application such as a PHP worker. It forks twice: the
 //! first child, the [`Starter`], opens a new session and forks the daemon.
+//!
+//! ```text
+//! client ── starter ── daemon
+//! ```
+//!
+//! The starter waits for the daemon, so the client can tell whether the start has failed. The client then kills the
+//! starter, and the daemon passes to init. If the client is itself init or a subreaper, it adopts the daemon, and has
+//! to reap it later.
 
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -49,6 +57,7 @@ impl Drop for Starter {
         if self.has_ended() {
             return;
         }
+        // The errors are ignored, because the starter may have ended, and been reaped, in the meantime.
         let _ = self.0.kill();
         let _ = self.0.wait();
 
@@ -85,6 +94,9 @@ fn reap_adopted() {
 /// Reaps the children in a process group that have exited, and returns whether one still runs.
 fn has_child_after_reaping(group: libc::pid_t) -> bool {
     loop {
+        // `waitpid` returns 0 if children still run, -1 if there are none, and otherwise the id of one that it has
+        // reaped.
+        //
         // SAFETY: the status is not asked for.
         match unsafe { libc::waitpid(-group, ptr::null_mut(), libc::WNOHANG) } {
             0 => return true,
@@ -119,6 +131,7 @@ fn detach(client: libc::pid_t) -> io::Result<()> {
     unsafe {
         // The starter holds a copy of the program's memory, so it must not outlive the program.
         libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL as libc::c_ulong);
+        // If the program has ended before that call, no signal will come, so the starter exits at once.
         if libc::getppid() == client {
             libc::waitpid(daemon, ptr::null_mut(), 0);
         }

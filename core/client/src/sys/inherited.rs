@@ -96,8 +96,10 @@ fn reset_scheduling() {
     }
 }
 
-/// Resets `oom_score_adj`. A protection from the OOM killer is kept, except for another user.
+/// Resets `oom_score_adj`. A negative value, which protects from the OOM killer, is kept unless the daemon will run as
+/// another user.
 fn reset_oom_score(is_for_another_user: bool) {
+    // The first byte of the file shows whether the value is negative.
     let mut first = 0_u8;
     // SAFETY: a valid path, a local byte to read into, and a constant to write.
     unsafe {

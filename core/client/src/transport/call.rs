@@ -1,4 +1,4 @@
-//! What the client knows about one call to a server: its name, its key, and whether it writes.
+//! The description of one call to a server: its name, its key, and whether it writes.
 //!
 //! This decides how a failure is worded, and whether the call may be repeated. The macro `send!` makes such a call.
 
@@ -16,8 +16,8 @@ use crate::transport::refusal::{Effect, Failure};
 /// Maximum size of a response message.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 1 << 30;
 
-/// Number of rejected tokens after which a call fails. Even a new token can be rejected, because each change
-/// to a user or a role invalidates all JWTs.
+/// Number of rejected login tokens after which a call fails. Even a new token can be rejected, because each change to a
+/// user or a role invalidates all JWTs.
 pub(crate) const MAX_REJECTED_TOKENS: usize = 5;
 
 /// The hint for a write whose outcome is unknown.
@@ -29,6 +29,7 @@ pub(crate) struct Call<'a> {
     pub name: &'a str,
     /// The key, prefix or name that the call refers to. May be empty.
     pub about: &'a [u8],
+    /// Whether the call can change the store. Such a call is not repeated after an unknown outcome.
     pub writes: bool,
 }
 
@@ -63,14 +64,16 @@ impl Call<'_> {
             failure.kind
         };
 
-        let next = if maybe_committed {
+        let advice = if maybe_committed {
             MAY_HAVE_HAPPENED
         } else {
             failure.advice()
         };
-        // An agent passes on the message of its own client, which has the advice already.
-        let is_given = failure.hint.contains(next) || failure.text.ends_with(next);
-        let reply = Message::ending_in(&failure.text, &failure.hint).hint(if is_given { "" } else { next });
+        // An agent, the host's proxy for the cluster, passes on the message of its own client, which has the advice
+        // already.
+        let has_advice = failure.hint.contains(advice) || failure.text.ends_with(advice);
+        let reply =
+            Message::ending_in(&failure.text, &failure.hint).hint(if has_advice { "" } else { advice });
 
         // The error has two texts: an exact one that begins with the call, and one for people that begins with the
         // cause.
@@ -93,6 +96,7 @@ impl Call<'_> {
         let text = ["cfgstore: ", "cfgstore agent: ", "etcdserver: ", "mvcc: "]
             .iter()
             .fold(cause, |text, origin| text.strip_prefix(origin).unwrap_or(text));
+        // The address helps if the fault lies with the server or the connection, and not with the request.
         let is_about_server = failure.effect != Effect::Refused
             || matches!(failure.kind, Corrupt | Tls | Unauthenticated | Unsupported);
         // Unlike ours, the texts of etcd and gRPC do not say what they are about.
@@ -147,7 +151,8 @@ macro_rules! send {
 }
 pub(crate) use send;
 
-/// Makes a member without a leader refuse or end the stream.
+/// Wraps a message in a request with etcd's header `hasleader`. A server that has no Raft leader then refuses or ends
+/// the stream.
 pub(crate) fn needing_leader<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request

@@ -25,8 +25,9 @@ pub(crate) async fn is_etcd(connection: Connection) -> Result<bool, Status> {
     }
 }
 
-/// Returns whether the server is an etcd that was restored from a backup of the store whose oldest key is
-/// `oldest`. That key is the most likely to be in the backup, and an empty or unrelated store lacks it.
+/// Returns whether the server is an etcd that was restored from a backup of the store whose oldest key is `oldest`. It
+/// looks for that key with the same create revision. That key is the most likely to be in the backup, and an empty or
+/// unrelated store lacks it.
 pub(crate) async fn is_restored(connection: &Connection, oldest: &KeyValue) -> Result<bool, Status> {
     if !is_etcd(connection.clone()).await? {
         return Ok(false);

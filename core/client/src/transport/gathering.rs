@@ -9,9 +9,11 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A stream that lets the other ready tasks run before each write. Its runtime must not pause between calls.
+/// A stream that lets the other ready tasks run before each write. Use it only on a runtime that keeps running between
+/// the client's calls.
 pub(crate) struct Gathering<S> {
     stream: S,
+    /// Whether the pending write has already let the other tasks run.
     has_yielded: bool,
 }
 
@@ -46,6 +48,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
     ) -> Poll<io::Result<usize>> {
         if !self.has_yielded {
             self.has_yielded = true;
+            // This is a yield: the task is scheduled again at once, behind the other ready ones.
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }

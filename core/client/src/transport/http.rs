@@ -14,7 +14,8 @@ use crate::transport::connection::Connection;
 /// Maximum size of a response.
 pub(crate) const MAX_BODY_BYTES: usize = 64 << 20;
 
-/// Without TLS, etcd passes all of HTTP/2 to its gRPC server, which resets other requests unread.
+/// The error with which etcd refuses a plain HTTP request. Without TLS, etcd passes all of HTTP/2 to its gRPC server,
+/// which resets other requests unread.
 const ONLY_GRPC: &str = "stream error received: unspecific protocol error detected";
 
 /// Returns the body of a successful response, or `None` if it is too large. A failure has the status of the same
@@ -38,6 +39,7 @@ pub(crate) async fn fetch(
         Err(error) if error.is::<LengthLimitError>() => return Ok(None),
         body => body.map_err(Status::from_error)?.to_bytes(),
     };
+    // A gRPC server reports its errors with the HTTP status 200, and a header of its own.
     if head.status == StatusCode::OK && !head.headers.contains_key(Status::GRPC_STATUS) {
         return Ok(Some(body));
     }

@@ -2,6 +2,8 @@
 //!
 //! Clients of 0.2 match the same texts, so servers must keep them. A message can quote a key, so only its
 //! beginning and its end can be trusted.
+//!
+//! An agent is a host's local server, which forwards requests to the members of the cluster.
 
 use cfgstore_proto::ErrorCode;
 use tonic::Code;
@@ -50,7 +52,7 @@ pub(crate) fn error_code(code: Code, text: &str) -> Option<ErrorCode> {
     })
 }
 
-/// Recognises the refusals of a protected key that are about a release.
+/// Recognises the refusals of a protected key that are about a release, which is the gradual rollout of a change.
 fn release_code(text: &str) -> Option<ErrorCode> {
     if text.ends_with("start one instead of publishing") {
         return Some(ErrorCode::ReleaseRequired);

@@ -1,4 +1,7 @@
 //! Chooses the addresses in a cluster's member list that an agent may use besides those in its settings.
+//!
+//! An agent is a host's local server, which forwards requests to the cluster's members. With these addresses, it can
+//! still reach the cluster when the configured members are gone.
 
 use std::net::IpAddr;
 

@@ -22,6 +22,7 @@ const PATIENCE: Duration = Duration::from_millis(500);
 pub(super) struct Turn {
     /// A lock whose holder is no longer polled is replaced with a new one.
     lock: Mutex<Arc<tokio::sync::Mutex<()>>>,
+    /// A counter that the holder keeps increasing while it is polled.
     heartbeats: AtomicUsize,
 }
 
@@ -32,8 +33,9 @@ impl Turn {
 
     /// Runs `work` once it has the turn. Returns `None` if the deadline comes before the turn.
     pub async fn run<T>(&self, deadline: Instant, mut work: BoxFuture<'_, T>) -> Option<T> {
-        let _turn = timeout_at(deadline, self.take()).await.ok()?;
+        let _guard = timeout_at(deadline, self.take()).await.ok()?;
         loop {
+            // The timeout wakes this loop regularly, but only while somebody still polls the call.
             self.heartbeats.fetch_add(1, Ordering::Relaxed);
             if let Ok(output) = timeout(HEARTBEAT, &mut work).await {
                 return Some(output);
@@ -41,6 +43,7 @@ impl Turn {
         }
     }
 
+    /// Waits for the lock, and replaces it if its holder shows no heartbeat.
     async fn take(&self) -> OwnedMutexGuard<()> {
         loop {
             let awaited = self.lock.lock().ignore_poison().clone();

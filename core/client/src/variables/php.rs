@@ -30,11 +30,12 @@ const RESERVED: &[&str] = &[
     "CURL_CA_BUNDLE", "SSL_CERT_DIR", "SSL_CERT_FILE", "SSLKEYLOGFILE", "WORDPRESS_CONFIG_EXTRA*",
 ];
 
-/// Laravel's standard `.env` has this name, which only PHP's development server reads.
+/// The exception from `PHP_*`. Laravel's standard `.env` has this name, which only PHP's development server reads.
 const HARMLESS: &str = "PHP_CLI_SERVER_WORKERS";
 
-/// Ordinary names that only look like the loader's or PHP's own. A declared environment accepts them. `cfgstore.env`
-/// still leaves them out, because that is its released behaviour.
+/// Ordinary names that only look like the loader's or PHP's own. A declared environment, which is a set of variables
+/// that `cfgctl env` manages, accepts them. `cfgstore.env` still leaves them out, because that is its released
+/// behaviour.
 const USUAL: [&str; 4] = ["LD_CLIENT_ID", "LD_CLIENT_SIDE_ID", "LD_SDK_KEY", "PHP_VERSION"];
 
 /// Returns whether a declared environment refuses a name. `allowed` has the exceptions in its declaration.
@@ -49,7 +50,8 @@ fn controls_programs(name: &str) -> bool {
 /// The usual keys of `cfgstore.env` below an application's prefix. The first wins.
 pub const DOCUMENTS: [&str; 3] = ["secret/env", "secrets/env", "env"];
 
-/// Returns the environment that replaces one of the [`DOCUMENTS`], once it is declared.
+/// Returns the environment that replaces one of the [`DOCUMENTS`], once it is declared: `shop/prod` for the key
+/// `/shop/prod/env`. Returns `None` for any other key.
 pub fn successor(key: &[u8]) -> Option<Name> {
     let key = str::from_utf8(key).ok()?.strip_prefix('/')?;
     let prefix = DOCUMENTS
@@ -72,7 +74,8 @@ pub fn missing(key: &str) -> Error {
     Error::new(ErrorKind::NotFound, message)
 }
 
-/// Returns what is wrong with a decrypted document under this value of `cfgstore.env_allow`. No message has a value.
+/// Returns the problems of a decrypted document. `allowed` is the setting `cfgstore.env_allow`. No message quotes a
+/// variable's value.
 pub fn problems(key: &str, value: &[u8], allowed: &str) -> Vec<Problem> {
     let mut variables = Variables::default();
     match variables.add_for_php(0, key, value) {

@@ -20,7 +20,7 @@ pub enum Reason {
     Duplicate,
     /// No item of `cfgstore.env_allow` matches the name.
     NotAllowed,
-    /// The value is sealed inside its document, where no keyring can open it.
+    /// The value is sealed (encrypted) inside its document, where no keyring can open it.
     Sealed,
     /// The whole document is unusable.
     InvalidDocument,
@@ -31,13 +31,13 @@ pub enum Reason {
 pub struct Problem {
     /// The variable, or `None` for the whole document.
     pub name: Option<String>,
-    /// What is wrong.
+    /// The kind of fault.
     pub reason: Reason,
     /// The same for people, with the key and the member.
     pub message: String,
 }
 
-/// What is wrong with one variable, before it is put into words.
+/// A fault of one variable, before it is put into words.
 pub(super) enum Flaw<'a> {
     /// Another member of the same rank gives the same name.
     Duplicate {
@@ -101,7 +101,8 @@ impl Problem {
         }
     }
 
-    /// Returns whether `cfgstore.env` fails every request. Otherwise it only leaves the variable out.
+    /// Returns whether this problem makes the PHP extension fail every request that loads `cfgstore.env`. Otherwise the
+    /// extension only leaves the variable out.
     pub fn fails_requests(&self) -> bool {
         matches!(
             self.reason,

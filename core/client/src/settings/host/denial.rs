@@ -1,7 +1,8 @@
-//! Explains why the system has denied this process the socket or the mirror of the host's server.
+//! Explains why the system has denied this process the socket or the mirror of the host's server. The mirror is its
+//! copy of the keys in shared memory.
 //!
 //! "Permission denied" alone does not say what to do. So this file finds the directory that is closed, and concludes
-//! the cause from its owner, its mode and its access list.
+//! the cause from its owner, its mode and its access list (the POSIX ACL).
 
 use std::fs::Metadata;
 use std::io::ErrorKind;
@@ -22,6 +23,7 @@ pub fn explain_denial(path: &Path) -> String {
 
 /// Returns whether this process is denied entry to a directory.
 pub(super) fn may_not_enter(dir: &Path) -> bool {
+    // Looking up `.` in a directory needs the permission to search it.
     let entered = dir.join(".").metadata();
     entered.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
 }
@@ -47,7 +49,7 @@ fn explain_for_host(path: &Path) -> String {
     DenialCause::find(closed, &metadata, data_dir).sentence(&user, closed, &metadata)
 }
 
-/// Why a directory or a socket is closed to this user.
+/// The reason why this user is denied a directory or a socket.
 #[derive(Clone, Copy)]
 enum DenialCause {
     /// It lies above the data directory, or belongs to this user, so the server has not closed it.
