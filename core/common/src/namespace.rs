@@ -1,11 +1,12 @@
 //! The keys below `/_cfgstore/`, in which cfgstore keeps its own records, such as locks and change sets.
 //!
-//! These reserved keys are neither in a host's mirror nor in ZooKeeper's tree, and they have no schema and no seal. A
-//! table divides them into namespaces, and says for each who may write it, which permissions cover it, and whether it
-//! has a history. A reserved key outside every namespace is otherwise an ordinary key.
+//! These reserved keys are neither in a host's mirror (its copy of the keys in shared memory) nor in the tree that
+//! ZooKeeper's clients see. They have no schema, and clients do not encrypt them. A table divides them into namespaces,
+//! and says for each who may write it, which permissions cover it, and whether it has a history. A reserved key outside
+//! every namespace is otherwise an ordinary key.
 //!
 //! The state machine reads this table, and members of different versions must agree on it, so a change needs a new
-//! feature level.
+//! feature level, which is the version of behaviour that all members have agreed to use.
 
 use History::{Except, Kept, NotKept};
 use Rights::{OfKey, OfName};
@@ -15,9 +16,10 @@ use Writers::{Clients, Server};
 pub const RESERVED_PREFIX: &[u8] = b"/_cfgstore/";
 /// Followed by the name of a lock or of another recipe.
 pub const LOCK_PREFIX: &[u8] = b"/_cfgstore/lock/";
-/// Followed by a key that a release has frozen. It holds the candidate.
+/// Followed by a key that a release is changing. A release tries new values on a part of the requests, and this key
+/// holds such a value, the candidate.
 pub const CANARY_PREFIX: &[u8] = b"/_cfgstore/canary/";
-/// Followed by the id of a change set.
+/// Followed by the id of a change set, which is a proposed change of several keys.
 pub const CHANGE_PREFIX: &[u8] = b"/_cfgstore/change/";
 /// The declarations, encryption keys and imports of environments, and the descriptions of keys.
 pub const ENVIRONMENT_PREFIX: &[u8] = b"/_cfgstore/env/";
@@ -27,7 +29,7 @@ pub const INVITE_PREFIX: &[u8] = b"/_cfgstore/invite/";
 pub const JOIN_PREFIX: &[u8] = b"/_cfgstore/join/";
 /// The namespace of [`REDACTION_KEY`].
 pub const REDACT_PREFIX: &[u8] = b"/_cfgstore/redact/";
-/// Names the key that was redacted last, so its history lists the redactions.
+/// Its value names the key whose past values were last erased (redacted), so its history lists the redactions.
 pub const REDACTION_KEY: &[u8] = b"/_cfgstore/redact/last";
 /// Followed by the id of a running release.
 pub const RELEASE_PREFIX: &[u8] = b"/_cfgstore/release/";
@@ -73,9 +75,10 @@ pub enum Writers {
 /// Which permissions cover the keys of a namespace.
 #[derive(PartialEq, Eq)]
 pub enum Rights {
-    /// Those on the key itself. Once a store has releases, who may read a key may also read its candidate and all steps.
+    /// The permissions on the key itself. Once a store has releases, who may read a key may also read its candidate and
+    /// the steps of all releases.
     OfKey,
-    /// Also those on a range that contains the name after the prefix.
+    /// Also the permissions on a range that contains the name after the prefix.
     OfName,
 }
 

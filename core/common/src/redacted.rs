@@ -1,7 +1,7 @@
 //! The placeholder that takes the place of a redacted value, which has been erased from a key's history.
 //!
-//! It is an ordinary JSON value, so etcd's backup format keeps it and every client can show it. Members must agree on
-//! it, so a change needs a new feature level.
+//! It is an ordinary JSON value, so etcd's backup format keeps it and every client can show it. All members of a
+//! cluster must write the same bytes, so a change needs a new feature level, which they switch to together.
 
 const START: &str = r#"{"$redacted":"revision "#;
 const END: &str = r#""}"#;

@@ -7,6 +7,7 @@ const MAX_NAME_BYTES: usize = 64;
 pub fn closest<'a>(name: &str, others: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let lower = name.to_lowercase();
     let length = lower.chars().count();
+    // This is the number of typos that are accepted. A short name would otherwise match almost any other.
     let tolerance = match length {
         0..3 => 0,
         3..6 => 1,

@@ -11,7 +11,7 @@ use std::fmt;
 pub struct TextError {
     /// The line of the first bad byte, starting at 1.
     pub line: usize,
-    /// What is wrong there.
+    /// The fault in that line.
     pub cause: TextCause,
 }
 
@@ -35,7 +35,7 @@ pub enum TextCause {
 /// How the characters of a file are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Encoding {
-    /// UTF-8 without a mark, or bytes that are no text at all.
+    /// UTF-8 without a byte order mark, or bytes that are no text at all.
     Plain,
     /// UTF-8 after a byte order mark.
     MarkedUtf8,
@@ -65,7 +65,7 @@ impl Encoding {
         }
     }
 
-    /// Returns the bytes of a code unit, such as a line end.
+    /// Returns the size of a code unit in bytes.
     pub fn unit_bytes(self) -> usize {
         match self {
             Encoding::Plain | Encoding::MarkedUtf8 => 1,
@@ -114,7 +114,7 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextError> {
                 && !bytes.contains(&b'\r')
                 && !bytes.contains(&0)
             {
-                return Ok(text.trim_start_matches(MARK).into());
+                return Ok(text.trim_start_matches(BYTE_ORDER_MARK).into());
             }
 
             let characters = bytes.utf8_chunks().flat_map(|chunk| {
@@ -127,6 +127,7 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextError> {
             // Half a unit at the end becomes half a surrogate pair, which is an error too.
             let units = whole.map(|unit| unit.map_or(0xd800, |unit| unit as u16));
             let characters = char::decode_utf16(units).map(Result::ok);
+            // A code unit of UTF-16 takes at most three bytes in UTF-8.
             collect(characters, bytes.len() / 2 * 3, TextCause::BrokenUtf16)
         }
         Encoding::Utf32 { .. } => {
@@ -145,7 +146,7 @@ pub fn decode_or_keep(bytes: &[u8]) -> Vec<u8> {
     }
 }
 
-const MARK: char = '\u{feff}';
+const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Builds the text, and turns every line end into `\n`. A character that could not be decoded is `None`, and fails with
 /// the cause `broken`. `max_bytes` is the most that the text can have.
@@ -157,7 +158,7 @@ fn collect(
     let mut text = String::with_capacity(max_bytes);
     // This counts the CRs directly before the current character. Each has already been written as a line end.
     let mut returns = 0;
-    for character in characters.skip_while(|&character| character == Some(MARK)) {
+    for character in characters.skip_while(|&character| character == Some(BYTE_ORDER_MARK)) {
         match character {
             Some('\r') => {
                 returns += 1;
@@ -188,8 +189,8 @@ mod tests {
     use super::*;
 
     fn forms(text: &str) -> Vec<Vec<u8>> {
-        let marked = format!("{MARK}{text}");
-        let mut forms = vec![format!("{MARK}{marked}").into_bytes()];
+        let marked = format!("{BYTE_ORDER_MARK}{text}");
+        let mut forms = vec![format!("{BYTE_ORDER_MARK}{marked}").into_bytes()];
         for text in [text, &marked] {
             forms.push(text.into());
             forms.push(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
