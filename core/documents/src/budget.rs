@@ -6,7 +6,7 @@ use crate::error::ParseError;
 /// Memory that aliases, references to variables and computed values may add to all documents of one run.
 pub const MAX_EXPANSION_BYTES: usize = 64 << 20;
 
-/// What is left of [`MAX_EXPANSION_BYTES`]. All files of a run share one budget.
+/// The remaining part of [`MAX_EXPANSION_BYTES`]. All files of a run share one budget.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Budget {
     left_bytes: usize,

@@ -11,9 +11,9 @@ pub(crate) fn warning(format: Format, text: &str, value: &Value) -> Option<Strin
     Emptied::find(format, text, value).map(Emptied::sentence)
 }
 
-/// What is left where settings have been removed.
+/// The value that remains where settings have been removed.
 enum Emptied {
-    /// The whole file is `{}`, although it does not say so.
+    /// The whole file is `{}`, although no `{}` is written in it.
     ImplicitObject,
     /// The whole PHP file is `[]`.
     PhpFile,
@@ -101,6 +101,7 @@ fn yaml_code(line: &str) -> &str {
     &line[..comment.filter(is_outside).unwrap_or(line.len())]
 }
 
+/// Returns whether the line `code` is a name without a value, and the line `next` is not nested below it.
 fn is_empty_in_yaml(code: &str, next: &str) -> bool {
     let indent = |line: &str| line.len() - line.trim_start().len();
     // A list may be as far left as its name.
@@ -117,6 +118,7 @@ fn php_code(line: &str) -> &str {
     &line[..comment_starts.min().unwrap_or(line.len())]
 }
 
+/// Returns whether the line `code` opens an array, and the line `next` closes it. An `(object)` is harmless.
 fn is_empty_in_php(code: &str, next: &str) -> bool {
     code.ends_with(['[', '(']) && !code.contains("(object)") && next.trim_start().starts_with([']', ')'])
 }

@@ -24,7 +24,7 @@ type EarlierNames<'a> = BTreeMap<&'a str, bool>;
 /// The value of one line.
 struct TypedValue {
     pieces: Vec<ValuePiece>,
-    /// The text of a boolean depends on where a later line refers to it.
+    /// Whether CakePHP takes the value for a boolean. Its text then depends on where a later line refers to it.
     is_boolean: bool,
 }
 
@@ -82,7 +82,7 @@ fn is_name(name: &str) -> bool {
         && !name.starts_with(|c: char| c.is_ascii_digit())
 }
 
-/// Reads what follows the `=`.
+/// Parses the value, which is the text after the `=`.
 fn value(written: &str, earlier: &EarlierNames) -> Result<TypedValue, &'static str> {
     if let Some(quote @ ('\'' | '"')) = written.chars().next() {
         let inner = until_quote(&written[1..], quote, |_| true).ok_or(UNCLOSED)?;
@@ -92,7 +92,10 @@ fn value(written: &str, earlier: &EarlierNames) -> Result<TypedValue, &'static s
             .replace("\\\"", "\"")
             .replace("\\'", "'");
         return match quote {
-            '"' => expanded(&text, earlier, false),
+            '"' => {
+                let is_bare = false;
+                with_checked_references(&text, earlier, is_bare)
+            }
             _ => Ok(TypedValue::text(&text)),
         };
     }
@@ -105,7 +108,10 @@ fn value(written: &str, earlier: &EarlierNames) -> Result<TypedValue, &'static s
         _ if text == "null" || text.starts_with('#') => Ok(TypedValue::text("")),
         _ => match number(text.trim_matches([' ', '\t', '\x0b', '\x0c']))? {
             Some(number) => Ok(TypedValue::text(&number)),
-            None => expanded(text, earlier, true),
+            None => {
+                let is_bare = true;
+                with_checked_references(text, earlier, is_bare)
+            }
         },
     }
 }
@@ -133,8 +139,12 @@ fn number(text: &str) -> Result<Option<String>, &'static str> {
     Err("CakePHP reads this value as a number, and may change its digits; put the intended value in quotes")
 }
 
-/// Reads a value in which `${NAME}` refers to an earlier line. `is_bare` says that it has no quotes.
-fn expanded(text: &str, earlier: &EarlierNames, is_bare: bool) -> Result<TypedValue, &'static str> {
+/// Parses a value in which `${NAME}` refers to an earlier line. `is_bare` says that it has no quotes.
+fn with_checked_references(
+    text: &str,
+    earlier: &EarlierNames,
+    is_bare: bool,
+) -> Result<TypedValue, &'static str> {
     let pieces = with_references(text);
     let mut reference_count = 0;
     let mut has_boolean = false;
@@ -153,6 +163,7 @@ fn expanded(text: &str, earlier: &EarlierNames, is_bare: bool) -> Result<TypedVa
     {
         return Err("only a name may stand between ${ and }; write the value itself, in single quotes");
     }
+    // Only an unquoted reference that is the whole value may name a boolean. The result is then a boolean too.
     let is_one_bare_reference = is_bare && pieces.len() == 1;
     if has_boolean && !is_one_bare_reference {
         return Err(

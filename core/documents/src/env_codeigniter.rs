@@ -15,7 +15,7 @@ const MAX_QUOTED_BYTES: usize = 6000;
 
 /// Reads all assignments. `bytes` is the file as it was saved, and `text` is the decoded file.
 pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<PlacedAssignment>, ParseError> {
-    check_saving(bytes, text)?;
+    check_encoding(bytes, text)?;
     each_line(text, |line| match line.split_once('=') {
         Some((name, value)) => entry(trimmed(name), trimmed(value)).map(Some),
         // CodeIgniter ignores a line without =.
@@ -25,7 +25,7 @@ pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<PlacedAssignment>,
 
 /// Refuses encodings and line ends that CodeIgniter misreads. It does not decode the file, so it would not see the
 /// variables that an editor shows.
-fn check_saving(bytes: &[u8], text: &str) -> Result<(), ParseError> {
+fn check_encoding(bytes: &[u8], text: &str) -> Result<(), ParseError> {
     let encoding = Encoding::of(bytes);
     // A byte order mark does harm only if it joins a name on the first line.
     let begins_with_name = text.lines().next().is_some_and(|line| line.contains('='));
@@ -46,6 +46,7 @@ fn check_saving(bytes: &[u8], text: &str) -> Result<(), ParseError> {
     }
 }
 
+/// Builds an assignment from the two sides of the `=`. The name loses its `export` and its quotes.
 fn entry(name: &str, value: &str) -> Result<EnvAssignment, &'static str> {
     let exported = name
         .strip_prefix("export")

@@ -38,7 +38,7 @@ fn comment_in(lines: &[&str], name: &str) -> String {
                 open_quote = None;
             }
         } else if !line.starts_with('#') || is_flex_marker || is_heading(text) {
-            // What stands above a blank line, a marker or a heading is not about this variable.
+            // A comment above a blank line, a marker or a heading is not about this variable.
             words.clear();
         } else if let Some((assigned, value)) = assignment(text) {
             // The text above another variable describes that one.

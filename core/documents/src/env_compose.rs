@@ -168,7 +168,7 @@ fn with_references(mut rest: &str) -> Result<Vec<ValuePiece>, &'static str> {
     Ok(pieces)
 }
 
-/// Reads what follows a dollar sign. Returns `None` if that is text.
+/// Parses the reference after a dollar sign, and also returns the rest. Returns `None` if the dollar sign is only text.
 fn reference(text: &str) -> Result<Option<(ValuePiece, &str)>, &'static str> {
     let Some(braced) = text.strip_prefix('{') else {
         return Ok(
@@ -199,10 +199,11 @@ fn split_name(text: &str) -> Option<(&str, &str)> {
     Some(text.split_at(end.unwrap_or(text.len())))
 }
 
-/// Refuses a reference whose value does not come from the lines above it. No message names the target, because what
-/// looks like one may be the end of a password.
+/// Refuses a reference whose value does not come from the lines above it. No message names the target, because the
+/// supposed name may be the end of a password.
 fn check_references(entries: &[PlacedAssignment]) -> Result<(), ParseError> {
     let all_names: HashSet<_> = entries.iter().map(|placed| &placed.entry.name).collect();
+    // The entries are visited backwards, so this set has the names of the current line and of all below it.
     let mut set_here_or_later = HashSet::new();
     for PlacedAssignment { entry, lines } in entries.iter().rev() {
         set_here_or_later.insert(&entry.name);

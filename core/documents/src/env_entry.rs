@@ -45,16 +45,16 @@ pub enum ValuePiece {
     Command,
 }
 
-/// What a reference does if its variable is empty or undefined.
+/// The behaviour of a reference whose variable is empty or undefined.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum IfEmpty {
-    /// `${NAME}`
+    /// `${NAME}` gives the empty text.
     Nothing,
-    /// `${NAME:-text}`
+    /// `${NAME:-text}` gives the text.
     Use(String),
-    /// `${NAME:=text}`
+    /// `${NAME:=text}` gives the text, and also assigns it to the variable.
     Assign(String),
-    /// `${NAME:?message}`, from sh and Docker Compose.
+    /// `${NAME:?message}` is an error, as in sh and Docker Compose.
     Fail,
 }
 

@@ -1,4 +1,4 @@
-//! What the readers of CodeIgniter and CakePHP share: each takes a `.env` file one line at a time.
+//! Helpers for parsing `.env` files as CodeIgniter and CakePHP do. Both frameworks read one line at a time.
 
 use crate::env::is_name_char;
 use crate::env_entry::{EnvAssignment, IfEmpty, PlacedAssignment, ValuePiece};
@@ -9,7 +9,7 @@ pub(crate) const NO_ASSIGNMENT: &str =
     "expected NAME=value, with a valid name and the whole value on one line";
 pub(crate) const UNCLOSED: &str = "a quote is not closed on its line; add the second one there";
 
-/// Calls `read` with each trimmed line that is neither blank nor a comment.
+/// Calls `read` with each trimmed line that is neither blank nor a comment. `read` returns `Ok(None)` to ignore a line.
 pub(crate) fn each_line<'a>(
     text: &'a str,
     mut read: impl FnMut(&'a str) -> Result<Option<EnvAssignment>, &'static str>,
@@ -37,7 +37,8 @@ pub(crate) fn without_comment(value: &str) -> &str {
     trimmed(value.split_once(" #").map_or(value, |(before, _)| before))
 }
 
-/// Returns the text before the closing quote, unless a backslash precedes a character that is no escape.
+/// Returns the text before the closing quote. Returns `None` if there is no such quote, or if a backslash precedes a
+/// character that `is_escape` rejects.
 pub(crate) fn until_quote(text: &str, quote: char, is_escape: impl Fn(char) -> bool) -> Option<&str> {
     let mut characters = text.char_indices();
     loop {

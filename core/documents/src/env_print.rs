@@ -96,14 +96,15 @@ fn with_line_end(line: String) -> String {
     }
 }
 
-/// Returns a line that is read as these pieces, if the dialect has one. It is not meant for `sh`.
+/// Returns a line that assigns a value, given as its pieces of text and references. Returns `None` if the dialect
+/// cannot express the value. It is not meant for `sh`.
 pub fn env_line(name: &str, pieces: &[ValuePiece], dialect: Dialect) -> Option<String> {
     let candidates = match dialect {
         Dialect::Common | Dialect::Phpdotenv | Dialect::Symfony | Dialect::Compose => {
             spellings(name, pieces, dialect)
         }
-        Dialect::Codeigniter => env_codeigniter::spellings(name, &spelled(pieces, str::to_owned)),
-        Dialect::Cakephp => env_cakephp::spellings(name, &spelled(pieces, str::to_owned)),
+        Dialect::Codeigniter => env_codeigniter::spellings(name, &join_pieces(pieces, str::to_owned)),
+        Dialect::Cakephp => env_cakephp::spellings(name, &join_pieces(pieces, str::to_owned)),
     };
 
     // Each candidate is read back. CakePHP and Compose accept a reference only after a line that defines its target.
@@ -121,7 +122,7 @@ pub fn env_line(name: &str, pieces: &[ValuePiece], dialect: Dialect) -> Option<S
 }
 
 /// Joins the pieces of a value. `spell` quotes or escapes each text among them.
-fn spelled(pieces: &[ValuePiece], spell: fn(&str) -> String) -> String {
+fn join_pieces(pieces: &[ValuePiece], spell: fn(&str) -> String) -> String {
     String::from_iter(pieces.iter().map(|piece| match piece {
         ValuePiece::Text(text) => spell(text),
         ValuePiece::Reference(name, if_empty) if if_empty.text().is_empty() => format!("${{{name}}}"),
@@ -133,7 +134,8 @@ fn spelled(pieces: &[ValuePiece], spell: fn(&str) -> String) -> String {
 /// Returns lines that may assign this value for phpdotenv, Symfony or Compose, the best first.
 fn spellings(name: &str, pieces: &[ValuePiece], dialect: Dialect) -> Vec<String> {
     let escape = |text: &str| escaped(text).replace('\n', "\\n").replace('\r', "\\r");
-    let in_double_quotes = format!("\"{}\"", spelled(pieces, escape));
+    let in_double_quotes = format!("\"{}\"", join_pieces(pieces, escape));
+    // The usual form has the least quoting that the value allows.
     let usual = match pieces {
         [] => String::new(),
         [ValuePiece::Text(text)] if text.chars().all(|c| is_name_char(c) || "-+/:@,=".contains(c)) => {
@@ -145,7 +147,7 @@ fn spellings(name: &str, pieces: &[ValuePiece], dialect: Dialect) -> Vec<String>
 
     let fallback = match dialect {
         // Symfony joins quoted parts, as a shell does.
-        Dialect::Symfony => Some(spelled(pieces, |text| {
+        Dialect::Symfony => Some(join_pieces(pieces, |text| {
             format!("'{}'", text.replace('\'', r#"'"'"'"#).replace('\r', r#"'"\r"'"#))
         })),
         // A last backslash would escape a single quote.

@@ -1,7 +1,10 @@
-//! Reads one value of a `.env` file: what follows the `=`, with its quotes, escapes and references.
+//! Reads one value of a `.env` file: the text after the `=`, with its quotes, escapes and references.
 //!
 //! The two common readers, phpdotenv and Symfony Dotenv, disagree on many forms. If the dialect names one of them, a
-//! form has that reader's meaning. Otherwise a disputed form is refused.
+//! form has that reader's meaning. In the dialect `Common`, a disputed form is refused.
+//!
+//! A value consists of *parts*, each in single quotes, in double quotes or unquoted. The result is a list of *pieces*:
+//! texts, and references such as `${NAME}`. For example, `"${A}"/path` has two parts, and gives a reference and a text.
 //!
 //! Each message has the form "cause; remedy", because `env_print.rs` quotes the cause alone.
 
@@ -29,7 +32,8 @@ const INNER_QUOTE: &str = "Symfony removes this quote inside a value, but phpdot
 pub(crate) struct ValueReader<'r, 'a> {
     scanner: &'r mut Scanner<'a>,
     dialect: Dialect,
-    /// The variables of earlier lines, if references are resolved at once.
+    /// The variables of earlier lines, and the budget for copying their values. With `None`, references are kept as
+    /// pieces, and not resolved.
     earlier: Option<(&'r IndexMap<&'a str, String>, &'r mut Budget)>,
     pieces: Vec<ValuePiece>,
     /// The text after the last piece.
@@ -81,7 +85,10 @@ impl<'r, 'a> ValueReader<'r, 'a> {
             match self.scanner.peek() {
                 Some('#') => {}
                 Some('\'' | '"') => self.quoted()?,
-                _ => self.unquoted(false)?,
+                _ => {
+                    let after_quote = false;
+                    self.unquoted(after_quote)?;
+                }
             }
             // Only for Symfony does an unquoted part end at a quote.
             self.scanner.take_while(is_blank);
@@ -91,7 +98,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         }
     }
 
-    /// Reads a quoted part, and what Symfony joins to it as a shell does: `'it'\''s'`, `"${A}"/path`.
+    /// Reads a quoted part, and the parts that Symfony joins to it as a shell does: `'it'\''s'`, `"${A}"/path`.
     fn quoted(&mut self) -> Result<(), ParseError> {
         let mut previous_quote = None;
         loop {
@@ -121,7 +128,10 @@ impl<'r, 'a> ValueReader<'r, 'a> {
                     self.double_quoted()?;
                     previous_quote = Some('"');
                 }
-                Some(c) if !is_blank(c) || self.dialect == Symfony => return self.unquoted(true),
+                Some(c) if !is_blank(c) || self.dialect == Symfony => {
+                    let after_quote = true;
+                    return self.unquoted(after_quote);
+                }
                 _ => break,
             }
         }
@@ -158,12 +168,15 @@ impl<'r, 'a> ValueReader<'r, 'a> {
             let after = &text[self.scanner.offset() - start..];
             let is_edge = at == start || after.is_empty();
 
+            // Each arm either consumes the character and continues, or gives the message with which it is refused.
             let problem = match c {
                 '$' => {
                     self.dollar(after)?;
                     continue;
                 }
                 '\\' if self.dialect == Symfony => {
+                    // Symfony drops a backslash before `\`, `$` or a quote. In `\\'` and `\\"`, the first backslash
+                    // stays, because the second escapes the quote.
                     let escapes = after.starts_with(['\\', '$', '\'', '"'])
                         && !matches!(after.as_bytes(), [b'\\', b'\'' | b'"', ..]);
                     self.value
@@ -289,6 +302,8 @@ impl<'r, 'a> ValueReader<'r, 'a> {
             return self.symfony_dollar(after);
         }
 
+        // The dialect is now phpdotenv or the common one. Each arm either accepts the `$` and returns, or gives the
+        // message with which it is refused.
         let problem = match braced {
             Some(_) if !name.is_empty() && tail.starts_with('}') => {
                 return self.reference(at, name, IfEmpty::Nothing, &tail[1..]);
@@ -325,6 +340,8 @@ impl<'r, 'a> ValueReader<'r, 'a> {
 
     /// Handles a `$` as Symfony does, for which the braces and even the name are optional.
     fn symfony_dollar(&mut self, after: &str) -> Result<(), ParseError> {
+        // Split `{NAME:-default}rest` into its parts. `default` includes its `:-` or `:=`, and `rest` begins at the
+        // `}`.
         let is_braced = after.starts_with('{');
         let inner = after.strip_prefix('{').unwrap_or(after);
         let name = symfony_name(inner);
@@ -387,10 +404,10 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         budget.spend(self.scanner.line(), value.len())?;
 
         // After substituting, Symfony halves pairs of backslashes, and phpdotenv looks at a preceding $ again.
-        if value.contains("\\\\")
-            || value.ends_with('\\') && after.starts_with(['\\', '$'])
-            || self.value.ends_with('$') && (value.is_empty() || value.starts_with('{'))
-        {
+        let has_backslash_pair = value.contains("\\\\");
+        let escapes_next_character = value.ends_with('\\') && after.starts_with(['\\', '$']);
+        let may_form_reference = self.value.ends_with('$') && (value.is_empty() || value.starts_with('{'));
+        if has_backslash_pair || escapes_next_character || may_form_reference {
             return Err(self.scanner.error_at(
                 at,
                 "phpdotenv and Symfony do not treat a \\ or $ in or beside this variable's value alike; \
@@ -402,12 +419,13 @@ impl<'r, 'a> ValueReader<'r, 'a> {
     }
 }
 
-/// What a backslash in double quotes has turned out to be.
+/// The meaning of a backslash in double quotes.
 enum Escape {
     /// It began `\n` or `\r`.
     LineBreak,
     /// It began no escape, and stays in the value.
     Unknown,
+    /// It began any other escape.
     Other,
 }
 

@@ -11,7 +11,8 @@ use crate::format::decoded;
 
 const EXPORT: &str = "export ";
 
-/// Returns the file with new assignments. Each is a name and its line from [`env_line`](crate::env_line).
+/// Returns the file with new assignments. Each item of `assignments` is a name and its line from
+/// [`env_line`](crate::env_line).
 ///
 /// A new line takes the place of the first assignment to its name, and any further ones are removed. Lines for new
 /// names follow at the end, in their order. But if an assignment that stays refers to a name that is not written yet,
@@ -60,6 +61,7 @@ pub fn env_with(
             continue;
         }
 
+        // This assignment stays. If it refers to a variable whose new line is not written yet, that must come first.
         let is_still_to_come = |target: &String| new_lines.contains_key(target) && !written.contains(target);
         if number == *assignment.lines.start() && targets_of(&assignment.entry).any(is_still_to_come) {
             for (new_name, new_line) in assignments {

@@ -107,7 +107,7 @@ impl<'a> SavedEnvFile<'a> {
     }
 }
 
-/// Returns what follows the byte order marks.
+/// Returns the bytes after the byte order marks.
 fn without_marks(mut bytes: &[u8], encoding: Encoding) -> &[u8] {
     let mark = encoded("\u{feff}", encoding);
     while let Some(rest) = bytes.strip_prefix(&*mark) {

@@ -1,6 +1,11 @@
-//! Shows the line of a file in which a parser found an error, with a mark below the place.
+//! Shows the line of a file in which a parser found an error, with a caret (`^`), called the mark, below the place.
 //!
-//! Any value in the line may be a secret, so values are masked, as in `PHRASE=***#***`.
+//! Any value in the line may be a secret, so values are masked:
+//!
+//! ```text
+//! 3 | PHRASE=***#***
+//!   |           ^
+//! ```
 
 use std::fmt::Write;
 use std::ops::Range;
@@ -53,10 +58,10 @@ impl ParseError {
         }
 
         // Name the first character that is hard to see, unless the message does.
-        let odd = line
+        let confusable = line
             .char_indices()
-            .find_map(|(at, c)| Some((at, c, odd_name(c)?)));
-        if let Some((_, character, name)) = odd {
+            .find_map(|(at, c)| Some((at, c, name_of_confusable(c)?)));
+        if let Some((_, character, name)) = confusable {
             let code = format!("U+{:04X}", u32::from(character));
             if !self.message.contains(&code) {
                 let _ = write!(described, "; the line has {name} ({code})");
@@ -66,7 +71,7 @@ impl ParseError {
         // Without a column, the mark goes to an odd character or an invalid byte, or else to the start of the text.
         let marked = match self.column.checked_sub(1) {
             Some(index) => line.char_indices().nth(index).map_or(line.len(), |(at, _)| at),
-            None => (odd.map(|(at, ..)| at))
+            None => (confusable.map(|(at, ..)| at))
                 .or_else(|| line.find(char::REPLACEMENT_CHARACTER))
                 .unwrap_or(line.len() - line.trim_ascii_start().len()),
         };
@@ -82,7 +87,7 @@ impl ParseError {
 }
 
 /// Names a character that is invisible or looks like another one, as word processors and web pages leave them.
-fn odd_name(character: char) -> Option<&'static str> {
+fn name_of_confusable(character: char) -> Option<&'static str> {
     Some(match character {
         '\u{a0}' | '\u{202f}' | '\u{2007}' => "a no-break space",
         '\u{2000}'..='\u{200a}' | '\u{3000}' => "a space of another width",
@@ -118,6 +123,7 @@ fn masked(line: &str, marked: usize, is_code: Option<&[bool]>) -> (String, usize
     let mut column = None;
     for (at, character) in line.char_indices().skip(indent.saturating_sub(MAX_INDENT)) {
         let is_value = is_code.map_or(hidden.contains(&at), |is_code| !is_code[at]);
+        // The marked character is shown if it is punctuation, because it is probably the mistake.
         let is_hidden = is_value && (at != marked || character.is_alphanumeric());
         let joins_mask = is_hidden && at != marked && shown.ends_with(MASK);
         if at >= marked {
@@ -150,9 +156,10 @@ fn name_bytes(line: &str) -> usize {
     let rest = inside_define.unwrap_or(rest);
 
     // Skip the name and its quotes.
-    let marks = if rest.starts_with('$') { "_.-[]'\"$" } else { "_.-" };
+    let name_symbols = if rest.starts_with('$') { "_.-[]'\"$" } else { "_.-" };
     let from_name = rest.strip_prefix(['"', '\'', '$']).unwrap_or(rest);
-    let after_name = from_name.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || marks.contains(c));
+    let after_name =
+        from_name.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || name_symbols.contains(c));
     if after_name.len() == from_name.len() {
         return 0;
     }

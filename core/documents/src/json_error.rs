@@ -10,6 +10,7 @@ use crate::scanner::Scanner;
 /// An array or object that is not closed yet.
 #[derive(Clone, Copy)]
 pub(crate) struct Bracket {
+    /// The bracket that would close it.
     pub closer: char,
     line: usize,
     offset: usize,
@@ -110,7 +111,7 @@ pub(crate) fn not_closed(scanner: &Scanner, open: Bracket) -> ParseError {
     }
 }
 
-/// Explains what stands in place of a member's name.
+/// Explains why the next text is not a member's name.
 pub(crate) fn no_name(scanner: &Scanner) -> ParseError {
     let cause = match scanner.peek() {
         Some(',') => "an extra comma; remove it",
@@ -126,7 +127,7 @@ pub(crate) fn no_colon(scanner: &Scanner) -> ParseError {
     unexpected(scanner, "a colon is missing after the name")
 }
 
-/// Explains what stands in place of a value. The scanner has just read it as `word`, which may be empty.
+/// Explains why `word` is not a value. The scanner has just read it, and it may be empty.
 pub(crate) fn no_value(scanner: &Scanner, word: &str) -> ParseError {
     let unsigned = word.trim_start_matches(['+', '-']).to_ascii_lowercase();
     let cause = match unsigned.as_str() {

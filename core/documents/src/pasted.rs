@@ -1,4 +1,4 @@
-//! Recognises what gets into a file when its text is pasted from a word processor or a web page.
+//! Recognises the stray characters that get into a file when its text is pasted from a word processor or a web page.
 //!
 //! Curly quotes and invisible characters would silently become a part of an unquoted value. The fences of a Markdown
 //! code block would cause a puzzling syntax error.

@@ -116,7 +116,7 @@ fn string(scanner: &mut Scanner, is_end: impl Fn(char) -> bool) -> Result<String
     }
 }
 
-/// Reads what follows `\u`, and the second half of a surrogate pair.
+/// Reads the digits after `\u`, and the second half of a surrogate pair.
 fn unicode(scanner: &mut Scanner) -> Result<char, &'static str> {
     let first = code_unit(scanner)?;
     skip_continuations(scanner);

@@ -1,8 +1,11 @@
 //! Reads TOML 1.1. Dates and times become strings, as they are written.
 //!
-//! `toml_parser` checks the syntax and decodes names and scalars, and this module builds the tables. The `toml`
-//! crate would build them too, but it moves a table whose header follows those of its children, in time that is
-//! quadratic for many such tables, and dotted names in inline tables let it nest thousands of levels deep.
+//! `toml_parser` checks the syntax and decodes names and scalars, and this module builds the tables. The `toml` crate
+//! would build them too, but it moves a table whose header follows those of its children, in time that is quadratic for
+//! many such tables, and dotted names in inline tables let it nest thousands of levels deep.
+//!
+//! The parser yields a flat list of events. Without white space and separators, `a.b = [1]` is: key, key, `=`, array
+//! open, scalar, array close.
 
 use std::borrow::Cow;
 
@@ -61,7 +64,7 @@ enum Definition {
 }
 
 enum Node<'a> {
-    /// What follows an `=`. Nothing can be added to it.
+    /// A value after an `=`. Nothing can be added to it.
     Complete(Value),
     Table(Table<'a>),
     /// An array to which each `[[name]]` appends a table.
@@ -87,7 +90,9 @@ impl Table<'_> {
 /// tables.
 struct TableBuilder<'a> {
     text: &'a str,
+    /// The events that are not consumed yet.
     events: &'a [Event],
+    /// The number of tables that dotted names have created so far.
     implied_tables: usize,
 }
 
@@ -137,7 +142,8 @@ impl<'a> TableBuilder<'a> {
     }
 
     /// Reads a dotted name and the `=` or `]` after it. Returns the table that holds its last part, and that part.
-    /// `within` says whether the name stands in a header.
+    /// Missing tables on the way are created, and `depth` grows with each level. `within` says whether the name stands
+    /// in a header.
     fn path<'t>(
         &mut self,
         mut table: &'t mut Table<'a>,
@@ -160,7 +166,8 @@ impl<'a> TableBuilder<'a> {
             let child = match (node, within) {
                 (Node::Table(child), Definition::Header) => Some(child),
                 (Node::Table(child), Definition::DottedName) => {
-                    (*child.defined_by.get_or_insert(within) == within).then_some(child)
+                    let defined_by = *child.defined_by.get_or_insert(Definition::DottedName);
+                    (defined_by == Definition::DottedName).then_some(child)
                 }
                 (Node::Tables(tables), Definition::Header) => {
                     *depth += 1;

@@ -19,7 +19,7 @@ use crate::php::array::{Array, repeated};
 use crate::scanner::{Scanner, is_blank, shortened};
 use crate::value::{Value, as_index};
 
-/// What a name stands for in a section, or at the top of the file.
+/// The value of a name in a section, or at the top of the file.
 enum Member {
     Value(Value),
     /// The lines `name[] = …` and `name[index] = …`.
@@ -32,7 +32,8 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
     let mut top = entries(scanner)?;
     while scanner.eat("[") {
         let start = scanner.offset();
-        let name = value::bracketed(scanner, false)?;
+        let is_index = false;
+        let name = value::bracketed(scanner, is_index)?;
         if top.get(&name).is_some() {
             return Err(scanner.error_at(start, repeated(&name)));
         }
@@ -74,7 +75,8 @@ fn entries(scanner: &mut Scanner) -> Result<Array<Member>, ParseError> {
         match scanner.peek() {
             None | Some('[') => return Ok(members),
             Some(mark @ (';' | '#')) => {
-                // PHP has no # comments: it skips such a line as a name without a value.
+                // PHP has no # comments. It skips such a line only as a name without a value, so a line with `=`, or
+                // with a tab before `[`, would be read as a setting or a section.
                 let line = scanner
                     .take_while(|c| c != '\n')
                     .split(';')
@@ -95,7 +97,8 @@ fn entry(scanner: &mut Scanner, members: &mut Array<Member>) -> Result<(), Parse
     let start = scanner.offset();
     let name = scanner.take_while(is_name_character).trim_end_matches(' ');
     let index = if scanner.eat("[") {
-        Some(value::bracketed(scanner, true)?)
+        let is_index = true;
+        Some(value::bracketed(scanner, is_index)?)
     } else {
         None
     };
@@ -146,6 +149,7 @@ fn is_name_character(c: char) -> bool {
 /// Returns why PHP does not read a name as it is written.
 fn misread_name(name: &str, has_index: bool) -> Option<&'static str> {
     if has_index {
+        // PHP converts a name such as `+1` to an integer, whose digits differ from those written.
         let changes = name.parse::<i64>().is_ok() && !name.starts_with('0') && as_index(name).is_none();
         changes.then_some("would become a number in PHP; rename it")
     } else {

@@ -44,6 +44,7 @@ pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
     Ok(out)
 }
 
+/// Refuses an object that PHP could not tell from a list.
 fn check_not_list(path: &str, members: &[(String, Value)]) -> Result<(), PrintError> {
     if !members.is_empty() && is_list(members) {
         return Err(refusal(
@@ -130,6 +131,7 @@ fn scalar(path: &str, value: &Value) -> Result<String, PrintError> {
     }
 }
 
+/// Quotes a text. Single quotes have no escapes, so a text with an apostrophe needs double quotes.
 fn quoted(path: &str, text: &str) -> Result<String, PrintError> {
     if text.contains('\0') {
         return Err(refusal(path, "an INI file can't hold a zero byte"));

@@ -1,7 +1,14 @@
 //! Parses the value after `=` in an INI file, and the text between brackets, as PHP does.
 //!
 //! PHP joins adjacent words and quoted parts, replaces constants such as `E_ALL`, and computes bit operators. Where
-//! that would silently change what the author wrote, the value is refused.
+//! that would silently change what the author wrote, the value is refused. The grammar is:
+//!
+//! ```text
+//! value      = keyword | expression
+//! expression = operand { ("|" | "&" | "^") operand }
+//! operand    = "(" expression ")" | ("~" | "!") operand | joined
+//! joined     = { word | blanks | quoted part }
+//! ```
 
 use crate::error::ParseError;
 use crate::number::Number;
@@ -105,7 +112,7 @@ fn expression(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> 
 fn operand(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
     scanner.take_while(is_blank);
     let start = scanner.offset();
-    let Some(mark @ ('(' | '~' | '!')) = scanner.peek() else {
+    let Some(prefix @ ('(' | '~' | '!')) = scanner.peek() else {
         return joined(scanner);
     };
     if depth >= MAX_DEPTH {
@@ -113,7 +120,7 @@ fn operand(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
     }
 
     scanner.next();
-    if mark == '(' {
+    if prefix == '(' {
         let value = expression(scanner, depth + 1)?;
         if !scanner.eat(")") {
             return Err(unexpected(scanner));
@@ -124,7 +131,11 @@ fn operand(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
 
     let value = operand(scanner, depth + 1)?;
     let bits = integer(scanner, start, &value)?;
-    let result = if mark == '~' { !bits } else { i32::from(bits == 0) };
+    let result = if prefix == '~' {
+        !bits
+    } else {
+        i32::from(bits == 0)
+    };
     Ok(Value::String(result.to_string()))
 }
 
@@ -148,6 +159,7 @@ fn integer(scanner: &Scanner, operator: usize, operand: &Value) -> Result<i32, P
 fn joined(scanner: &mut Scanner) -> Result<Value, ParseError> {
     let start = scanner.offset();
     let mut text = String::new();
+    // This is the last word that is a number. It is the result if the value has only that one part.
     let mut number = None;
     // The offset of the first number that PHP would print with other digits.
     let mut changed_number = None;
@@ -348,6 +360,7 @@ pub(super) fn bracketed(scanner: &mut Scanner, is_index: bool) -> Result<String,
         }
         let plain = &rest[..scanner.offset() - start];
 
+        // Blanks are dropped before a double quote, and at the end of an index.
         let is_padding = plain.chars().all(is_blank)
             && (scanner.peek() == Some('"') || is_index && scanner.peek() == Some(']'));
         if plain.is_empty() {

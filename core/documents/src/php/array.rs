@@ -87,6 +87,7 @@ impl<T> Array<T> {
 
     /// Returns the keys and items in their order.
     pub fn into_pairs(self) -> impl Iterator<Item = (String, T)> {
+        // A list stores no keys, so `keys` is then empty, and each item gets its position as its key.
         let mut keys = vec![None; self.positions.len()];
         for (key, at) in self.positions {
             keys[at] = Some(key);
@@ -96,7 +97,8 @@ impl<T> Array<T> {
         items.map(move |(at, item)| (keys.next().unwrap_or_else(|| at.to_string()), item))
     }
 
-    /// Returns a list or an object, as `json_encode()` does.
+    /// Returns a list or an object, as `json_encode()` does. With `is_object`, the result is an object even if the keys
+    /// are those of a list.
     pub fn into_value(self, is_object: bool, convert: fn(T) -> Value) -> Value {
         // Loops need less stack for each level of nesting than iterators do without optimisation.
         if self.positions.is_empty() && !is_object {

@@ -22,7 +22,7 @@ impl Modifiers<'_> {
 }
 
 impl Parser<'_> {
-    /// Parses a class into what `get_class_vars()` returns: the public properties that have a value.
+    /// Parses a class into the result of `get_class_vars()`: the public properties that have a value.
     pub(super) fn class(&mut self) -> Result<Datum, ParseError> {
         self.eat("final")?;
         self.expect("class")?;
@@ -31,8 +31,8 @@ impl Parser<'_> {
             .map_err(|error| self.with_remedy_for_class(error, name))
     }
 
-    /// If the class needs execution, the usual command for converting a file would find no settings in it. This
-    /// replaces that command.
+    /// Replaces the remedy in an error about code that needs execution. The usual remedy is a command that converts the
+    /// file's variables to JSON, which would find no settings in a class.
     fn with_remedy_for_class(&self, mut error: ParseError, class: &str) -> ParseError {
         if let Some((cause, _)) = error.message.split_once(NO_CODE_IS_RUN) {
             let guard = self.guard_definition();

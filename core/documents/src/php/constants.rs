@@ -9,7 +9,7 @@ use super::datum::Datum;
 use crate::json;
 use crate::value::Value;
 
-/// What is known of a constant without running PHP.
+/// A constant of PHP, as far as its value is known without running PHP.
 pub(crate) enum Constant {
     /// It has this value in every PHP 8 on 64-bit Linux.
     Fixed(Datum),

@@ -1,12 +1,15 @@
 //! The values with which the parser of PHP files computes, and PHP's conversions between their types.
 //!
 //! A conversion fails where PHP would warn, throw or lose a part of the value.
+//!
+//! When a file is imported with its code skipped (see `partial.rs`), a value can be *partial*: skipped code may have
+//! changed some of its items. A wholly unknown value is represented as a partial array without items.
 
 use super::array::Array;
 use crate::number::Number;
 use crate::value::{MAX_DEPTH, Value};
 
-/// Why PHP's rules give no certain result. The parser adds the position.
+/// An error message that says why PHP's rules give no certain result. The parser adds the position.
 pub(crate) type Refusal = &'static str;
 
 pub(super) const TOO_DEEP: Refusal = "nested deeper than 512 levels";
@@ -29,7 +32,7 @@ pub(crate) enum Datum {
     Array(Box<ArrayDatum>),
 }
 
-/// An array as a PHP value, with what the parser knows about it.
+/// An array as a PHP value, with the parser's metadata.
 #[derive(Clone, Default)]
 pub(crate) struct ArrayDatum {
     pub array: Array<Datum>,

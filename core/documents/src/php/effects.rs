@@ -1,8 +1,11 @@
 //! Finds which variables and constants a piece of PHP code may change, from its tokens alone.
 //!
-//! When a file is imported without running it, such code is skipped, and what it may change is left out. In doubt, a
-//! use of a variable counts as a change. One thing is assumed: a function from another file changes only the arguments
-//! that it is given.
+//! When a file is imported without running it, such code is skipped, and the settings that it may change are left out.
+//! In doubt, a use of a variable counts as a change. One thing is assumed: a function from another file changes only
+//! the arguments that it is given.
+//!
+//! `token.is("a b c")` tests a token against a list with spaces. `near(tokens, at, n)` is the token `n` places from
+//! `at`, and a bracket's `span` is the distance to its closing bracket.
 
 use super::literals;
 use super::tokens::{ASSIGNMENTS, Token, TokenKind, near};
@@ -17,13 +20,15 @@ const READERS: &str = "if elseif while switch match isset empty array echo print
 /// Constructs that run other code in the same scope, which may change anything.
 const INCLUDES: &str = "include include_once require require_once eval";
 
-/// What a piece of code may change.
+/// The variables and constants that a piece of code may change.
 #[derive(Default)]
 pub(super) struct Effects<'a> {
     pub writes: Vec<VariableWrite<'a>>,
     /// The constants that the code may define.
     pub constants: Vec<String>,
+    /// Whether it may change variables whose names are not known.
     pub changes_any_variable: bool,
+    /// Whether it may define constants whose names are not known.
     pub defines_any_constant: bool,
 }
 
@@ -48,11 +53,12 @@ impl<'a> Effects<'a> {
         self.writes.iter().map(|write| write.name)
     }
 
-    /// Returns what a statement or an expression may change while it runs.
+    /// Returns the effects of running a statement or an expression. The bodies of functions in it do not run, and so do
+    /// not count.
     pub fn of_code(tokens: &[Token<'a>]) -> Effects<'a> {
         let mut effects = Effects::default();
         // This says for each open bracket whether a variable that stands alone in it may be assigned.
-        let mut brackets = Vec::new();
+        let mut bracket_may_assign = Vec::new();
         for (at, token) in tokens.iter().enumerate() {
             if token.is_in_function {
                 continue;
@@ -63,29 +69,32 @@ impl<'a> Effects<'a> {
             effects.add_definition(tokens, at);
 
             let before = near(tokens, at, -1);
-            let is_in_target = brackets.last() == Some(&true);
+            let may_be_assigned = bracket_may_assign.last() == Some(&true);
             match token.text {
                 // A call may take its arguments by reference.
                 "(" if before.kind != TokenKind::Symbol || before.is(") ] }") => {
-                    brackets.push(!before.is(READERS))
+                    bracket_may_assign.push(!before.is(READERS))
                 }
                 // A key, as in `$a[$key]`, is only read.
-                "[" if before.kind == TokenKind::Variable || before.is("]") => brackets.push(false),
+                "[" if before.kind == TokenKind::Variable || before.is("]") => bracket_may_assign.push(false),
                 // Other brackets may be the left side of an assignment, as in `[$a, $b] = …`.
-                "(" | "[" => brackets.push(is_in_target || near(tokens, at + token.span, 1).is("=")),
-                ")" | "]" => drop(brackets.pop()),
-                _ if token.kind == TokenKind::Variable => effects.add_use(tokens, at, is_in_target),
+                "(" | "[" => {
+                    bracket_may_assign.push(may_be_assigned || near(tokens, at + token.span, 1).is("="))
+                }
+                ")" | "]" => drop(bracket_may_assign.pop()),
+                _ if token.kind == TokenKind::Variable => effects.add_use(tokens, at, may_be_assigned),
                 _ => {}
             }
         }
         effects
     }
 
-    /// Returns what may change at any time, through a reference or a function of this file. The position of such code
-    /// does not matter, because a function can be called above its declaration.
+    /// Returns the changes that may happen at any time, through a reference or a function of this file. The position of
+    /// such code does not matter, because a function can be called above its declaration.
     pub fn of_file(tokens: &[Token<'a>]) -> Effects<'a> {
         let mut effects = Effects::default();
         for statement in tokens.split(|token| token.is(";")) {
+            // If a statement creates a reference, any variable in it may later change under another name.
             let binds = (0..statement.len()).any(|at| binds_variable(statement, at));
             for (at, token) in statement.iter().enumerate() {
                 if token.is_in_function {
@@ -127,9 +136,9 @@ impl<'a> Effects<'a> {
         }
     }
 
-    /// Records the variable at `at`, if this use may change it. `is_in_target` says that the brackets around it may
-    /// assign what stands alone in them.
-    fn add_use(&mut self, tokens: &[Token<'a>], at: usize, is_in_target: bool) {
+    /// Records the variable at `at`, if this use may change it. `may_be_assigned` says that the brackets around it may
+    /// assign a variable that stands alone in them, as in `f($a)` and `[$a, $b] = …`.
+    fn add_use(&mut self, tokens: &[Token<'a>], at: usize, may_be_assigned: bool) {
         // Pass the `[key]`s after the name. A key of several tokens is not known.
         let mut end = at + 1;
         let mut keys = Vec::new();
@@ -144,7 +153,7 @@ impl<'a> Effects<'a> {
         let is_assigned = next.is(ASSIGNMENTS) || before.is("++ -- as");
         let stands_alone =
             (before.kind == TokenKind::Word || before.is("( [ , => : ...")) && next.is(", ) ]");
-        if is_assigned || (is_in_target && stands_alone) {
+        if is_assigned || (may_be_assigned && stands_alone) {
             self.writes.push(VariableWrite {
                 name: &tokens[at].text[1..],
                 keys: keys.into_iter().map_while(|key| key).collect(),

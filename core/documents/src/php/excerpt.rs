@@ -22,9 +22,10 @@ pub(crate) fn code_in(text: &str, line: Range<usize>) -> Option<Vec<bool>> {
     let tag_start = text.find('<')?;
     show(0..tag_start + "<?php".len());
 
+    // At the start of each round, this still refers to the previous token.
     let mut is_shown = true;
     for (at, token) in tokens.iter().enumerate() {
-        // What directly follows a hidden token may be the rest of a password such as p@$s.
+        // A token that directly follows a hidden one may be the rest of a password such as p@$s.
         let continues_hidden =
             !is_shown && near(&tokens, at, -1).end() == token.start && !token.is(", ; ) ]");
         is_shown = !continues_hidden && is_code_or_name(&tokens, at);

@@ -2,6 +2,9 @@
 //!
 //! An operator waits on an explicit stack until its right operand is complete, so only brackets recurse. Brackets may
 //! nest hundreds of levels deep. The functions on that path therefore do little else, which keeps their frames small.
+//!
+//! A *partial* value is one that skipped code may have changed (see `partial.rs`), so nothing can be computed from it.
+//! `spend` charges a copy to the budget that limits the file's memory.
 
 use super::array::repeated;
 use super::datum::{ArrayDatum, Datum, TOO_DEEP, UNCERTAIN};
@@ -39,7 +42,7 @@ struct ArrayLiteral {
     has_spread: bool,
 }
 
-/// What follows an operand.
+/// The parser's next step after an operand.
 enum AfterOperand {
     /// The expression has ended, and this is its value.
     End(Datum),
@@ -133,6 +136,7 @@ impl Parser<'_> {
             Some(earlier.level) > next_level || (Some(earlier.level) == next_level && !groups_right)
         };
         while let Some(earlier) = pending.pop_if(applies_first) {
+            // PHP 8 refuses `a == b == c`, `a < b < c` and `a ? b : c ? d : e`. Only the short `?:` may be chained.
             let needs_parentheses = match earlier.level {
                 Precedence::Conditional => has_middle || earlier.middle.is_some(),
                 level => matches!(level, Precedence::Equality | Precedence::Order),

@@ -5,7 +5,7 @@ use super::datum::Datum;
 use crate::error::ParseError;
 use crate::scanner::{Scanner, is_blank};
 
-/// Returns whether PHP takes the character for a part of a name.
+/// Returns whether PHP takes the character for a part of a name, which its grammar calls a label.
 fn is_label(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_' || !c.is_ascii()
 }
@@ -197,9 +197,10 @@ pub(super) fn expand_next(scanner: &mut Scanner, text: &mut Vec<u8>) -> Result<(
     byte_escape(scanner, start, text)
 }
 
-/// Consumes what follows the backslash at `start`, in an escape that stands for one byte.
+/// Consumes the text after the backslash at `start`, in an escape that stands for one byte.
 fn byte_escape(scanner: &mut Scanner, start: usize, text: &mut Vec<u8>) -> Result<(), ParseError> {
     let rest = scanner.rest();
+    // This reads the digits of `\x41` or `\101`. It returns the escape's length and value, or `None` without digits.
     let numeric = |prefix_length: usize, max_digits: usize, base: u32| {
         let digits = &rest[prefix_length..];
         let digit_count = digits

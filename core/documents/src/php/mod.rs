@@ -1,7 +1,7 @@
 //! PHP files whose value needs no execution, such as `<?php return ['ttl' => 60 * 60];`.
 //!
-//! The parser computes each value as it reads it, and builds no tree. Nothing is called, included or repeated,
-//! so the value depends on the text alone. Everything else is refused by its name.
+//! The parser computes each value as it reads it, and builds no tree. Nothing is called, included or repeated, so the
+//! value depends on the text alone. Any other construct is refused with an error that names it.
 //!
 //! A file has `return …;` or calls of `define()` and assignments such as `$cfg['a']['b'] = …`. It may use `namespace`,
 //! `use`, `const`, `Foo::class`, PHP's constants, operators, casts, heredoc, `...`, and a guard such as
@@ -45,7 +45,7 @@ const MAX_NAME_BYTES: usize = 1024;
 /// Separates the cause of a refusal from its remedy.
 const NO_CODE_IS_RUN: &str = ", and no code is run; ";
 
-/// PHP code that a refusal suggests for converting a file to JSON. It prints what the file returns, or else its only
+/// PHP code that a refusal suggests for converting a file to JSON. It prints the file's return value, or else its only
 /// variable, or all variables by name. It must cover all three, because the parser stops at the first refusal and
 /// cannot know which applies. `serialize()` throws for a closure, which would otherwise become `{}`.
 const CONVERT: &str = "[$r, $v] = (fn () => [require \"FILE\", get_defined_vars()])(); \
@@ -69,6 +69,7 @@ fn bounded(value: Value) -> Result<Value, ParseError> {
 struct Parser<'a> {
     scanner: Scanner<'a>,
     budget: &'a mut Budget,
+    /// The current namespace and its imports.
     names: Names<'a>,
     constants: HashMap<String, DeclaredConstant>,
     /// Whether the file calls `define()`, which makes its value an object of all settings.
@@ -78,6 +79,7 @@ struct Parser<'a> {
     guard: Option<String>,
     /// The number of expressions that have begun and not ended.
     nesting: usize,
+    /// The state for skipping refused code. It is off unless the file is parsed through [`partial`].
     skipping: Skipping<'a>,
 }
 
@@ -221,6 +223,7 @@ impl<'a> Parser<'a> {
         Ok(name)
     }
 
+    /// Charges a copy of this size to the budget, which limits the memory of computed values.
     fn spend(&mut self, bytes: usize) -> Result<(), ParseError> {
         self.budget.spend(self.scanner.line(), bytes)
     }

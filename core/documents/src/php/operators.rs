@@ -113,7 +113,7 @@ fn cast(type_name: &str, operand: Datum) -> Result<Datum, Refusal> {
 
         // The remaining casts are to a float or an integer. Of a string, only the number at its start counts.
         (_, Datum::String(text)) => match (type_name, numeric_prefix(text.trim_start_matches(is_space))) {
-            // The printer writes JSON's `-0` in this way.
+            // The printer of PHP files writes JSON's `-0` as this cast, so it must be read back with the same digits.
             ("float" | "double", "-0") => Datum::Float(-0.0, Number::of_json("-0")),
             ("float" | "double", digits) => Datum::of_float(digits.parse().unwrap_or(0.0))?,
             (_, "") => Datum::Int(0),
@@ -125,7 +125,8 @@ fn cast(type_name: &str, operand: Datum) -> Result<Datum, Refusal> {
     })
 }
 
-/// Applies one of [`BINARY`], where `?` stands for `?:`. A chain takes linear time, as `left` is not copied.
+/// Applies one of [`BINARY`], where `?` stands for the short conditional `?:`. A chain takes linear time, as `left` is
+/// not copied.
 pub(super) fn binary(operator: &str, left: Datum, right: Datum) -> Result<Datum, Refusal> {
     Ok(match (operator, left, right) {
         ("??", Datum::Null, right) => right,
@@ -185,6 +186,7 @@ fn is_identical(left: Datum, right: Datum) -> Result<bool, Refusal> {
 
 /// Applies `+`, `-`, `*`, `/` or `**` to numbers. Integers give an integer if that is exact, and otherwise a float.
 fn arithmetic(operator: &str, left: Datum, right: Datum) -> Result<Datum, Refusal> {
+    // The arms with `_` are for `**`. If `exact` is `None`, the result is computed with floats below.
     if let (&Datum::Int(left), &Datum::Int(right)) = (&left, &right) {
         let exact = match operator {
             "+" => left.checked_add(right),

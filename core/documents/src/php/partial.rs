@@ -2,6 +2,13 @@
 //!
 //! A statement or an array item that the parser refuses is skipped. Every value that the skipped code may change
 //! becomes unknown, and is left out of the result. So each setting that remains is certain, although nothing was run.
+//!
+//! ```text
+//! define('DB_NAME', 'shop');          imported
+//! define('DB_HOST', getenv('HOST'));  skipped, so DB_HOST is unknown
+//! $a['x'] = 1;                        imported
+//! $a['y'] = f();                      skipped, so $a is partial: it has known and unknown items
+//! ```
 
 use std::collections::HashSet;
 use std::fmt;
@@ -21,7 +28,7 @@ const MAX_REFUSALS: usize = 1000;
 /// This ends the reason for skipped code that makes all variables unknown.
 const LOSES_ALL: &str = "; it may change any variable, so earlier assignments are left out";
 
-/// What [`Format::parse_skipping_code`](crate::Format::parse_skipping_code) did not import.
+/// The parts of a file that [`Format::parse_skipping_code`](crate::Format::parse_skipping_code) did not import.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Omissions {
     /// The skipped code, in order.
@@ -56,8 +63,9 @@ impl fmt::Display for SkippedCode {
 pub(super) struct Skipping<'a> {
     /// The tokens of the whole file, which tell where refused code ends.
     tokens: &'a [Token<'a>],
-    /// What has been skipped so far.
+    /// The code that has been skipped so far.
     code: Vec<SkippedCode>,
+    /// The number of times that the parser has refused code, for [`MAX_REFUSALS`].
     refusals: usize,
     /// The variables that a reference or a function may change at any time.
     shared: HashSet<&'a str>,
@@ -79,7 +87,7 @@ impl Skipping<'_> {
     }
 }
 
-/// Returns the certain part of a file's value, and what was left out.
+/// Returns the certain part of a file's value, and the omissions.
 pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<(Value, Omissions), ParseError> {
     let tokens = tokens(text)?;
     let effects_at_any_time = Effects::of_file(&tokens);
@@ -87,7 +95,7 @@ pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<(Value, Omissions
     parser.skipping.tokens = &tokens;
     parser.skipping.shared = effects_at_any_time.written_names().collect();
     parser.skipping.shares_all = effects_at_any_time.changes_any_variable;
-    parser.forget(&effects_at_any_time);
+    parser.make_unknown(&effects_at_any_time);
 
     let value = parser.file()?;
     let mut paths = Vec::new();
@@ -105,8 +113,8 @@ pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<(Value, Omissions
     Ok((super::bounded(value)?, Omissions { code, paths }))
 }
 
-/// Returns what is certain of a value, and adds the paths of the rest to `omitted`. A list is left out unless all of it
-/// is known, because a shorter list is another value.
+/// Returns the certain part of a value, or `None` if there is none, and adds the paths of the rest to `omitted`. A list
+/// is left out unless all of it is known, because a shorter list is another value.
 fn known_part(
     value: Datum,
     path: &str,
@@ -140,14 +148,16 @@ impl<'a> Parser<'a> {
         self.note_early_end(code)?;
 
         // Skipping must not hide a mistake in a `define()`, or lose an import on which later names depend.
-        let after_call = near(code, near(code, 1, 0).span, 2);
+        let arguments_span = near(code, 1, 0).span;
+        let after_call = near(code, arguments_span, 2);
         let lacks_semicolon =
             code[0].is("define") && after_call.kind != TokenKind::Symbol && !after_call.is(WORD_OPERATORS);
         if lacks_semicolon || (code[0].is("use") && !self.skipping.may_have_returned) {
             return Err(error);
         }
 
-        // A setting counts for the shape of the document, whether or not its value is known.
+        // Whether the file's value is one variable or an object of all settings depends on which settings exist. So a
+        // skipped `define()` or assignment is still registered, although its value is unknown.
         let effects = Effects::of_code(code);
         self.has_define |= code[0].is("define");
         if let Some(name) = code[0].text.strip_prefix('$')
@@ -158,10 +168,11 @@ impl<'a> Parser<'a> {
         }
 
         let loses_all = effects.changes_any_variable && !self.variables.is_empty();
-        self.forget(&effects);
+        self.make_unknown(&effects);
+        // The error may have come from inside an expression, which has then left its nesting counted.
         self.nesting = 0;
         let remark = if loses_all { LOSES_ALL } else { "" };
-        self.pass(from, code, &error, remark);
+        self.skip_and_record(from, code, &error, remark);
         Ok(())
     }
 
@@ -189,7 +200,7 @@ impl<'a> Parser<'a> {
             self.skipping.refusals += code.len() / 1000;
             return Err(error);
         }
-        self.pass(from, code, &error, "");
+        self.skip_and_record(from, code, &error, "");
         Ok(Datum::unknown())
     }
 
@@ -236,7 +247,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Continues parsing after `code`, and records it as skipped. The reason is the cause of `error`, with `remark`.
-    fn pass(&mut self, mut from: Scanner<'a>, code: &[Token], error: &ParseError, remark: &str) {
+    fn skip_and_record(&mut self, mut from: Scanner<'a>, code: &[Token], error: &ParseError, remark: &str) {
         self.mark_as_read(code);
 
         from.advance(code[0].start - from.offset());
@@ -260,8 +271,8 @@ impl<'a> Parser<'a> {
         self.scanner = from;
     }
 
-    /// Makes unknown whatever code with these effects may have changed.
-    fn forget(&mut self, effects: &Effects) {
+    /// Marks all variables and constants as unknown that code with these effects may have changed.
+    fn make_unknown(&mut self, effects: &Effects) {
         self.skipping.may_have_defined_any |= effects.defines_any_constant;
         // A constant keeps its first value, so only a new one becomes unknown.
         for name in &effects.constants {
@@ -280,7 +291,8 @@ impl<'a> Parser<'a> {
             }
         }
 
-        // Of an array, only the item is forgotten to which the known leading keys lead.
+        // A write to `$a['b'][f()]` makes only `$a['b']` unknown. A key counts as known if it is a literal, or an
+        // integer variable that the same code does not change.
         let written: HashSet<&str> = effects.written_names().collect();
         for VariableWrite { name, keys } in &effects.writes {
             let known_key = |token: &Token| match token.kind {
@@ -293,18 +305,18 @@ impl<'a> Parser<'a> {
             };
             let keys: Vec<String> = keys.iter().take(MAX_DEPTH / 2).map_while(known_key).collect();
             if let Some(variable) = self.variables.get_mut(*name) {
-                forget_item(&mut variable.value, &keys);
+                make_item_unknown(&mut variable.value, &keys);
             }
         }
     }
 }
 
 /// Makes the item at a path unknown, and marks the arrays around it as partial.
-fn forget_item(value: &mut Datum, keys: &[String]) {
+fn make_item_unknown(value: &mut Datum, keys: &[String]) {
     match (value, keys) {
         (Datum::Array(nested), [key, rest @ ..]) => {
             nested.is_partial = true;
-            forget_item(nested.array.entry(key.clone(), Datum::unknown), rest);
+            make_item_unknown(nested.array.entry(key.clone(), Datum::unknown), rest);
         }
         (value, _) => *value = Datum::unknown(),
     }

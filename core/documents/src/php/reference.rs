@@ -3,6 +3,9 @@
 //!
 //! A key is an expression, so parsing it recurses. The work before and after that is in functions of its own, which
 //! keeps the frames on the recursive path small.
+//!
+//! A *partial* value is one that skipped code may have changed (see `partial.rs`), so it cannot be used. Copies of
+//! values are charged to the budget that limits the file's memory.
 
 use super::constants::{Constant, constant};
 use super::datum::{Datum, TOO_DEEP, UNCERTAIN};
@@ -112,6 +115,7 @@ impl Parser<'_> {
         } else {
             self.names.of_constant(name)
         };
+        // PHP's own constants are global, so only the last candidate can name one.
         let built_in = keyword.or_else(|| match constant(candidates.last()?)? {
             Constant::Fixed(value) => Some(value),
             Constant::Unresolved => None,
@@ -132,7 +136,7 @@ impl Parser<'_> {
         Ok(value.clone())
     }
 
-    /// Parses what follows `Name::`.
+    /// Parses the rest of `Name::class`, and returns the full name. Any other member of a class needs execution.
     fn class_name(&mut self, start: usize, class: &str) -> Parsed {
         let member = if self.eat("$")? { "$…" } else { self.name()? };
         self.skip()?;

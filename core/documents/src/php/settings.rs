@@ -1,4 +1,7 @@
 //! Collects the constants and variables that a PHP file sets. Unless the file has a `return`, they make up its value.
+//!
+//! A file that only builds `$config` has the value of that variable. Any other has an object with all its constants and
+//! variables. Where code is being skipped (see `partial.rs`), a value that such code may have changed is *partial*.
 
 use super::constants::constant;
 use super::datum::{ArrayDatum, Datum};
@@ -149,7 +152,8 @@ struct Setting {
     value: Datum,
 }
 
-/// An unknown value is held as a partial array without items, so that one does not count.
+/// Returns whether a value is known to be an array. An unknown value is represented as a partial array without items,
+/// and does not count.
 fn is_certainly_array(value: &Datum) -> bool {
     matches!(value, Datum::Array(nested) if !nested.is_partial || !nested.array.items().is_empty())
 }

@@ -1,5 +1,8 @@
 //! Parses the statements of a PHP settings file, and carries out the few that need no execution: `return`, assignments,
 //! `define()`, `const`, `namespace`, `use`, `declare`, and a guard against a direct request for the file.
+//!
+//! `self.skipping` is on when a file is imported despite its code (see `partial.rs`). A refused statement is then
+//! skipped, and the values that it may change become *partial*, or unknown.
 
 use super::datum::{Datum, Refusal, UNCERTAIN};
 use super::names::{Names, constant_key};
@@ -31,6 +34,7 @@ impl<'a> Parser<'a> {
                 return Err(self.scanner.error("unexpected text after the return statement"));
             }
 
+            // A `return` gives the file's value only if it has an operand, and is certain to be reached.
             if !self.skipping.may_have_returned && !self.is_at("return;") && self.eat_here("return") {
                 returned = Some(self.returned()?);
                 self.end_statement()?;
@@ -39,6 +43,7 @@ impl<'a> Parser<'a> {
             } else if self.eat_here("namespace") {
                 is_in_namespace_block |= self.namespace()?;
             } else {
+                // If skipping is off, `skip_statement` returns the error.
                 let from = self.scanner;
                 self.whole_statement(start)
                     .or_else(|error| self.skip_statement(from, error))?;
@@ -92,13 +97,13 @@ impl<'a> Parser<'a> {
         Ok(properties)
     }
 
-    /// Parses what follows the keyword `namespace`, and returns whether that opens a block.
+    /// Parses the rest of a `namespace` statement, and returns whether that opens a block.
     fn namespace(&mut self) -> Result<bool, ParseError> {
         self.skip()?;
         let namespace = if self.is_at("{") {
             ""
         } else {
-            self.declared_name(true)?
+            self.qualified_name()?
         };
         // Imports end with their namespace.
         self.names = Names {
@@ -200,6 +205,18 @@ impl<'a> Parser<'a> {
         self.located(start, result)
     }
 
+    /// Consumes a declared name that may have a namespace, such as `App\Config`.
+    fn qualified_name(&mut self) -> Result<&'a str, ParseError> {
+        let may_be_qualified = true;
+        self.declared_name(may_be_qualified)
+    }
+
+    /// Consumes a declared name without a namespace.
+    fn unqualified_name(&mut self) -> Result<&'a str, ParseError> {
+        let may_be_qualified = false;
+        self.declared_name(may_be_qualified)
+    }
+
     /// Consumes the name that a statement declares.
     fn declared_name(&mut self, may_be_qualified: bool) -> Result<&'a str, ParseError> {
         let start = self.skip()?;
@@ -226,11 +243,11 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Parses what follows the keyword `const`.
+    /// Parses the declarations after the keyword `const`.
     fn constant_declarations(&mut self) -> Result<(), ParseError> {
         loop {
             let start = self.skip()?;
-            let name = self.declared_name(false)?;
+            let name = self.unqualified_name()?;
             let key = constant_key(&self.names.in_namespace(name));
             self.expect("=")?;
             let value = self.expression()?;
@@ -251,7 +268,7 @@ impl<'a> Parser<'a> {
         Ok(["function", "const"].into_iter().find(|kind| self.eat_here(kind)))
     }
 
-    /// Parses what follows the keyword `use`: names, or groups such as `App\{A, B}`.
+    /// Parses the imports after the keyword `use`: names, or groups such as `App\{A, B}`.
     fn imports(&mut self) -> Result<(), ParseError> {
         let kind = self.import_kind()?;
         loop {
@@ -260,7 +277,7 @@ impl<'a> Parser<'a> {
                 self.expect("{")?;
                 while !self.eat("}")? {
                     let kind = kind.or(self.import_kind()?);
-                    let member = self.declared_name(true)?;
+                    let member = self.qualified_name()?;
                     self.import(kind, format!("{name}{member}"))?;
                     if !self.eat(",")? && !self.is_at("}") {
                         return Err(self.unexpected(", or }"));
@@ -281,7 +298,7 @@ impl<'a> Parser<'a> {
         self.spend(full_name.len())?;
         let last = full_name.rsplit('\\').next().unwrap_or_default();
         let alias = if self.eat("as")? {
-            self.declared_name(false)?
+            self.unqualified_name()?
         } else {
             last
         };
@@ -327,7 +344,8 @@ impl<'a> Parser<'a> {
         self.expect(")").map(|()| Some(constant))
     }
 
-    /// Consumes the exit that happens without `constant`.
+    /// Consumes the `exit` or `die` of a guard, and returns whether one came next. `constant` is the name that the
+    /// guard tests, which is recorded for messages.
     fn eat_exit(&mut self, constant: Datum) -> Result<bool, ParseError> {
         let exits = self.eat("die")? || self.eat("exit")?;
         if !exits {
@@ -379,6 +397,7 @@ fn assign(
         };
     }
 
+    // For a compound assignment, the token's first character is the operator. `++` and `--` have 1 as `right`.
     *place = match (token, std::mem::take(place)) {
         ("=", _) => right,
         (_, left) if left.is_partial() || right.is_partial() => return Err(UNCERTAIN),

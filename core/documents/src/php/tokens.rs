@@ -131,7 +131,7 @@ pub(super) fn tokens(text: &str) -> Result<Vec<Token<'_>>, ParseError> {
 /// Consumes one token, and returns its kind.
 fn next(scanner: &mut Scanner) -> Result<TokenKind, ParseError> {
     let start = scanner.offset();
-    if pass_literal(scanner)? {
+    if skip_literal(scanner)? {
         return Ok(TokenKind::Literal);
     }
     if scanner.eat("$") {
@@ -159,20 +159,20 @@ fn next(scanner: &mut Scanner) -> Result<TokenKind, ParseError> {
 }
 
 /// Consumes a string or a number if one comes next, and returns whether one did.
-fn pass_literal(scanner: &mut Scanner) -> Result<bool, ParseError> {
+fn skip_literal(scanner: &mut Scanner) -> Result<bool, ParseError> {
     let start = scanner.offset();
     let rest = scanner.rest();
     if rest.starts_with('\'') {
         literals::quoted(scanner)?;
     } else if rest.starts_with("<<<") {
-        literals::heredoc(scanner, |scanner, _| pass_in_string(scanner))?;
+        literals::heredoc(scanner, |scanner, _| skip_string_element(scanner))?;
     } else if scanner.eat("\"") || scanner.eat("`") {
         let quote = &rest[..1];
         while !scanner.eat(quote) {
             if scanner.peek().is_none() {
                 return Err(scanner.error_at(start, "the string is not closed"));
             }
-            pass_in_string(scanner)?;
+            skip_string_element(scanner)?;
         }
     } else if rest.starts_with(|c: char| c.is_ascii_digit()) {
         scanner.take_while(is_word);
@@ -184,7 +184,7 @@ fn pass_literal(scanner: &mut Scanner) -> Result<bool, ParseError> {
 
 /// Consumes a character, an escape or a `{$variable}` of a string. Other code in braces is refused, because it could
 /// assign something.
-fn pass_in_string(scanner: &mut Scanner) -> Result<(), ParseError> {
+fn skip_string_element(scanner: &mut Scanner) -> Result<(), ParseError> {
     let start = scanner.offset();
     if scanner.eat("{$") || scanner.eat("${") {
         let code = scanner.take_while(|c| is_word(c) || "$[]'\"->.".contains(c));
@@ -203,7 +203,7 @@ fn pass_in_string(scanner: &mut Scanner) -> Result<(), ParseError> {
     Ok(())
 }
 
-/// Returns the number of tokens in the first statement, with all its branches.
+/// Returns the number of tokens in the first statement, with all its branches. Returns `None` if it has no end.
 pub(super) fn statement_length(tokens: &[Token]) -> Option<usize> {
     let mut at = 0;
     // This counts the open blocks of the form `if (…): … endif;`.
@@ -229,12 +229,13 @@ pub(super) fn statement_length(tokens: &[Token]) -> Option<usize> {
         let goes_on =
             next.is("else elseif catch finally") || next.is(WORD_OPERATORS) || (has_do && next.is("while"));
         if (token.is("; ?>") || ends_block) && colon_blocks == 0 && !goes_on {
+            // A closing tag ends the statement, but is not a part of it.
             return Some(at - usize::from(token.is("?>")));
         }
     }
 }
 
-/// Returns the number of tokens in the first item of an array.
+/// Returns the number of tokens in the first item of an array. Returns `None` if it has no end.
 pub(super) fn item_length(tokens: &[Token]) -> Option<usize> {
     let mut at = 0;
     while !tokens.get(at)?.is(", ) ]") {

@@ -12,7 +12,7 @@ use crate::budget::Budget;
 use crate::error::ParseError;
 use crate::value::{MAX_DEPTH, MAX_DOCUMENT_BYTES, Value, too_deep};
 
-/// What the allocator adds to a small allocation, roughly.
+/// The approximate overhead of a small allocation.
 const ALLOCATION_BYTES: usize = 32;
 
 /// The size of a value with its aliases expanded. Members that a merge overrides count too.
@@ -29,7 +29,8 @@ impl Size {
     }
 }
 
-/// Takes the memory of all copies from the budget, and returns the anchors that an alias uses.
+/// Charges the memory of all copies to the budget, which limits the expansion of all files together, and returns the
+/// anchors that an alias uses.
 pub(super) fn reserve(text: &str, budget: &mut Budget) -> Result<HashSet<usize>, ParseError> {
     if !text.contains('&') || !text.contains('*') {
         return Ok(HashSet::new());
@@ -39,7 +40,7 @@ pub(super) fn reserve(text: &str, budget: &mut Budget) -> Result<HashSet<usize>,
         budget: budget.clone(),
         ..Expansion::default()
     };
-    events::for_each(text, |event, span| expansion.take(event, span.start))?;
+    events::for_each(text, |event, span| expansion.on_event(event, span.start))?;
 
     // A file that is refused costs nothing, so the budget changes only now.
     *budget = expansion.budget;
@@ -59,7 +60,7 @@ struct Expansion {
 }
 
 impl Expansion {
-    fn take(&mut self, event: Event, place: Marker) -> Result<(), ParseError> {
+    fn on_event(&mut self, event: Event, place: Marker) -> Result<(), ParseError> {
         match event {
             Event::Scalar(text, _, anchor, _) => {
                 let total_before = self.total;

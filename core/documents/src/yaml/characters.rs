@@ -43,6 +43,7 @@ pub(super) fn false_separator(text: &str) -> Option<(usize, char)> {
 pub(super) fn false_space_near(text: &str, line: usize) -> Option<ParseError> {
     let has_content = |text: &str| !matches!(text.trim_start_matches(' ').chars().next(), None | Some('#'));
     let lines = (1..=line).zip(text.lines()).filter(|(_, text)| has_content(text));
+    // This keeps the last two lines with content, up to the line of the error.
     let last_two = lines.fold([None, None], |[_, last], next| [last, Some(next)]);
     last_two.into_iter().flatten().find_map(|(line, text)| {
         let (at, c) = false_indentation(text).or_else(|| false_separator(text))?;

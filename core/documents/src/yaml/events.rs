@@ -9,10 +9,10 @@ use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError, Span};
 use super::characters;
 use crate::error::ParseError;
 
-/// Passes each event of a text to `take`, until one of them fails.
+/// Passes each event of a text to `on_event`, until one of them fails.
 pub(super) fn for_each(
     text: &str,
-    mut take: impl FnMut(Event, Span) -> Result<(), ParseError>,
+    mut on_event: impl FnMut(Event, Span) -> Result<(), ParseError>,
 ) -> Result<(), ParseError> {
     // If the file has no last line end, this is the line and column at which it stops.
     let last_line = text.rsplit('\n').next().unwrap_or_default();
@@ -28,7 +28,7 @@ pub(super) fn for_each(
         {
             block.to_mut().pop();
         }
-        take(event, span)?;
+        on_event(event, span)?;
     }
     Ok(())
 }
@@ -60,6 +60,7 @@ pub(super) fn indent_closers(text: &str) -> Cow<'_, str> {
     for (event, span) in Parser::new_from_str(&trial).map_while(Result::ok) {
         match event {
             Event::Scalar(text, ..) if !text.is_empty() => string_end = span.end.line(),
+            // An end with an empty span has no bracket. A bracket on the last line of a string is left alone too.
             Event::SequenceEnd | Event::MappingEnd if !span.is_empty() && span.start.line() > string_end => {
                 closing.insert(span.start.line());
             }

@@ -14,7 +14,7 @@ pub(super) struct Mapping {
     origins: HashMap<String, Origin>,
 }
 
-/// Where a member has come from.
+/// The source of a member.
 enum Origin {
     /// It is written in the mapping itself.
     Written,

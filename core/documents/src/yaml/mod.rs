@@ -8,6 +8,9 @@
 //!
 //! Refused are tags other than the standard ones, a second document, `.inf` and `.nan`, a repeated name, scalars on
 //! which readers disagree (`010`, `0X1F`, `tRUE`), and a no-break space that changes the meaning.
+//!
+//! A *false space* is a character that looks like a space but is text for YAML, such as the no-break space. An alias
+//! (`*name`) stands for a copy of the value with that anchor (`&name`).
 
 mod aliases;
 mod characters;
@@ -30,16 +33,22 @@ use crate::error::ParseError;
 use crate::pasted::fence;
 use crate::value::{MAX_DEPTH, Value, repeated, too_deep};
 
+/// The parser numbers anchors from 1, and uses 0 for a value without one.
+const NO_ANCHOR: usize = 0;
+
 pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError> {
-    build(text, true, budget)
+    let is_typed = true;
+    build(text, is_typed, budget)
 }
 
 /// Parses a YAML file for a caller that knows the types itself, and that limits the size of the file. Every scalar
 /// is a string as it is written, except that an unquoted `null`, `~` or nothing is null. Tags are ignored.
 pub fn parse_yaml_as_text(bytes: &[u8]) -> Result<Value, ParseError> {
     let text = text::decode(bytes).map_err(|error| ParseError::new(error.line, error.cause.to_string()))?;
-    build(&text, false, &mut Budget::default())
-        .map_err(|error| fence(&text, false, error.line).unwrap_or(error))
+    let is_typed = false;
+    let fence_may_be_in_string = false;
+    build(&text, is_typed, &mut Budget::default())
+        .map_err(|error| fence(&text, fence_may_be_in_string, error.line).unwrap_or(error))
 }
 
 fn build(text: &str, is_typed: bool, budget: &mut Budget) -> Result<Value, ParseError> {
@@ -52,12 +61,12 @@ fn build(text: &str, is_typed: bool, budget: &mut Budget) -> Result<Value, Parse
         open: Vec::new(),
         document: None,
     };
-    events::for_each(text, |event, span| builder.take(event, span))?;
+    events::for_each(text, |event, span| builder.on_event(event, span))?;
     // As in the other formats, a file without settings is an empty object. Null would hide all lower layers.
     Ok(builder.document.unwrap_or(Value::Object(Vec::new())))
 }
 
-/// Builds the document from the parser's events. The parser numbers anchors from 1, and uses 0 for none.
+/// Builds the document from the parser's events, which identify anchors by their numbers.
 struct Builder {
     /// Whether scalars get their types. Otherwise they stay text.
     is_typed: bool,
@@ -67,6 +76,7 @@ struct Builder {
     anchors: HashMap<usize, Value>,
     /// The lists and mappings that have begun and not ended, the innermost last.
     open: Vec<Container>,
+    /// The top-level value, once it is complete.
     document: Option<Value>,
 }
 
@@ -91,7 +101,7 @@ enum Key {
 }
 
 impl Builder {
-    fn take(&mut self, event: Event, span: Span) -> Result<(), ParseError> {
+    fn on_event(&mut self, event: Event, span: Span) -> Result<(), ParseError> {
         let place = span.start;
         match event {
             Event::Nothing
@@ -255,7 +265,7 @@ impl Builder {
             // Symfony Yaml would merge the positions 0, 1, 2… and other readers the items.
             Value::Array(_) if merges => Err(not_mergeable(place)),
             _ if self.open.len() + value.depth() > MAX_DEPTH => Err(too_deep(place.line())),
-            _ => self.complete(value, 0),
+            _ => self.complete(value, NO_ANCHOR),
         }
     }
 

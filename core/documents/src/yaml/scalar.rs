@@ -64,7 +64,7 @@ pub(super) fn typed(text: &str, is_plain: bool, tag: Option<&Tag>) -> Result<Val
             None => Number::of_decimal(text),
         }
         .map(Value::Number),
-        // What looks like a tag without a value is probably a password, which a message must not show.
+        // An unknown tag without a value is probably a password that begins with `!`, which a message must not show.
         None if is_plain && text.is_empty() => {
             return Err("text that begins with ! is a tag in YAML; quote it".to_owned());
         }
