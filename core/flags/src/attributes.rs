@@ -1,4 +1,5 @@
-//! Builds the context for an evaluation from the `NAME=VALUE` pairs that people type to try a flag.
+//! Builds the context for an evaluation, which is a user's attributes as JSON, from the `NAME=VALUE` pairs that people
+//! type to try a feature flag.
 
 use serde_json::{Map, Value as Json};
 

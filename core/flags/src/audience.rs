@@ -1,5 +1,8 @@
 //! Says in words who gets a feature flag, which is called its audience, and warns when an edit changes that
 //! unexpectedly.
+//!
+//! An audience is described from the flag's [`Form`]: its listed users, its conditions, and its share, which is a
+//! percentage of those who meet the conditions. A flag with a custom rule has no form.
 
 use serde_json::Value as Json;
 
@@ -45,7 +48,7 @@ pub fn audience_warning(before: &[u8], after: &[u8]) -> Option<String> {
     ))
 }
 
-/// What an edit of a flag does to users whom it does not mention.
+/// The effect of an edit on users whom it does not mention.
 #[derive(Clone, Copy)]
 enum SideEffect {
     /// The last condition is removed, and those who met it lose the flag.
@@ -80,6 +83,7 @@ impl SideEffect {
             return Some(SideEffect::TakenFromThoseWhoMetCondition);
         }
 
+        // Neither form has conditions. Without a share, a flag is for everybody only if it lists no users.
         let included_unlisted = old.share.map_or(old.users.is_empty(), |share| share > 0.0);
         if has_only_users && included_unlisted {
             let (was_on, _) = summary(before);
@@ -112,6 +116,7 @@ impl Form {
     /// Names those who get the variant `on`, such as `3 listed users, and for 10% of all users`.
     pub(crate) fn audience(&self) -> String {
         let conditions = Vec::from_iter(self.conditions.iter().map(Condition::to_string)).join(" and ");
+        // `others` describes who gets the flag besides the listed users. `None` means nobody.
         let others = match (self.share, conditions.is_empty()) {
             (Some(0.0), true) => None,
             (None, true) if !self.users.is_empty() => None,

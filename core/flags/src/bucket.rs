@@ -1,5 +1,5 @@
-//! The hash that places a user in a percentage rollout. As in flagd, it is the MurmurHash3 of the input in
-//! deterministic CBOR (RFC 8949, section 4.2).
+//! The hash that places a user in a percentage rollout. As in flagd, the flag server whose format we use, it is the
+//! MurmurHash3 of the input in deterministic CBOR (RFC 8949, section 4.2).
 //!
 //! The result must never change, because that would move users between variants. `tests/flags.rs` has frozen vectors.
 
@@ -107,6 +107,8 @@ fn half(number: f64) -> Option<u16> {
         return Some(if number.is_nan() { 0x7e00 } else { sign | 0x7c00 });
     }
 
+    // A binary16 has ten bits of fraction, and exponents from -14 to 15. The number fits if its significand, scaled by
+    // 2^10, is whole.
     let exponent = ((number.abs().to_bits() >> 52) as i32 - 1023).max(-14);
     let significand = number.abs() * 2_f64.powi(10 - exponent);
     let fits = exponent <= 15 && significand.fract() == 0.0;

@@ -24,7 +24,7 @@ pub struct FlagChange {
     pub before: Option<String>,
     /// Likewise for the new value.
     pub after: Option<String>,
-    /// What the audiences leave out, such as `users added: bob`.
+    /// The changes that the audiences do not show, such as `users added: bob`.
     pub details: Vec<String>,
     /// If this is false, the words do not cover the whole change, and the caller must show the values too.
     pub complete: bool,
@@ -39,7 +39,8 @@ impl FlagChange {
             return None;
         }
 
-        // A promotion that leaves the state alone passes both values without it, and compares only the other fields.
+        // When a flag is promoted from one environment to another without its on/off state, the caller passes both
+        // values without the field `state`. Only the other fields are then compared.
         let lacks_state = |value: Option<&[u8]>| Some(!parse(value?).ok()?.contains_key("state"));
         let omits_state = [before, after].map(lacks_state) == [Some(true); 2];
         let old = before.map(|value| DescribedFlag::of(value, omits_state));
@@ -51,7 +52,8 @@ impl FlagChange {
         let before = old.as_ref().map(|old| old.audience.clone());
         let after = new.as_ref().map(|new| new.audience.clone());
         let is_edit = old.is_some() && new.is_some();
-        // A flag that is created or deleted is compared with a blank one, so that only its own parts are listed.
+        // A flag that is created or deleted takes the place of `new`, and is compared with a blank one, so that only
+        // its own parts are listed.
         let (old, new) = match (old, new) {
             (Some(old), Some(new)) => (old, new),
             (old, new) => (DescribedFlag::of(Form::NEW, false), old.or(new)?),
@@ -140,7 +142,7 @@ impl Details {
 struct DescribedFlag {
     /// Whether readers can evaluate the value as a flag.
     is_flag: bool,
-    /// Why writers refuse the value.
+    /// The reason why writers refuse the value, or `None` if it is valid.
     mistake: Option<String>,
     audience: String,
     /// The listed users, in quotes where necessary.

@@ -2,6 +2,14 @@
 //!
 //! A flag stores its rule as JsonLogic. This file parses a typed condition, translates it into JsonLogic and back,
 //! and warns of values that may not mean what their author thinks.
+//!
+//! ```text
+//! country in DE,AT    {"in": [{"var": "country"}, ["DE", "AT"]]}
+//! age >= 18           {">=": [{"var": ["age", "none"]}, 18]}
+//! app version>= 2.10  {"sem_ver": [{"var": "app"}, ">=", "2.10"]}
+//! ```
+//!
+//! An attribute is a property of the user for whom the flag is evaluated. flagd is the flag server whose format we use.
 
 use std::fmt;
 use std::str::FromStr;
@@ -21,7 +29,7 @@ const EXPECTED: &str = "expected ATTRIBUTE OPERATOR VALUE with spaces between th
 const EXPECTED_NUMBER: &str = "expected a number; to compare versions, write version>= and the like";
 const ORDER_OPERATORS: [&str; 4] = ["<", "<=", ">", ">="];
 
-/// A test of one attribute. What it displays parses to the same condition.
+/// A test of one attribute. Its `Display` text parses back to the same condition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Condition {
     /// A name, or a path such as `user.plan`.
@@ -97,7 +105,8 @@ impl Condition {
             "starts_with" | "ends_with" => json!({ operator: [var, first.text] }),
             _ if ORDER_OPERATORS.contains(&operator) => {
                 let number = first.number().ok_or_else(|| invalid(EXPECTED_NUMBER))?;
-                // JsonLogic would take a missing attribute for 0.
+                // JsonLogic would take a missing attribute for 0. The default "none" is not a number, so the comparison
+                // is false.
                 json!({ operator: [{ "var": [attribute, "none"] }, number] })
             }
             _ => match operator.strip_prefix("version") {
@@ -107,8 +116,8 @@ impl Condition {
         })
     }
 
-    /// Undoes [`Condition::to_rule`]. A rule that somebody wrote by hand may only resemble a condition, so the caller
-    /// must check that the result has the same rule.
+    /// Converts a rule back into a condition, as the inverse of [`Condition::to_rule`]. A rule that somebody wrote by
+    /// hand may only resemble a condition, so the caller must check that the result has the same rule.
     pub(crate) fn guess(rule: &Json) -> Option<Condition> {
         let (name, arguments) = rule.as_object()?.iter().next()?;
         // A rule that compares the attribute as a text wraps it in `cat`.
@@ -157,7 +166,7 @@ impl Condition {
         })
     }
 
-    /// Returns a newly typed condition as a stored flag would give it back.
+    /// Returns a newly typed condition in its canonical spelling, which it would have after being stored and read back.
     pub(crate) fn normalized(mut self) -> Result<Condition, InvalidFlag> {
         // As numbers, the versions 2.1 and 2.10 are equal. So a new condition quotes such a value, or is refused.
         // `to_rule` still allows the number, so that stored rules stay editable.
@@ -179,6 +188,7 @@ impl Condition {
         if !is_decimal || LIST_OPERATORS.contains(&&*self.operator) {
             return false;
         }
+        // The word "conversion" contains "version" by accident.
         let name = self.attribute.to_lowercase().replace("conversion", "");
         name.contains("version")
     }
@@ -203,7 +213,7 @@ impl Condition {
             );
         }
 
-        // What remains to check is a decimal number that may be meant as a version.
+        // The last check is for a decimal number that may be meant as a version.
         let number = value.parse::<f64>().ok()?;
         let (_, decimals) = value.split_once('.')?;
         let loses_zero = decimals.ends_with('0') && !decimals.starts_with('0');
@@ -279,6 +289,7 @@ fn is_name(text: &str) -> bool {
 fn equality([loose, strict]: [&str; 2], attribute: &str, value: &Literal) -> Json {
     let var = json!({ "var": attribute });
     let text = &value.text;
+    // A whole number with more than 15 digits may not fit in a float, so it counts as an id too.
     let is_id = attribute == TARGETING_KEY || (text.len() > 15 && !text.contains('.'));
     match value.scalar() {
         Some(Json::Null) => json!({ strict: [var, null] }),

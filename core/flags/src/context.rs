@@ -14,7 +14,7 @@ use crate::value::Value;
 
 /// Limit for what one evaluation reads from its context. Each use of a value counts 16 bytes and its text.
 pub const MAX_CONTEXT_BYTES: usize = 64 << 10;
-/// What each value counts towards the limit, apart from its text.
+/// The size with which each value counts towards the limit, apart from its text.
 const VALUE_BYTES: usize = 16;
 
 /// The attribute that identifies the user.
@@ -75,7 +75,7 @@ impl AttributeReader {
             }
             value => value,
         };
-        // An id must have one bucket, whether a program holds it as a number or as a text.
+        // An id must have the same hash in a percentage rollout, whether a program holds it as a number or as a text.
         Ok(match value {
             Value::Int(id) => Value::owned(id.to_string()),
             other => other,
@@ -107,6 +107,7 @@ impl AttributeReader {
                         _ => Value::Null,
                     });
                 }
+                // A missing member is null, unless its parent has a type that JSON lacks and so cannot be searched.
                 (None, Some(parent)) if parent.is_foreign() => return Err(foreign()),
                 (None, None) if context.is_foreign() && matches!(context.shape(), Shape::Other) => {
                     return Err(foreign());

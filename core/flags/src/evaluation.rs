@@ -1,5 +1,8 @@
 //! Runs the compiled rule of a flag for one user. Applications do this on every read of a flag, so the usual rules
 //! allocate nothing.
+//!
+//! A rule is JsonLogic with the extensions of flagd, the flag server whose format we use. Its result is the name of one
+//! of the flag's values, which are called variants.
 
 use crate::bucket;
 use crate::context::{AttributeReader, Context, TARGETING_KEY};
@@ -15,10 +18,11 @@ const MAX_NOTES: usize = 100;
 pub(crate) struct Evaluation<'a, C> {
     /// The name of the flag.
     pub name: &'a Value<'a>,
+    /// The attributes of the user.
     pub context: C,
     pub now_unix_ms: fn() -> u64,
     pub reader: AttributeReader,
-    /// Receives a sentence for each step, if somebody wants an explanation.
+    /// Collects a sentence for each step if the caller wants an explanation, and is `None` otherwise.
     pub notes: Option<Vec<String>>,
 }
 
@@ -45,6 +49,7 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
                 }
                 otherwise.first().map_or(Ok(Value::Null), |rule| self.run(rule))
             }
+            // `and` stops at the first false value, and `or` at the first true one.
             Rule::Until(deciding_truth, rules) => {
                 let mut last = Value::Null;
                 for rule in rules {
@@ -78,6 +83,7 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
         Operator { name, apply, .. }: &Operator,
         arguments: &[Value<'a>],
     ) -> Result<Value<'a>, Fault> {
+        // A failing operator returns only `None`, so its name decides the message.
         let fault = || match *name {
             "merge" => Fault::new(
                 FaultCode::InvalidContext,
@@ -183,6 +189,7 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
             end += weight;
             if bucket < end {
                 self.note(|| {
+                    // The positions are percentages with four decimals.
                     let [from, to] =
                         [end - weight, end].map(|edge| (edge as f64 * 1e6 / total as f64).round() / 1e4);
                     let place = (f64::from(hash) * 1e6 / 2_f64.powi(32)).floor() / 1e4;

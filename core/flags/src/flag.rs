@@ -3,6 +3,14 @@
 //! A definition has a state (on or off), named variants with their values, and perhaps a rule that chooses a variant
 //! for each user. Some mistakes make it unusable. Others are only noted: readers tolerate them, as flagd does, and
 //! writers refuse them.
+//!
+//! ```text
+//! {"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "off",
+//!  "targeting": {"if": [{"==": [{"var": "country"}, "DE"]}, "on", "off"]}}
+//! ```
+//!
+//! This is the format of flagd, a flag server. The rule in `targeting` is JsonLogic. A caller also passes a default
+//! value of its own, which applies if the flag is off or fails.
 
 use std::collections::BTreeMap;
 
@@ -247,7 +255,10 @@ impl Flag {
                     format!("a rule has at most {MAX_RULE_BYTES} bytes; replace a long list by an attribute");
                 return Err(InvalidFlag::at("targeting", cause));
             }
-            Some(rule @ Json::Object(_)) => Some(compiler.compile(rule, "targeting", true)?),
+            Some(rule @ Json::Object(_)) => {
+                let is_result = true;
+                Some(compiler.compile(rule, "targeting", is_result)?)
+            }
             Some(_) => {
                 return Err(InvalidFlag::at(
                     "targeting",
@@ -294,7 +305,7 @@ impl Flag {
         outcome.unwrap_or_else(FlagOutcome::from)
     }
 
-    /// Like [`Flag::evaluate`] for any kind, with a sentence for each step of the rule.
+    /// Like [`Flag::evaluate`] for a variant of any kind, with a sentence for each step of the rule.
     pub fn explain(&self, context: &Json, now_unix_ms: fn() -> u64) -> (FlagOutcome<'_>, Vec<String>) {
         let mut evaluation = self.begin(context, now_unix_ms, Some(Vec::new()));
         let outcome = self

@@ -17,7 +17,8 @@ use crate::flag::{Flag, parse, targeting};
 use crate::outcome::InvalidFlag;
 use crate::value::quoted;
 
-/// Who gets the variant `on` instead of `off`: the users, and the share of those who meet all conditions.
+/// The users who get the variant `on` instead of `off`: the listed ones, and a percentage, the share, of those who meet
+/// all conditions.
 ///
 /// Without a share, that is all who meet them. Without a share and conditions, it is only the users, or everybody if
 /// there are none.
@@ -32,7 +33,7 @@ pub struct Form {
 }
 
 impl Form {
-    /// A flag that is off, and has the default form.
+    /// The definition of a new flag, which is off and has the default form.
     pub const NEW: &[u8] =
         br#"{"state":"DISABLED","variants":{"on":true,"off":false},"defaultVariant":"on"}"#;
 
@@ -52,7 +53,8 @@ impl Form {
         is_exact.then_some(form)
     }
 
-    /// Undoes [`Form::default_and_rule`]. For a custom rule, the result may be wrong.
+    /// Converts a rule back into a form, as the inverse of [`Form::default_and_rule`]. For a custom rule, the result
+    /// may be wrong.
     fn guess(default: &str, rule: Option<&Json>) -> Option<Form> {
         let mut form = Form::default();
         let Some(rule) = rule else {
@@ -97,7 +99,7 @@ impl Form {
     /// Returns the values of the fields `defaultVariant` and `targeting` that express this form.
     fn default_and_rule(&self) -> Result<(&'static str, Option<Json>), InvalidFlag> {
         let is_plain = self.users.is_empty() && self.conditions.is_empty();
-        // This is what an unlisted user gets who meets the conditions.
+        // This is the variant, or the rollout, for an unlisted user who meets the conditions.
         let chosen = match self.share {
             None if is_plain => return Ok(("on", None)),
             Some(0.0) if is_plain => return Ok(("off", None)),
@@ -129,7 +131,8 @@ impl Form {
             json!({ "if": branches })
         };
 
-        // The default applies to visitors without an id. They have no place in a share, so only 100% includes them.
+        // The default applies to anonymous users. Without an id to hash, they are in no percentage, so only 100%
+        // includes them.
         let default = if self.share == Some(100.0) { "on" } else { "off" };
         Ok((default, Some(rule)))
     }
@@ -183,7 +186,7 @@ impl Form {
 }
 
 /// Returns the rule that gives `on` to a percentage of the users. The weights add up to 100 or to a million. A user's
-/// place does not depend on that sum, so an edit may change it.
+/// position between 0% and 100% does not depend on that sum, so an edit may change it.
 fn fractional(share: f64) -> Result<Json, InvalidFlag> {
     let millionths = (share * 1e4).round();
     if !(0.0..=100.0).contains(&share) || (millionths - share * 1e4).abs() > 1e-6 {

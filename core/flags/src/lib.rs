@@ -1,4 +1,5 @@
-//! Feature flags in flagd's format. PHP, C, Python, cfgctl and the console share this crate, which performs no I/O.
+//! Feature flags in the format of flagd, an OpenFeature flag server. PHP, C, Python, cfgctl and the console share this
+//! crate, which performs no I/O.
 //!
 //! A [`Flag`] is compiled once, and evaluated for a [`Context`]. A [`Form`] stands for the rules that people write
 //! without JsonLogic. Where the implementations of JsonLogic differ, we follow flagd's evaluator for Python, with which
@@ -46,7 +47,8 @@ pub fn name_of(key: &str) -> Option<&str> {
     let (start, _) = folders.next()?;
     let name = &key[start + FOLDER.len()..];
 
-    // The name decides which users are in a share, so a key with a second such folder has no certain name.
+    // With a second such folder, the name would depend on the reader's prefix. It must be certain, because it is hashed
+    // to decide which users are in a percentage.
     if name.is_empty() || folders.next().is_some() {
         return None;
     }

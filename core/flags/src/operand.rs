@@ -8,7 +8,7 @@ use crate::value::quoted;
 
 pub(crate) const LIST_OPERATORS: [&str; 4] = ["in", "not in", "contains", "not contains"];
 /// The words with which people join two conditions.
-const JOINTS: [&str; 4] = ["and", "&&", "or", "||"];
+const CONJUNCTIONS: [&str; 4] = ["and", "&&", "or", "||"];
 const CONSTANTS: [&str; 3] = ["true", "false", "null"];
 
 /// A value without its quotes.
@@ -61,8 +61,8 @@ pub(crate) fn string(text: &str) -> Option<(String, &str)> {
 /// Returns whether a text starts with `and` or `or`, an attribute and an operator. Otherwise such a word is part of a
 /// value, as in `Trinidad and Tobago`.
 fn starts_further_condition(text: &str) -> bool {
-    let (joint, rest) = word(text);
-    if !is_among(joint, &JOINTS) {
+    let (conjunction, rest) = word(text);
+    if !is_among(conjunction, &CONJUNCTIONS) {
         return false;
     }
 
@@ -76,6 +76,7 @@ fn starts_further_condition(text: &str) -> bool {
         other => other,
     };
     let operator = operator.to_ascii_lowercase();
+    // This reduces `version>=` to `>=`, and `!=` to `=`.
     let symbol = operator.trim_start_matches("version").trim_start_matches('!');
     let is_operator = symbol.starts_with(['=', '<', '>', '^', '~'])
         || !value.is_empty() && is_among(&operator, &["in", "contains", "starts_with", "ends_with"]);
@@ -189,6 +190,7 @@ fn literal(text: &str, closer: Option<char>) -> (Literal, &str) {
 /// Returns the first unquoted value that may not be meant as one string.
 pub(crate) fn doubtful(items: &[Literal], is_list: bool) -> Option<&str> {
     unquoted(items).find(|text| {
+        // A list of one item, such as `DE;AT` or `1..5`, was probably meant to have several.
         let has_other_separator = items.len() == 1 && (text.contains([' ', ';', '|']) || text.contains(".."));
         let has_comparison = text.trim_end_matches('=').contains(['=', '<', '>']);
         looks_like_syntax(text) || is_list && (has_other_separator || has_comparison)
@@ -200,7 +202,7 @@ fn looks_like_syntax(text: &str) -> bool {
     let is_operator = |word: &str| {
         word.contains(['=', '<', '>'])
             || word.starts_with('\'')
-            || is_among(word, &JOINTS)
+            || is_among(word, &CONJUNCTIONS)
             || is_among(word, &["xor", "contains", "starts_with", "ends_with", "|"])
     };
     let has_odd_start = text.starts_with([

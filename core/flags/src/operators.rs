@@ -9,7 +9,8 @@ use semver::Version;
 
 use crate::value::Value;
 
-/// Computes the result of an operator, or `None` for a division by zero and the like. Absent arguments count as null.
+/// The implementation of an operator. It returns `None` for a division by zero and the like. Absent arguments count as
+/// null.
 type Function = for<'a> fn(&[Value<'a>]) -> Option<Value<'a>>;
 
 pub(crate) struct Operator {
@@ -31,17 +32,17 @@ const ONE_OR_MORE: RangeInclusive<usize> = 1..=usize::MAX;
 
 #[rustfmt::skip]
 pub(crate) static OPERATORS: [Operator; 24] = [
-    row("==", 2..=2, |args| truth(at(args, 0).equals(at(args, 1)))),
-    row("!=", 2..=2, |args| truth(!at(args, 0).equals(at(args, 1)))),
-    row("===", 2..=2, |args| truth(at(args, 0).is_same(at(args, 1)))),
-    row("!==", 2..=2, |args| truth(!at(args, 0).is_same(at(args, 1)))),
+    row("==", 2..=2, |args| boolean(arg(args, 0).equals(arg(args, 1)))),
+    row("!=", 2..=2, |args| boolean(!arg(args, 0).equals(arg(args, 1)))),
+    row("===", 2..=2, |args| boolean(arg(args, 0).is_same(arg(args, 1)))),
+    row("!==", 2..=2, |args| boolean(!arg(args, 0).is_same(arg(args, 1)))),
     row("<", 2..=3, |args| ordered(args, Ordering::is_lt)),
     row("<=", 2..=3, |args| ordered(args, Ordering::is_le)),
     row(">", 2..=3, |args| ordered(args, Ordering::is_gt)),
     row(">=", 2..=3, |args| ordered(args, Ordering::is_ge)),
-    row("!", 1..=1, |args| truth(!at(args, 0).is_true())),
-    row("!!", 1..=1, |args| truth(at(args, 0).is_true())),
-    row("in", 2..=2, |args| truth(contains(at(args, 1), at(args, 0)))),
+    row("!", 1..=1, |args| boolean(!arg(args, 0).is_true())),
+    row("!!", 1..=1, |args| boolean(arg(args, 0).is_true())),
+    row("in", 2..=2, |args| boolean(contains(arg(args, 1), arg(args, 0)))),
     row("+", ONE_OR_MORE, add),
     row("*", ONE_OR_MORE, multiply),
     row("-", 1..=2, subtract),
@@ -58,19 +59,23 @@ pub(crate) static OPERATORS: [Operator; 24] = [
 ];
 
 /// Returns an argument, or null if there are too few.
-fn at<'v, 'a>(args: &'v [Value<'a>], index: usize) -> &'v Value<'a> {
+fn arg<'v, 'a>(args: &'v [Value<'a>], index: usize) -> &'v Value<'a> {
     static NULL: Value = Value::Null;
     args.get(index).unwrap_or(&NULL)
 }
 
-fn truth<'a>(holds: bool) -> Option<Value<'a>> {
+fn boolean<'a>(holds: bool) -> Option<Value<'a>> {
     Some(Value::Bool(holds))
 }
 
 /// Tests `a < b` and the like. With a third argument, it tests `a < b < c`.
 fn ordered<'a>(args: &[Value], is_wanted: fn(Ordering) -> bool) -> Option<Value<'a>> {
-    let holds = |index| at(args, index).order(at(args, index + 1)).is_some_and(is_wanted);
-    truth(holds(0) && (matches!(at(args, 2), Value::Null) || holds(1)))
+    let holds = |index| {
+        arg(args, index)
+            .order(arg(args, index + 1))
+            .is_some_and(is_wanted)
+    };
+    boolean(holds(0) && (matches!(arg(args, 2), Value::Null) || holds(1)))
 }
 
 fn contains(whole: &Value, part: &Value) -> bool {
@@ -111,23 +116,23 @@ fn multiply<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
 
 /// Subtracts the second argument from the first, or negates a single one.
 fn subtract<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
-    Some(match (at(args, 0), at(args, 1)) {
+    Some(match (arg(args, 0), arg(args, 1)) {
         (only, Value::Null) => calculate(only, only, |a, _| a.checked_neg(), |a, _| -a),
         (left, right) => calculate(left, right, i64::checked_sub, |a, b| a - b),
     })
 }
 
 fn divide<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
-    let divisor = at(args, 1).float();
+    let divisor = arg(args, 1).float();
     if divisor == 0.0 {
         return None;
     }
-    Some(Value::Float(at(args, 0).float() / divisor))
+    Some(Value::Float(arg(args, 0).float() / divisor))
 }
 
 /// As in Python, the remainder has the sign of the divisor.
 fn remainder<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
-    if at(args, 1).float() == 0.0 {
+    if arg(args, 1).float() == 0.0 {
         return None;
     }
 
@@ -144,10 +149,10 @@ fn remainder<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
         rest if (rest < 0.0) != (b < 0.0) => rest + b,
         rest => rest,
     };
-    Some(calculate(at(args, 0), at(args, 1), of_integers, of_floats))
+    Some(calculate(arg(args, 0), arg(args, 1), of_integers, of_floats))
 }
 
-/// Returns the least or the greatest number.
+/// Returns the least number for `Ordering::Less`, and the greatest for `Ordering::Greater`.
 fn extreme<'a>(args: &[Value], side: Ordering) -> Option<Value<'a>> {
     let best = args.iter().map(Value::number).reduce(|best, next| {
         if next.order(&best) == Some(side) {
@@ -166,17 +171,17 @@ fn concatenate<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
 
 /// The arguments are a text, a start and perhaps a length, in characters. A negative number counts from the end.
 fn substring<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
-    let text = at(args, 0).text();
+    let text = arg(args, 0).text();
     let text = String::from_utf8_lossy(&text);
     let count = text.chars().count() as f64;
-    let start = at(args, 1).float();
-    let length = at(args, 2).float();
+    let start = arg(args, 1).float();
+    let length = arg(args, 2).float();
     if start == f64::INFINITY || length.is_infinite() {
         return None;
     }
 
     let start = if start < 0.0 { count + start.trunc() } else { start } as usize;
-    let length = match at(args, 2) {
+    let length = match arg(args, 2) {
         Value::Null => count,
         _ if length <= -1.0 => count + length.trunc() - start as f64,
         _ => length,
@@ -202,7 +207,7 @@ fn merge<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
 /// Applies a test to two texts. For any other arguments, the result is null.
 fn compare_texts<'a>(args: &[Value], holds: fn(&[u8], &[u8]) -> bool) -> Option<Value<'a>> {
     match args {
-        [Value::Text(text), Value::Text(part)] => truth(holds(text, part)),
+        [Value::Text(text), Value::Text(part)] => boolean(holds(text, part)),
         _ => Some(Value::Null),
     }
 }

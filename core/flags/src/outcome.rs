@@ -1,17 +1,18 @@
-//! The result of an evaluation, in the words of OpenFeature, and the refusal of a definition.
+//! The result of evaluating a feature flag, with the reasons and error codes of the OpenFeature standard, and the error
+//! for an invalid definition.
 
 use serde_json::json;
 use thiserror::Error;
 
 use crate::flag::Variant;
 
-/// Why a text is not a flag.
+/// The error for a text that is not a valid flag.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{}{cause}", if place.is_empty() { String::new() } else { format!("at {place}: ") })]
 pub struct InvalidFlag {
     /// A path in the definition, such as `targeting.if.0`. It is empty for the whole.
     pub place: String,
-    /// What is wrong there, and what is expected.
+    /// The mistake at that place, and the expected form.
     pub cause: String,
 }
 
@@ -52,13 +53,13 @@ impl FaultCode {
     }
 }
 
-/// Why an evaluation has no result of its own.
+/// The error of an evaluation. The caller then gets its own default value.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{message}")]
 pub struct Fault {
     /// The kind.
     pub code: FaultCode,
-    /// What happened. It quotes no attribute.
+    /// The description of the failure. It quotes no attribute.
     pub message: Box<str>,
 }
 

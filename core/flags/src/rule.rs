@@ -2,6 +2,9 @@
 //!
 //! No operator is a loop, so the work of a rule is bounded by its size. A `place` is the path of a part in the
 //! definition, such as `targeting.if.0`, and appears in messages.
+//!
+//! An error makes the rule unusable. A *mistake* is only recorded: readers tolerate it, as the flag server flagd does,
+//! and writers refuse it. A rule's result names one of the flag's values, which are called variants.
 
 use std::ops::RangeInclusive;
 
@@ -75,7 +78,7 @@ impl Compiler<'_> {
                 None => Value::Float(number.as_f64().unwrap_or(f64::NAN)),
             },
             Json::String(text) => Value::owned(text.as_str()),
-            Json::Array(items) => match list(self.compile_all(items, place, |_| false)?) {
+            Json::Array(items) => match list(self.compile_all(items, place, none_is_result)?) {
                 Rule::Constant(value) => value,
                 computed => return Ok(computed),
             },
@@ -140,7 +143,7 @@ impl Compiler<'_> {
             ("missing", names) => Rule::Missing(paths(names)?, Vec::new()),
             ("missing_some", [_, Json::Array(names)]) => Rule::Missing(
                 paths(names)?,
-                self.compile_all(&arguments[..1], place, |_| false)?,
+                self.compile_all(&arguments[..1], place, none_is_result)?,
             ),
             ("var", _) => {
                 return Err(InvalidFlag::at(
@@ -155,20 +158,23 @@ impl Compiler<'_> {
                 ));
             }
             ("if" | "?:", _) => {
+                // The arguments alternate between a condition and its branch, and the last one is a branch too.
                 let is_branch = |index: usize| is_result && (index % 2 == 1 || index + 1 == arguments.len());
                 Rule::If(self.compile_all(arguments, place, is_branch)?)
             }
             ("and" | "or", [only]) => self.compile(only, &format!("{place}.0"), false)?,
-            ("and" | "or", _) => Rule::Until(name == "or", self.compile_all(arguments, place, |_| false)?),
+            ("and" | "or", _) => {
+                Rule::Until(name == "or", self.compile_all(arguments, place, none_is_result)?)
+            }
             ("fractional", _) => {
-                let rules = self.compile_all(arguments, place, |_| false)?;
+                let rules = self.compile_all(arguments, place, none_is_result)?;
                 self.check_fractions(&rules, place, is_result);
                 Rule::Fractional(list(rules).into())
             }
             _ => {
                 let operator = OPERATORS.iter().find(|operator| operator.name == name);
                 let operator = operator.ok_or_else(|| InvalidFlag::at(outer_place, why_unknown(name)))?;
-                let rules = self.compile_all(arguments, place, |_| false)?;
+                let rules = self.compile_all(arguments, place, none_is_result)?;
                 self.check_count(arguments.len(), &operator.arguments, place);
                 if name == "sem_ver" {
                     self.check_versions(&rules, place);
@@ -243,6 +249,11 @@ impl Compiler<'_> {
             );
         }
     }
+}
+
+/// Tells [`Compiler::compile_all`] that no item names the chosen variant.
+fn none_is_result(_index: usize) -> bool {
+    false
 }
 
 /// Returns the variant and the weight of an argument of `fractional`.

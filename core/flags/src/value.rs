@@ -16,7 +16,7 @@ pub(crate) enum Value<'a> {
     /// PHP's strings need not be UTF-8.
     Text(Cow<'a, [u8]>),
     List(Arc<[Value<'a>]>),
-    /// A rule reaches the members of an object only by their paths.
+    /// An object, without its content. A rule reaches its members only by their paths.
     Object,
 }
 
@@ -53,7 +53,7 @@ impl<'a> Value<'a> {
         matches!(self, Value::Bool(_) | Value::Int(_) | Value::Float(_))
     }
 
-    /// Converts the value to a boolean, an integer or a float. What has no number becomes NaN.
+    /// Converts the value to a boolean, an integer or a float. A value without a numeric meaning becomes NaN.
     pub fn number(&self) -> Value<'static> {
         match self {
             Value::Null => Value::Int(0),
