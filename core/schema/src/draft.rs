@@ -13,12 +13,13 @@ pub(crate) enum Draft {
 }
 
 impl Draft {
-    /// All drafts, each at the index of its number.
+    /// All drafts, oldest first. `draft as usize` is an index into this list.
     pub const ALL: [Draft; 5] = [Draft::V4, Draft::V6, Draft::V7, Draft::V2019, Draft::V2020];
 
     /// Returns the draft that a URI names, in any common spelling.
     pub fn of_uri(uri: &str) -> Option<Draft> {
         let version = version_in(uri)?;
+        // `draft-04` becomes `4`, and `draft/2019-09` becomes `2019-09`.
         match version
             .trim_start_matches("draft")
             .trim_start_matches(['/', '-', '0'])

@@ -24,7 +24,7 @@ pub enum InferError {
         "the value is an encrypted secret, which the server cannot check; to require encryption, use `cfgctl schema bind --sealed`"
     )]
     Sealed,
-    /// The draft exceeds a limit.
+    /// The inferred schema exceeds a limit.
     #[error("the value has too many different fields; split it, or write a schema by hand ({0})")]
     TooLarge(SchemaError),
 }
@@ -36,7 +36,7 @@ pub enum InferError {
 ///
 /// # Errors
 ///
-/// Fails if the value is not JSON or is sealed, or if the schema could not be bound.
+/// Fails if the value is not JSON or is sealed (encrypted), or if the resulting schema is too large to compile.
 pub fn infer(value: &[u8]) -> Result<Value, InferError> {
     let value = json::parse(value).map_err(InferError::NotJson)?;
     if is_sealed(&value) {

@@ -19,10 +19,11 @@ pub(crate) fn schema(draft: Draft) -> &'static Value {
 
 fn build(draft: Draft) -> Value {
     // Each keyword of the draft is a property, whose schema follows from the kind of its value.
-    let of = |holds| value_of(holds, draft);
+    let schema_of = |holds| value_of(holds, draft);
     let terms = TERMS.iter().filter(|term| term.is_in(draft));
-    let mut properties: Map<String, Value> =
-        terms.map(|term| (term.name.to_owned(), of(term.holds))).collect();
+    let mut properties: Map<String, Value> = terms
+        .map(|term| (term.name.to_owned(), schema_of(term.holds)))
+        .collect();
     let mut meta = json!({ "type": ["object", "boolean"] });
     meta[draft.id_keyword()] = draft.uri().into();
 
@@ -35,7 +36,7 @@ fn build(draft: Draft) -> Value {
                 json!({ "exclusiveMaximum": ["maximum"], "exclusiveMinimum": ["minimum"] });
             properties["enum"] = json!({ "type": "array", "minItems": 1, "uniqueItems": true });
             for keyword in ["additionalItems", "additionalProperties"] {
-                properties[keyword] = json!({ "anyOf": [{ "type": "boolean" }, of(Holds::Schema)] });
+                properties[keyword] = json!({ "anyOf": [{ "type": "boolean" }, schema_of(Holds::Schema)] });
             }
         }
         Draft::V6 | Draft::V7 => {}
@@ -53,20 +54,20 @@ fn build(draft: Draft) -> Value {
 
     if draft >= Draft::V2019 {
         properties["$id"] = matching("^[^#]*#?$");
-        properties.insert("dependencies".to_owned(), of(Holds::Dependencies));
+        properties.insert("dependencies".to_owned(), schema_of(Holds::Dependencies));
     } else {
-        // Other schemas refer to these by name.
+        // The official meta-schemas of these drafts have these definitions, and other schemas refer to them by name.
         let count = if draft == Draft::V4 {
             "positiveInteger"
         } else {
             "nonNegativeInteger"
         };
         meta["definitions"] = json!({
-            count: of(Holds::Count),
-            format!("{count}Default0"): of(Holds::Count),
-            "schemaArray": of(Holds::SchemaList),
+            count: schema_of(Holds::Count),
+            format!("{count}Default0"): schema_of(Holds::Count),
+            "schemaArray": schema_of(Holds::SchemaList),
             "simpleTypes": { "enum": Types::NAMES },
-            "stringArray": of(Holds::Names),
+            "stringArray": schema_of(Holds::Names),
         });
     }
 
@@ -76,7 +77,7 @@ fn build(draft: Draft) -> Value {
 
 /// Returns the schema of a keyword's value.
 fn value_of(holds: Holds, draft: Draft) -> Value {
-    let of = |holds| value_of(holds, draft);
+    let schema_of = |holds| value_of(holds, draft);
     let map = |members: Value| json!({ "type": "object", "additionalProperties": members });
     let set = |items: Value, least: u8| json!({ "type": "array", "items": items, "minItems": least, "uniqueItems": true });
     match holds {
@@ -85,10 +86,10 @@ fn value_of(holds: Holds, draft: Draft) -> Value {
             Draft::V2019 => json!({ "$recursiveRef": "#" }),
             _ => json!({ "$ref": "#" }),
         },
-        Holds::SchemaList => json!({ "type": "array", "items": of(Holds::Schema), "minItems": 1 }),
-        Holds::SchemaOrList => json!({ "anyOf": [of(Holds::Schema), of(Holds::SchemaList)] }),
-        Holds::SchemaMap => map(of(Holds::Schema)),
-        Holds::Dependencies => map(json!({ "anyOf": [of(Holds::Schema), of(Holds::Names)] })),
+        Holds::SchemaList => json!({ "type": "array", "items": schema_of(Holds::Schema), "minItems": 1 }),
+        Holds::SchemaOrList => json!({ "anyOf": [schema_of(Holds::Schema), schema_of(Holds::SchemaList)] }),
+        Holds::SchemaMap => map(schema_of(Holds::Schema)),
+        Holds::Dependencies => map(json!({ "anyOf": [schema_of(Holds::Schema), schema_of(Holds::Names)] })),
         Holds::Any => json!({}),
         Holds::Values => json!({ "type": "array" }),
         Holds::Text => json!({ "type": "string" }),
@@ -100,8 +101,8 @@ fn value_of(holds: Holds, draft: Draft) -> Value {
             let name = json!({ "enum": Types::NAMES });
             json!({ "anyOf": [name, set(name.clone(), 1)] })
         }
-        Holds::Names => set(of(Holds::Text), u8::from(draft == Draft::V4)),
-        Holds::NameLists => map(of(Holds::Names)),
-        Holds::Vocabularies => map(of(Holds::Flag)),
+        Holds::Names => set(schema_of(Holds::Text), u8::from(draft == Draft::V4)),
+        Holds::NameLists => map(schema_of(Holds::Names)),
+        Holds::Vocabularies => map(schema_of(Holds::Flag)),
     }
 }

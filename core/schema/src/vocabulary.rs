@@ -37,7 +37,7 @@ pub(crate) enum Holds {
     Vocabularies,
 }
 
-/// What a keyword is for.
+/// The purpose of a keyword.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
     /// It decides whether a value is valid.
@@ -161,7 +161,8 @@ impl Term {
         (self.first..=self.last).contains(&draft)
     }
 
-    /// Returns the keyword `name` of `draft`. Authors use `$defs` in every draft, and it cannot change a result.
+    /// Returns the keyword `name` of `draft`. `$defs` is accepted in every draft, because authors use it there, and it
+    /// cannot change a result.
     pub fn of(name: &str, draft: Draft) -> Option<&'static Term> {
         TERMS
             .iter()

@@ -3,6 +3,8 @@
 //! These are unknown keywords, those of another draft, checks beside `$ref` before 2019-09, a keyword without its
 //! partner (`then` without `if`), a check for a type that `type` excludes, and descriptions of content such as
 //! `format`.
+//!
+//! A draft is a version of JSON Schema.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -31,7 +33,7 @@ enum Cause {
     BesideRef(Draft),
     /// The schema is written for this draft, which lacks the keyword.
     OtherDraft(Draft),
-    /// The keyword works only together with this.
+    /// The keyword works only together with the named one, which is missing.
     Lacks(&'static str),
     /// The keyword applies only to this type, which `type` excludes.
     OtherType(&'static str),
@@ -81,6 +83,7 @@ fn idle_keywords<'s>(index: &Index<'s>, nodes: &[Node]) -> Vec<IdleKeyword<'s>> 
     };
 
     let mut findings: Vec<IdleKeyword<'_>> = Vec::new();
+    // This maps a keyword and its cause to their index in `findings`.
     let mut positions = HashMap::new();
     for node in nodes {
         let Some(Value::Object(subschema)) = index.value_at(&node.pointer) else {

@@ -4,8 +4,9 @@
 
 /// Splits `source` into expressions that a text must match (`true`) or must not match (`false`).
 ///
-/// A look-ahead directly after a leading `^` tests one fixed position, so it is an expression of its own and
-/// matching stays linear. Any other look-around remains in the result.
+/// A look-ahead directly after a leading `^` tests one fixed position, so it is an expression of its own and matching
+/// stays linear. Any other look-around remains in the result. For example, `^(?!admin)\w+$` gives `^(?:admin)`, which
+/// must not match, and `^\w+$`, which must.
 pub(super) fn conditions(source: &str) -> Vec<(String, bool)> {
     let tokens = tokens(source);
     let whole = || vec![(tokens.concat(), true)];
@@ -34,7 +35,7 @@ pub(super) fn conditions(source: &str) -> Vec<(String, bool)> {
     conditions
 }
 
-/// Returns the position of the first `wanted` that is in no group and no class.
+/// Returns the position of the first `wanted` that is in no group `(…)` and no character class `[…]`.
 fn outside_groups(tokens: &[&str], wanted: &str) -> Option<usize> {
     let mut depth = 0_usize;
     let mut in_class = false;
@@ -53,7 +54,7 @@ fn outside_groups(tokens: &[&str], wanted: &str) -> Option<usize> {
 /// Splits `source` into characters, escapes and counted repetitions. As in annex B of ECMA-262, a brace that
 /// starts no repetition and a hyphen beside a class such as `\w` stand for themselves, so they are escaped.
 fn tokens(source: &str) -> Vec<&str> {
-    let is_class = |text: &str| {
+    let is_shorthand_class = |text: &str| {
         matches!(
             text.as_bytes(),
             [b'\\', b'd' | b'D' | b'w' | b'W' | b's' | b'S', ..]
@@ -79,10 +80,11 @@ fn tokens(source: &str) -> Vec<&str> {
             in_class = !in_class;
         }
 
-        let is_beside_class = || is_class(rest) || tokens.last().is_some_and(|last: &&str| is_class(last));
+        let is_beside_shorthand =
+            || is_shorthand_class(rest) || tokens.last().is_some_and(|last: &&str| is_shorthand_class(last));
         let escaped = match token {
             "{" => r"\{",
-            "-" if in_class && is_beside_class() => r"\-",
+            "-" if in_class && is_beside_shorthand() => r"\-",
             token => token,
         };
         tokens.push(escaped);
