@@ -1,6 +1,7 @@
 //! The call `/console/check`, with which the page asks for warnings about writes before it makes them.
 //!
-//! The warnings are those of `cfgctl`. What they need from the store is read with the rights of the page's user.
+//! The page is the console's JavaScript in the browser. The warnings are those of `cfgctl`. The keys, schemas and
+//! schedules that they depend on are read with the rights of the page's user.
 
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ const MAX_WRITES: usize = 16;
 /// Limits the requests that run at once. Further ones wait, with their bodies unread.
 static RUNNING: Semaphore = Semaphore::const_new(4);
 
+/// The body of the request.
 #[derive(Deserialize)]
 struct Question {
     writes: Vec<Entry>,
@@ -31,15 +33,18 @@ struct Question {
     is_change_set: bool,
 }
 
-/// One planned write. The key and the value are in base64, and a secret is sealed already.
+/// One planned write. The key and the value are in base64, and a secret is encrypted already.
 #[derive(Deserialize)]
 struct Entry {
     key: String,
+    /// `None` deletes the key.
     value: Option<String>,
+    /// Whether the key gets or keeps a lease.
     #[serde(default)]
     expires: bool,
 }
 
+/// Answers with a JSON list of the warnings. The `keyring` lets the checks look into encrypted values.
 pub(crate) async fn check(
     store: UserStore<'_>,
     body: &mut Body,
@@ -81,6 +86,7 @@ fn warning_json(
 fn decode(Entry { key, value, expires }: Entry) -> Result<PlannedWrite, Status> {
     Ok(PlannedWrite {
         expires,
+        // This tells the checks that an encrypted value was encrypted for this very key.
         is_from_store: true,
         ..PlannedWrite::new(&from_base64(key)?, value.map(from_base64).transpose()?)
     })

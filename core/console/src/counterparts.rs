@@ -1,7 +1,11 @@
 //! Finds the places at which a key is encrypted in its other environments, or in its later versions.
 //!
-//! If `/shop/prod/db` is sealed, the plaintext in `/shop/staging/db` may be the same secret, and so may an old version
-//! from before the sealing. The callers mask such plaintext. All reads have the rights of the page's user.
+//! If `/shop/prod/db` is *sealed*, which means encrypted, the plaintext in `/shop/staging/db` may be the same secret,
+//! and so may an old version from before the sealing. The callers mask such plaintext. All reads have the rights of the
+//! page's user.
+//!
+//! These two keys are *counterparts*: they have the same application `/shop/` and the same name `db`. A value may be
+//! sealed as a whole or in single fields, and [`SealedParts`] collects those places.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +25,7 @@ const MAX_ENVIRONMENTS: usize = 32;
 const MAX_LISTED: u32 = 2000;
 const MAX_READS: usize = 4096;
 const MAX_HISTORIES: usize = 128;
+/// The number of versions that are read of an environment's variable.
 const VERSIONS_OF_VARIABLE: u64 = 100;
 /// Fewer versions of an ordinary key are read, because they may be large.
 const VERSIONS_OF_SETTING: u64 = 3;
@@ -31,7 +36,8 @@ pub(crate) type SealedByKey = BTreeMap<Bytes, SealedParts>;
 /// The keys of one application, grouped by their name within an environment.
 type KeysByName<'a> = BTreeMap<&'a [u8], Vec<Bytes>>;
 
-/// Returns what is sealed under the same name as each key, in any environment of its application.
+/// Returns for each key the parts that are sealed in any of its counterparts. Beyond the limits above, counterparts are
+/// silently left out.
 pub(crate) async fn sealed_in_other_environments(
     store: &UserStore<'_>,
     keys: BTreeSet<Bytes>,
@@ -45,7 +51,7 @@ pub(crate) async fn sealed_in_other_environments(
     let declared = listed.unwrap_or_default().environments;
     let declared_names = BTreeSet::from_iter(declared.iter().map(|environment| environment.name.as_bytes()));
 
-    // This has each key to read, with those of `keys` whose counterpart it is.
+    // List the counterparts that the user may read. Each maps to those of `keys` that it is a counterpart of.
     let mut counterparts = BTreeMap::<Bytes, Vec<Bytes>>::new();
     let applications = group_by_application(&keys, &declared);
     for (application, keys_by_name) in Vec::from_iter(applications.into_iter().take(MAX_APPLICATIONS)) {
@@ -65,6 +71,7 @@ pub(crate) async fn sealed_in_other_environments(
         }
     }
 
+    // Read them, and credit the sealed parts of each to its keys. A missing key has an empty value, and so adds none.
     let stored = store
         .get_all(&Vec::from_iter(counterparts.keys().cloned()))
         .await?;
@@ -108,6 +115,7 @@ fn split_at_environment<'a>(
     key: &'a [u8],
     declared_applications: &BTreeSet<&[u8]>,
 ) -> Option<(&'a [u8], &'a [u8])> {
+    // These are the positions of all slashes but the leading one. Two neighbouring ones enclose a folder's name.
     let slashes = Vec::from_iter((1..key.len()).filter(|&index| key[index] == b'/'));
     let after_declared = slashes
         .windows(2)
@@ -137,8 +145,8 @@ async fn environment_folders(
     Ok(folders.into_iter().map(|folder| folder.name).collect())
 }
 
-/// Adds what is sealed in the latest versions of each key after its revision. The present value would not be enough,
-/// because the key may have been deleted since.
+/// Adds to `sealed` the parts that are sealed in the latest versions of each key after the given revision. The present
+/// value would not be enough, because the key may have been deleted since.
 pub(crate) async fn add_sealed_in_history(
     store: &UserStore<'_>,
     revisions: BTreeMap<Bytes, i64>,

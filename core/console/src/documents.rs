@@ -1,5 +1,5 @@
 //! The call `/console/documents`, which answers small questions about values and schemas with the code of `cfgctl`, so
-//! that the page needs no second implementation in JavaScript.
+//! that the console's page needs no second implementation in JavaScript.
 //!
 //! The request brings the values, which the page has read with its user's rights. The call reaches no store, and keeps
 //! nothing between requests.
@@ -21,6 +21,7 @@ use crate::versions;
 const MAX_PATTERNS: usize = 32;
 const MAX_NAMES: usize = 10_000;
 
+/// The body of a request. Its one JSON member names the variant.
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Question {
@@ -43,9 +44,9 @@ pub(crate) enum Question {
     Ranges(Vec<String>),
     /// Whether writing one value over the other would change nothing.
     Same(String, String),
-    /// Whether plaintext replaces a sealed value, for each pair of an old and a new value.
+    /// Whether plaintext replaces an encrypted value, for each pair of an old and a new value.
     Unseals(Vec<[String; 2]>),
-    /// Whether an overview would mask any of a value, for each pair of a key and its value.
+    /// Whether a value seems to have an unencrypted secret, for each pair of a key and its value.
     Exposes(Vec<[String; 2]>),
     /// A path as one word of a shell command.
     ShellPath(String),
@@ -96,7 +97,7 @@ fn would_be_masked(key: &str, value: &str) -> bool {
     hide_likely_secrets(key.as_bytes(), value.as_bytes(), None, &SealedParts::default()).is_some()
 }
 
-/// Returns a label with the text for each schema, or null if it has none.
+/// Returns for each schema one of its labels that contains the text, or null if none does.
 fn search_labels(schemas: &[String], text: &str, case_sensitive: bool) -> Result<Value, Status> {
     if text.len() > cfgstore_client::browse::MAX_TEXT_BYTES {
         return Err(Status::invalid_argument("the text to find is too long"));
@@ -111,6 +112,7 @@ fn search_labels(schemas: &[String], text: &str, case_sensitive: bool) -> Result
 /// Returns the start and the end of the keys that a pattern covers. The end is empty for a single key.
 fn key_range(pattern: &str) -> Result<Value, Status> {
     let stem = pattern.trim_end_matches('*').as_bytes();
+    // The pattern stands for a prefix if it also matches a key that is longer than its stem.
     let longer_key = [stem, b"\0"].concat();
     let is_prefix = Pattern::parse(pattern).map_err(invalid)?.matches(&longer_key);
     let end = if is_prefix {
@@ -121,6 +123,7 @@ fn key_range(pattern: &str) -> Result<Value, Status> {
     Ok(json!([BASE64_STANDARD.encode(stem), BASE64_STANDARD.encode(end)]))
 }
 
+/// Returns for each pattern the indexes of the names that it matches. An invalid pattern matches none.
 fn matching(patterns: &[String], names: &[Value]) -> Result<Value, Status> {
     if patterns.len() > MAX_PATTERNS || patterns.concat().len() > MAX_SCHEMA_BYTES || names.len() > MAX_NAMES
     {
@@ -129,7 +132,8 @@ fn matching(patterns: &[String], names: &[Value]) -> Result<Value, Status> {
         ));
     }
 
-    // Each pattern becomes a schema, so that the validator's own engine matches it, within the steps of one write.
+    // Each pattern becomes a schema, so that the validator's own engine matches it, and all of them share the limit on
+    // work that the validation of one write has.
     let mut steps = Steps::new(Steps::PER_WRITE);
     let indexes_by_pattern = patterns.iter().map(|pattern| {
         let Ok(schema) = Schema::compile(json!({ "pattern": pattern }).to_string().as_bytes()) else {
@@ -141,14 +145,16 @@ fn matching(patterns: &[String], names: &[Value]) -> Result<Value, Status> {
     Ok(indexes_by_pattern.collect())
 }
 
-/// Returns both changes in one document, with the user's where they overlap. Only objects have parts to combine.
+/// Merges the user's edit and the stored version, which both began from the base. Where they overlap, the user's wins.
+/// Returns `None` unless all three are JSON objects, because nothing else has parts to combine.
 fn merged(key: &str, versions: &[String; 3]) -> Option<Value> {
     let is_object = |text: &String| matches!(Format::Json.parse(text.as_bytes()), Ok(Document::Object(_)));
     if !versions.iter().all(is_object) {
         return None;
     }
     let [base, mine, theirs] = versions.clone().map(|version| Some(version.into()));
-    let merged = replay(key.as_bytes(), [&base, &mine], &theirs, true);
+    let overwrites_conflicts = true;
+    let merged = replay(key.as_bytes(), [&base, &mine], &theirs, overwrites_conflicts);
     let text = Format::Json.parse(&merged.value?).ok()?.to_json();
     Some(json!({ "overlaps": !merged.conflicts.is_empty(), "text": text }))
 }

@@ -15,6 +15,7 @@ use tonic::Status;
 pub(crate) const MAX_BODY_BYTES: usize = 1 << 20;
 const MAX_QUESTIONS: usize = 100;
 
+/// A request about one flag. Its optional fields say what to do with the flag.
 #[derive(Deserialize)]
 struct Question {
     /// The flag's name or its whole key. For a key, the answer also has the flag's folder and name.
@@ -23,9 +24,9 @@ struct Question {
     definition: Option<String>,
     /// Turns the flag on or off, before anything is checked or tried.
     enabled: Option<bool>,
-    /// Replaces the flag's users, conditions and percentage, likewise.
+    /// Replaces the flag's users, conditions and percentage, before anything is checked or tried.
     form: Option<Form>,
-    /// JSON text, for which the flag is evaluated.
+    /// The JSON text of a context, such as a user's attributes, for which the flag is evaluated.
     context: Option<String>,
     /// Names and typed values, which are added to the context.
     #[serde(default)]
@@ -54,7 +55,8 @@ pub(crate) fn answer_all(request: Value) -> Result<Value, Status> {
     Ok(questions.into_iter().map(answer_with_place).collect())
 }
 
-/// Answers one question, also if its flag is invalid. If the question has a whole key, this adds where the flag is.
+/// Answers one question. An invalid flag gives an answer with a `problem`, and no error. If the question has a whole
+/// key, the answer's `place` has the flag's folder and name.
 fn answer_with_place(question: Question) -> Value {
     let key = &question.name;
     let place = name_of(key).map(|name| json!({ "prefix": key.strip_suffix(name), "name": name }));
@@ -71,6 +73,7 @@ fn answer_with_place(question: Question) -> Value {
     answer
 }
 
+/// Applies the question's edits to the flag, and describes the result. With a context, it also evaluates the flag.
 fn answer(question: Question) -> Result<Value, InvalidFlag> {
     if let Some(versions) = &question.versions {
         let [before, after] = versions

@@ -66,7 +66,7 @@ impl Transport {
             return true;
         }
 
-        // A proxy may add TLS, but none removes it. So `http` fits only a port with plain text.
+        // A proxy may add TLS, but none removes it. So an `http` origin fits only a port with plain text.
         let is_plain_text = matches!(self, Transport::Loopback { .. });
         match origin.to_str().unwrap_or_default().split_once("://") {
             Some(("https", authority)) => *host == *authority,
@@ -76,7 +76,8 @@ impl Transport {
     }
 }
 
-/// Returns the refusal for a request that names another host, or that another page has caused.
+/// Returns the response that refuses a request, or `None` if the request may pass. It refuses one that names another
+/// host, or that another page has caused.
 pub(crate) fn refuse(head: &Parts, transport: &Transport) -> Option<Response<Body>> {
     let host = head
         .headers

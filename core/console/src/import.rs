@@ -33,6 +33,7 @@ const TOO_LARGE: &str =
 /// Limits the imports that run at once. Further ones wait, with their bodies unread.
 static RUNNING: Semaphore = Semaphore::const_new(2);
 
+/// The body of the request.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Question {
@@ -42,6 +43,7 @@ struct Question {
     content: String,
     /// Whether the content was pasted. It then need not be the file that deployments import.
     is_pasted: bool,
+    /// The user's options, such as which variables to encrypt or to leave out.
     choices: Choices,
     dry_run: bool,
     /// The variables' revisions in the dry run that the user has seen. The import fails if one has changed since.
@@ -50,13 +52,15 @@ struct Question {
     proposal: String,
 }
 
-/// What the file gives, before the stored secrets are considered.
+/// The result of reading the file, before the stored secrets have been decrypted for comparison.
 struct PlannedImport {
     plan: ImportPlan,
+    /// The file's comments, which may become the descriptions of the variables.
     comments: Comments,
     warnings: Vec<String>,
 }
 
+/// Plans the import, and either tries it in a dry run or carries it out.
 pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Response<Body>, Status> {
     let permit = RUNNING.acquire().await;
     let question: Question = read_question(body).await?;
@@ -87,6 +91,7 @@ pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Resp
         comments,
         mut warnings,
     } = planned?;
+    // The plan needs the plaintext of some stored secrets to be completed.
     let revealed = store.reveal(&environment, plan.to_reveal.clone()).await?;
     let (mut request, remarks) = plan.finish(&question.choices, revealed);
     warnings.extend(remarks);
@@ -96,11 +101,13 @@ pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Resp
 
     // Complete the request, and send it.
     if !is_new && let Some(reviewed) = &question.revisions {
+        // Each variable must still have the revision that the user has reviewed. 0 means that it must not exist.
         for variable in &mut request.variables {
             variable.base_revision = Some(reviewed.get(&variable.name).copied().unwrap_or(0));
         }
     }
-    // If pasted lines counted as the last import, the next deployment's unchanged file would look new, and undo them.
+    // The store compares each import with the last one. If pasted lines counted as that, the next deployment's
+    // unchanged file would look new, and undo them.
     if question.is_pasted && has_variables {
         request.import = false;
         request.left_out.clear();
@@ -217,6 +224,8 @@ fn describe_result(result: &VariableResult, choices: &Choices, comments: &Commen
     })
 }
 
+/// Stores the descriptions of the variables. These are written already, so an error says that only this step has
+/// failed.
 async fn store_descriptions(store: &UserStore<'_>, descriptions: Vec<pb::Description>) -> Result<(), Status> {
     if descriptions.is_empty() {
         return Ok(());

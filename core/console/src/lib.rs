@@ -1,13 +1,14 @@
 //! The web console: a [`Page`], whose source is in `web/`, and the HTTP server that guards it.
 //!
-//! The page calls the JSON gateway at its own origin, with a token in the header `Authorization`. Neither cookies
-//! nor client certificates count, because a browser adds those to the requests of other pages too. An [`Entrance`]
-//! decides what a token permits. [`Local`] is the entrance of `cfgctl ui`, and the server has that of a member.
+//! The page calls the JSON gateway at its own origin, with a token in the header `Authorization`. Neither cookies nor
+//! client certificates count, because a browser adds those to the requests of other pages too. An [`Entrance`] decides
+//! what a token permits. [`Local`] is the entrance of `cfgctl ui`, and `cfgstored` has its own for the console that a
+//! member of the cluster serves.
 //!
 //! The token is in the tab's `sessionStorage`. `cfgctl ui` passes its one-time address to the browser in a file with
 //! mode 0600, because the arguments of a process are public.
 //!
-//! The page only decodes: it recognises an envelope, and tests keys against the ranges that the server sends for
+//! The page only decodes: it recognises an encrypted value, and tests keys against the ranges that the server sends for
 //! rights and schemas. A form edits the JSON text by ranges, and leaves validation to the store. The rules are behind
 //! these paths:
 //!
@@ -16,8 +17,8 @@
 //! - `/console/variables` reads and types a variable, and `/console/services` reads instances.
 //! - `/console/documents` merges, compares and blames values, drafts a schema and searches labels.
 //!
-//! Overviews send `Cfgstore-Mask`, with which `masking.rs` hides unencrypted secrets. A masked value is never written
-//! back.
+//! Screens that show many keys send the header `Cfgstore-Mask`, with which `masking.rs` hides unencrypted secrets. A
+//! masked value is never written back.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]

@@ -3,8 +3,8 @@
 //! A response of the JSON gateway has one message on each line, with keys and values in base64. This module finds the
 //! values in it, whatever the call, and replaces each secret with a mark such as `<hidden>`.
 //!
-//! This is no permission, because the same user may open the key. The page asks for it call by call, so that no editor
-//! writes a mark back.
+//! Masking is no access control, because the same user may open the key and see its value. The page asks for it call by
+//! call, and never for an editor, which would write the mark back. *Sealed* means encrypted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,6 +73,7 @@ struct PlaintextKeys {
     past_revisions: BTreeMap<Bytes, i64>,
 }
 
+/// Collects the keys that may need masking. It changes nothing, and takes `&mut` only because [`visit`] does.
 fn plaintext_keys(messages: &mut Value) -> PlaintextKeys {
     let mut plaintext = PlaintextKeys::default();
     visit(messages, &[], &mut |key, message| {
@@ -91,6 +92,7 @@ fn plaintext_keys(messages: &mut Value) -> PlaintextKeys {
     plaintext
 }
 
+/// Masks every message. `sealed` has the parts of each key that are known to be encrypted elsewhere.
 fn mask_all(messages: &mut Value, mut sealed: SealedByKey) {
     // The response may itself have sealed versions of a key, also after the plaintext ones.
     visit(messages, &[], &mut |key, message| {
@@ -99,11 +101,13 @@ fn mask_all(messages: &mut Value, mut sealed: SealedByKey) {
             parts.add(&value);
         }
     });
+    // The first pass has made an entry for every key.
     visit(messages, &[], &mut |key, message| {
         mask(key, message, &sealed[key])
     });
 }
 
+/// Masks the values in one message. `key` is empty if the message belongs to no key.
 fn mask(key: &[u8], message: &mut Message, sealed: &SealedParts) {
     // The result of writing a variable has a name in place of a key.
     if let (Some(Value::String(name)), Some(stored)) = (message.get("name"), decoded_field(message, "stored"))
@@ -146,7 +150,8 @@ fn to_lines(messages: &Value) -> String {
     messages.map(|message| format!("{message}\n")).collect()
 }
 
-/// Visits each message, however deeply it is nested, with its key or with that of the message around it.
+/// Calls `visitor` for each JSON object, however deeply it is nested. The visitor also gets the object's key, or else
+/// that of the nearest object around it, or else an empty one.
 fn visit(value: &mut Value, outer_key: &[u8], visitor: &mut dyn FnMut(&[u8], &mut Message)) {
     match value {
         Value::Array(items) => {

@@ -21,6 +21,7 @@ const FOLDER_VARIABLE: &str = "CFGSTORE_CONSOLE_DIR";
 struct PageFile {
     name: &'static str,
     content_type: &'static str,
+    /// The compressed content. It is empty if the page was not built.
     gzip: &'static [u8],
 }
 
@@ -85,7 +86,7 @@ impl Page {
         Ok(Page(source))
     }
 
-    /// Serves only the names in [`FILES`], so no path leads to another file.
+    /// Answers a request for a file. It serves only the names in [`FILES`], so no path leads to another file.
     pub(crate) fn respond(&self, head: &Parts) -> Response<Body> {
         let name = match head.uri.path() {
             "/" => Some("index.html"),

@@ -31,7 +31,7 @@ use crate::{check, compare, documents, flags, import, masking, services, table, 
 /// The limit is generous, because a browser also sends the cookies of other servers on the same host.
 const MAX_HEAD_BYTES: usize = 64 << 10;
 
-/// How the page gets its token.
+/// How the console's page in the browser gets its token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Login {
     /// It sends the one-time code in its address to `/console/session`.
@@ -55,7 +55,8 @@ pub trait Entrance: Sync {
     fn call<'a>(&'a self, head: Parts, body: &'a mut Body) -> BoxFuture<'a, Result<Response<Body>, Status>>;
 }
 
-/// Serves the calls that all entrances have. The caller must have checked the token, because they are costly.
+/// Routes a call that every kind of console offers. The console answers those below `/console/` itself, and passes all
+/// others to the store's JSON gateway. The caller must have checked the token, because the calls are costly.
 pub fn respond_to_user<'a>(
     gateway: &'a Gateway,
     head: &'a Parts,

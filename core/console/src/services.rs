@@ -22,12 +22,13 @@ const PAGE_KEYS: i64 = 1000;
 /// Limits the reads that run at once. Further ones wait.
 static RUNNING: Semaphore = Semaphore::const_new(4);
 
+/// The body of a request.
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Question {
-    /// The prefix of a service's keys.
+    /// Asks for the prefix of the keys of the service with this name.
     PrefixOf(String),
-    /// The first page of a range, whose bounds are in base64.
+    /// Asks for the first page of instances in a range of keys. The start and the end are in base64.
     Read(String, String),
 }
 
@@ -63,6 +64,7 @@ fn page_of_instances(RangeResponse { kvs, more, .. }: &RangeResponse) -> Value {
         fields
     }));
 
+    // A key with a zero byte appended is the first one after it.
     let next = match kvs.last() {
         Some(last) if *more => Some(BASE64_STANDARD.encode([&last.key[..], b"\0"].concat())),
         _ => None,

@@ -22,6 +22,7 @@ use tonic::{Code, Status};
 pub(crate) const MAX_READ_BYTES: usize = 64 << 20;
 const KEYS_PER_TRANSACTION: usize = 64;
 
+/// Returns the error for a read that exceeds [`MAX_READ_BYTES`].
 pub(crate) fn too_much() -> Status {
     Status::out_of_range("this is too much for the console; use cfgctl")
 }
@@ -29,6 +30,7 @@ pub(crate) fn too_much() -> Status {
 /// The revision of each variable.
 pub(crate) type Revisions = BTreeMap<String, i64>;
 
+/// The store, as the user of one request may see it.
 pub(crate) struct UserStore<'a> {
     pub gateway: &'a Gateway,
     /// The head of the page's request, which has the token.
@@ -77,7 +79,7 @@ impl UserStore<'_> {
                 ..Default::default()
             };
             let batch: TxnResponse = match self.call("/etcdserverpb.KV/Txn", request).await {
-                // The member has a lower --max-txn-ops or --max-request-bytes.
+                // The server has a lower --max-txn-ops or --max-request-bytes, so retry with half as many keys.
                 Err(status) if status.code() == Code::InvalidArgument && batch_size > 1 => {
                     batch_size /= 2;
                     continue;
@@ -115,7 +117,8 @@ impl UserStore<'_> {
         Ok(response.kvs)
     }
 
-    /// Reads all variables of an environment. It must be declared, because only that bounds its size.
+    /// Reads all variables of an environment. The caller must know that it is declared as one, because only then does
+    /// the server limit its size.
     pub async fn variables(&self, environment: &Name) -> Result<(Variables, Revisions), Status> {
         let mut variables = Variables::new();
         let mut revisions = Revisions::new();
@@ -160,13 +163,15 @@ impl UserStore<'_> {
         Ok(texts)
     }
 
-    /// Reads what the warnings about these writes must know.
+    /// Reads the state of the store that the warnings about these writes depend on. For a change set, which is a
+    /// proposal for review, the server reports clashes with scheduled changes itself.
     pub async fn facts(
         &self,
         writes: &[PlannedWrite],
         is_change_set: bool,
     ) -> Result<StoreBeforeWrite, Status> {
-        let mut facts = StoreBeforeWrite::read(self, writes, 0).await?;
+        let present_revision = 0;
+        let mut facts = StoreBeforeWrite::read(self, writes, present_revision).await?;
         facts.is_change_set = is_change_set;
         if !is_change_set && !writes.is_empty() {
             facts.timelines = self.timelines(writes).await?;
@@ -196,8 +201,8 @@ impl WriterStore for UserStore<'_> {
     type Error = Status;
 
     async fn range(&self, request: RangeRequest) -> Result<Option<RangeResponse>, Status> {
-        // A member must not hold the values of a whole range for a page. The warnings count a range before they read
-        // it, and without a count they read their keys one by one.
+        // The server must not hold the values of a whole range in memory for a browser. The code of the warnings counts
+        // a range before it reads it. Refusing that count makes it read its keys one by one instead.
         if request.count_only {
             return Ok(None);
         }

@@ -26,7 +26,8 @@ const MAX_KEYS: usize = 10_000;
 /// Limits the requests that run at once. Further ones wait, with their bodies unread.
 static RUNNING: Semaphore = Semaphore::const_new(4);
 
-/// Takes the keys of each row in base64, and returns one cell for each key, or null if it does not exist.
+/// Takes a list of rows, each with its keys in base64. Returns one flat list with a cell for each key, which is null if
+/// the key does not exist.
 pub(crate) async fn table(store: UserStore<'_>, body: &mut Body) -> Result<Response<Body>, Status> {
     let permit = RUNNING.acquire().await;
     let rows: Vec<Vec<String>> = read_question(body).await?;
@@ -36,6 +37,7 @@ pub(crate) async fn table(store: UserStore<'_>, body: &mut Body) -> Result<Respo
     }
 
     let keys = Result::<Vec<_>, _>::from_iter(rows.into_iter().flatten().map(from_base64))?;
+    // All keys are read at once, and then cut into rows again by their `lengths`.
     let mut stored = store.get_all(&keys).await?.into_iter();
     let text = off_thread(move || {
         // The work goes on if the browser disconnects, so it holds the permit.
@@ -51,12 +53,13 @@ pub(crate) async fn table(store: UserStore<'_>, body: &mut Body) -> Result<Respo
 /// Returns a cell for each key of a row. Cells with equal values have the same `group`.
 fn cells(row: &[Option<KeyValue>]) -> Vec<Value> {
     let values = Vec::from_iter(row.iter().flatten().map(|kv| &kv.value[..]));
-    // What one environment encrypts is masked in the others too.
+    // A field that one environment encrypts is masked in the others too.
     let mut sealed = SealedParts::default();
     for value in &values {
         sealed.add(value);
     }
 
+    // A group is the index of the first equal value. The iterator has one for each key that exists.
     let mut groups = first_equal(&values).into_iter();
     let mut secret_numbers = HashMap::new();
     let mut cell = |kv: &KeyValue| {
@@ -78,7 +81,8 @@ fn cells(row: &[Option<KeyValue>]) -> Vec<Value> {
             "lease": kv.lease.to_string(),
         });
 
-        // Every value uses up its group. An encrypted one shows none, because ciphertexts cannot be compared.
+        // The iterator must advance for every value. An encrypted one shows no group, however, because ciphertexts
+        // cannot be compared.
         let group = groups.next();
         let shown_group = if is_envelope(&kv.value) { None } else { group };
         json!({ "stored": stored, "group": shown_group })

@@ -13,7 +13,7 @@ pub struct Settings {
     pub url: String,
     /// The address to listen on. The default depends on the URL.
     pub listen: Option<SocketAddr>,
-    /// Where the certificate and its key came from, for messages. Without them, the port serves plain text.
+    /// The paths of the certificate and of its private key, for messages. With `None`, the port serves plain text.
     pub files: Option<[String; 2]>,
     /// Whether plain text may leave this host.
     pub allows_plain_text: bool,
@@ -41,6 +41,6 @@ pub struct Enabled {
     pub administrators: Vec<String>,
     /// Whether `cfgctl` should add an administrator.
     pub needs_administrator: bool,
-    /// What is wrong although the console is served.
+    /// A problem that does not keep the console from being served.
     pub warning: Option<String>,
 }

@@ -16,13 +16,13 @@ use tonic::Status;
 
 use crate::calls::{from_base64, invalid};
 
-/// Stored values are in base64.
+/// The body of a request. Stored values are in base64.
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Question {
     /// Describes stored values. One that is no variable gives null.
     Read(Vec<String>),
-    /// Describes revealed secrets.
+    /// Describes the templates of secrets that the server has decrypted.
     Templates(Vec<String>),
     /// Checks a typed value beside the `stored` variables, as the prompt of `cfgctl env set` does.
     Typed {
@@ -39,6 +39,7 @@ pub(crate) enum Question {
     Lines(String),
 }
 
+/// A value that the user has typed for a variable.
 #[derive(Deserialize)]
 pub(crate) struct Edit {
     name: String,
@@ -92,6 +93,7 @@ fn parse(value: String) -> Option<Stored> {
     Stored::parse(&from_base64(value).ok()?).ok()
 }
 
+/// Parses the stored variables by their names, and skips the invalid ones.
 fn parse_all(stored: BTreeMap<String, String>) -> Variables {
     let valid = stored
         .into_iter()
@@ -100,7 +102,8 @@ fn parse_all(stored: BTreeMap<String, String>) -> Variables {
     parsed.take(MAX_VARIABLES).collect()
 }
 
-/// Returns the warnings about a typed value, and how the page must escape it to get a template.
+/// Returns the warnings about a typed value, and how the page must escape it to get a template. `escape` is null if the
+/// text is a template already, and otherwise a pair of a string and its replacement.
 fn examine(Edit { name, text, literal }: &Edit, stored: &Variables) -> Result<Value, Status> {
     let name = check_name(name.as_bytes()).map_err(invalid)?;
     let typed = TypedVariable { name, text, stored };
@@ -110,6 +113,7 @@ fn examine(Edit { name, text, literal }: &Edit, stored: &Variables) -> Result<Va
     Ok(json!({ "escape": escape, "warnings": typed.warnings() }))
 }
 
+/// Converts one pasted line to a name and a template. It fails for the syntax that a paste does not support.
 fn read_line(DotenvLine { name, pieces }: DotenvLine) -> Result<Value, Status> {
     // A line without `=` may be a part of a password, so the error does not quote it.
     let pieces = pieces.ok_or_else(|| invalid("each line must have the form NAME=value"))?;

@@ -1,4 +1,5 @@
-//! Compares versions of a value field by field, for the table of environments and for the page's blame.
+//! Compares versions of a value field by field, for two views of the console: the table that shows environments side by
+//! side, and the *blame*, which names the change that has set each field.
 //!
 //! The values come from users, and the work happens in a server. So a document whose paths would take too much memory
 //! is treated like plain text.
@@ -9,7 +10,8 @@ use cfgstore_client::blame_versions;
 use cfgstore_client::documents::{Difference, Value as Document, diff};
 use serde_json::{Value, json};
 
-/// Each path repeats the names above it, so the paths can be far longer than their document.
+/// The limit on the total size of a document's paths, such as `db.host`, as a multiple of its own size. Each path
+/// repeats the names above it, so the paths can be far longer than their document.
 const MAX_PATH_BYTES_PER_BYTE: usize = 32;
 /// Once this many different documents are known, further values are compared only by their bytes.
 const MAX_COMPARED: usize = 16;
@@ -75,6 +77,7 @@ impl DistinctDocuments {
 }
 
 /// Returns each field's path and value, and the index of the change that has set it, or `None` if there are no fields.
+/// `changes` has the newest change first, each with the key's version and, if that is still kept, the value before it.
 pub(crate) fn blame(value: &str, changes: &[(i64, Option<String>)]) -> Option<Value> {
     let current = document(value)?;
     if !current.is_nested() || current.is_sealed() {

@@ -1,11 +1,13 @@
-//! Compares two environments for the page, with the rules of `cfgctl promote`.
+//! Compares two environments for the console's page in the browser, with the rules of `cfgctl promote`.
 //!
 //! A comparison has a source and a target prefix. Each difference is a row, and the rows that the user selects are
 //! merged into writes to the target. Two calls offer this:
 //!
 //! - `/console/differences`, in `stored.rs`, reads both prefixes from the store.
 //! - `/console/compare`, in this file, takes the keys from its request, and reaches no store. The page of 0.3.0 calls
-//!   it, also on a member that was upgraded while the page was open.
+//!   it, also on a server that was upgraded while the page was open.
+//!
+//! The *outer keys* lie above the target, and may hold lists of the settings that are never promoted to it.
 
 mod stored;
 
@@ -69,7 +71,7 @@ impl<'de> Deserialize<'de> for Base64 {
 struct Question {
     source: Base64,
     target: Base64,
-    /// Without it, the answer says what to read.
+    /// The keys that the page has read. Without them, the answer names the keys to read.
     stored: Option<Stored>,
     /// The key and the name of each row to merge. Without it, the answer has the rows.
     selected: Option<HashSet<(Base64, Base64)>>,
@@ -104,20 +106,23 @@ enum Answer {
         warnings: Vec<String>,
     },
     /// The new value of each key. `None` deletes it.
-    Writes {
-        writes: Vec<(Base64, Option<Base64>)>,
-    },
-    Problem {
-        problem: String,
-    },
+    Writes { writes: Vec<(Base64, Option<Base64>)> },
+    /// The comparison has failed, for a reason that the page shows.
+    Problem { problem: String },
 }
 
+/// One difference, as the page gets it.
 #[derive(Serialize)]
 struct RowJson {
+    /// The key in the target.
     key: Base64,
+    /// The row's name, which tells the rows of one key apart.
     name: Base64,
+    /// The target's value. `None` if it has none.
     before: Option<Base64>,
+    /// The source's value. `None` if it has none.
     after: Option<Base64>,
+    /// The reason why the row cannot be promoted, if there is one.
     skipped: Option<&'static str>,
 }
 
@@ -155,6 +160,7 @@ fn closed_prefix(Base64(prefix): Base64) -> Result<Bytes, Error> {
     }
 }
 
+/// Converts a key from the request. Its revision is 0, because the page keeps the real one.
 fn entry(StoredKey(Base64(key), Base64(value), is_leased): StoredKey) -> KeyWithValue {
     KeyWithValue {
         key,
@@ -167,11 +173,13 @@ fn entry(StoredKey(Base64(key), Base64(value), is_leased): StoredKey) -> KeyWith
 fn checked_prefixes(source: Base64, target: Base64) -> Result<[Bytes; 2], Error> {
     let source = closed_prefix(source)?;
     let target = closed_prefix(target)?;
-    check_prefixes(&source, &target, true)?;
+    let is_one_store = true;
+    check_prefixes(&source, &target, is_one_store)?;
     Ok([source, target])
 }
 
-/// Starts a [`Budget`], which ends a comparison once that has taken too much memory or time.
+/// Starts a [`Budget`]: a function that a comparison calls with each size that it produces, and that fails once the
+/// comparison has taken too much memory or time.
 fn new_budget() -> impl Fn(usize) -> Result<(), Error> {
     let start = Instant::now();
     let used_bytes = Cell::new(0);
@@ -218,12 +226,14 @@ fn plan(
         }
     }
 
-    // A warning must not use up the budget of the comparison.
+    // Warn if the promotion would point the target at the source's data. That search gets a budget of its own, because
+    // a warning must not use up that of the comparison.
     let carried = carried_data(&plan, source, target, &new_budget());
     plan.warnings.extend(carried);
     Ok(plan)
 }
 
+/// Answers whichever of the page's three questions this is.
 fn answer(question: Question, keyring: Option<Arc<Keyring>>) -> Result<Answer, Error> {
     let [source, target] = checked_prefixes(question.source, question.target)?;
     let Some(stored) = question.stored else {

@@ -3,6 +3,9 @@
 //! It reads both with the user's rights, so that the page gets only what it shows. The first answer has a row for each
 //! difference, with unencrypted secrets masked. The page then asks again with the ids of the rows that the user has
 //! selected, and gets the writes that would promote them to the target.
+//!
+//! A key whose value is a document has a row for each field that differs. The *outer keys* lie above the target, and
+//! may hold lists of the settings that are never promoted to it. *Sealed* means encrypted.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -43,9 +46,9 @@ struct Question {
     /// The keys to compare, without the prefix. By default, all are compared.
     #[serde(default)]
     named: Vec<Base64>,
-    /// One more such key.
+    /// One more key to compare, as if it were in `named`.
     only: Option<Base64>,
-    /// Whether the rows keep their unencrypted secrets.
+    /// Whether the rows show unencrypted secrets instead of masking them.
     #[serde(default)]
     reveals: bool,
     /// The ids of the rows to merge. Without it, the answer has the rows.
@@ -121,6 +124,7 @@ pub(crate) async fn differences(
     Ok(response::json(StatusCode::OK, text.await??))
 }
 
+/// Reads all keys below a prefix. It fails if the user may not read them all, or if they are too many or too large.
 async fn read_prefix(store: &UserStore<'_>, prefix: &Bytes) -> Result<PrefixContent, Status> {
     if RESERVED_PREFIX.starts_with(prefix) {
         return Err(invalid(
@@ -191,13 +195,13 @@ impl ComparedPrefixes {
         [compared.key.clone(), in_source.into()]
     }
 
-    /// Returns what the target has under a key, and what the source has.
+    /// Returns the stored key in the target, and that in the source. Each is `None` if it does not exist.
     fn both_stored(&self, compared: &ComparedKey) -> [Option<&KeyValue>; 2] {
         self.both_keys(compared).map(|key| self.stored.get(&key))
     }
 
-    /// A row's id changes with the key on either side, so that a selection never stands for values that nobody has
-    /// seen.
+    /// Returns the id by which the page selects a row. It has the key's revision on both sides, so that a selection
+    /// never stands for values that nobody has seen.
     fn row_id(&self, compared: &ComparedKey, row: &DifferenceRow) -> String {
         let [target_revision, source_revision] = self
             .both_stored(compared)
@@ -206,7 +210,8 @@ impl ComparedPrefixes {
         format!("{name} {} {target_revision} {source_revision}", row.path.len())
     }
 
-    /// Returns the answer with the rows. Their values are masked, unless `sealed` is `None`.
+    /// Returns the answer with the rows. `sealed` has the parts of each key that other environments encrypt. If it is
+    /// `None`, the values are not masked.
     fn rows(
         &self,
         plan: &Comparison,
@@ -234,6 +239,8 @@ impl ComparedPrefixes {
 
             for row in &compared.rows {
                 budget(compared.key.len())?;
+                // Returns one side's part of the row, masked if need be. With `old`, a masked secret says whether it
+                // differs from that.
                 let shown = |part: &Option<Bytes>, mask: &Option<Mask<'_>>, old: Option<&[u8]>| {
                     let part = part.as_ref()?;
                     let masked = mask.as_ref().and_then(|mask| mask.apply(&row.path, part, old));
@@ -267,6 +274,8 @@ impl ComparedPrefixes {
 
     /// Returns the answer with the writes that promote the `selected` rows.
     fn writes(&self, mut plan: Comparison, mut selected: HashSet<String>) -> Result<Value, Error> {
+        // Keep only the selected rows, and take each id out of `selected` as it is found. The rows are moved out
+        // meanwhile, because `row_id` borrows the key.
         for compared in &mut plan.keys {
             let mut rows = std::mem::take(&mut compared.rows);
             rows.retain(|row| row.skipped.is_none() && selected.remove(&self.row_id(compared, row)));
@@ -290,15 +299,17 @@ impl ComparedPrefixes {
             }));
         }
 
+        // The page gets the revisions of the outer keys too, because those lists must not change before the write.
         let lists = plan.lists.into_iter();
         let lists = Vec::from_iter(lists.map(|(key, revision)| (Base64(key), revision.to_string())));
         Ok(json!({ "writes": writes, "lists": lists }))
     }
 }
 
-/// A comparison skips every encrypted value as "sealed". This returns a more exact reason for the secret variable of
-/// an environment, or `None` if the key is to have no row at all.
+/// A comparison skips every encrypted value as "sealed". This returns a more exact reason if either value is the secret
+/// variable of an environment, or `None` if the key is to have no row at all.
 fn reason_to_skip_secret(in_target: Option<&[u8]>, in_source: Option<&[u8]>) -> Option<&'static str> {
+    // For each side, `None` is a missing key, `Some(true)` a secret variable, and `Some(false)` any other value.
     match (in_target.map(is_managed), in_source.map(is_managed)) {
         // Each environment has its own encryption key, so two secrets always differ.
         (Some(true), Some(true)) => None,
@@ -336,6 +347,7 @@ impl<'a> Mask<'a> {
         }
         // The path is missing from the masked document if one of its parents is hidden.
         let masked_part = value_at(Some(&self.masked_document), path);
-        Some(masked_part.cloned().unwrap_or_else(|| mark(false)))
+        let is_changed = false;
+        Some(masked_part.cloned().unwrap_or_else(|| mark(is_changed)))
     }
 }

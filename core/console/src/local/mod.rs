@@ -50,7 +50,8 @@ pub struct Local {
 }
 
 impl Local {
-    /// Binds `address`, where port 0 means a free one. The page uses the store, the credentials and the keyring of `options`.
+    /// Binds `address`, where port 0 means a free one. The page uses the store, the credentials and the keyring of
+    /// `options`.
     pub async fn bind(address: SocketAddr, page: Page, options: &Options) -> io::Result<Arc<Local>> {
         Ok(Arc::new(Local {
             listener: TcpListener::bind(address).await?,
@@ -66,7 +67,7 @@ impl Local {
         let code = self.sessions.lock().ignore_poison().new_code()?;
         let mut address = self.listener.local_addr()?;
         if !address.ip().is_loopback() {
-            // The check of `Host` refuses any other address.
+            // The port may be bound to all interfaces, but the console refuses a `Host` header with any other address.
             address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
         Ok(format!("http://{address}/#code={code}"))
@@ -101,6 +102,7 @@ impl Local {
         console.serve(Box::new(stream), Box::pin(pending())).await;
     }
 
+    /// Exchanges the one-time code in a request for the token of a new session.
     fn start_session(&self, request: &Value) -> Result<Value, Status> {
         let code = request["code"].as_str().unwrap_or_default();
         match self.sessions.lock().ignore_poison().redeem(code.as_bytes())? {
@@ -127,6 +129,7 @@ impl Local {
         })
     }
 
+    /// Fails unless the header `Authorization` has the token of a session.
     fn check_session(&self, head: &Parts) -> Result<(), Status> {
         let token = head
             .headers
@@ -153,6 +156,7 @@ impl Entrance for Local {
     fn call<'a>(&'a self, head: Parts, body: &'a mut Body) -> BoxFuture<'a, Result<Response<Body>, Status>> {
         let ok = |value: Value| response::json(StatusCode::OK, value.to_string());
         Box::pin(async move {
+            // This is the only call without a token, because it is the one that issues them.
             if head.uri.path() == "/console/session" {
                 let request = read_json(body, MAX_LOGIN_BYTES).await?;
                 return self.start_session(&request).map(ok);

@@ -25,18 +25,19 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// This exceeds the time after which a member gives up on a call, because the member's error says more than ours.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Returns a gateway that reaches the store with these options.
 pub(super) fn gateway(options: &Options) -> Gateway {
     let forwarder = Forwarder::new(options, &ClusterPin::default());
-    let patience = options.call_timeout;
-    let channel = tower::service_fn(move |request| relay(forwarder.clone(), patience, request));
+    let call_timeout = options.call_timeout;
+    let channel = tower::service_fn(move |request| relay(forwarder.clone(), call_timeout, request));
     Gateway::new(channel, Arc::new(OwnProcess), MAX_BODY_BYTES)
 }
 
 /// Sends one call. The forwarder renews its token and tries each member once. If none could be reached, as while a
-/// server restarts, this tries again until its `patience` is over.
+/// server restarts, this tries again until `call_timeout` has passed.
 async fn relay(
     forwarder: Forwarder,
-    patience: Duration,
+    call_timeout: Duration,
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
     let (mut head, body) = request.into_parts();
@@ -59,15 +60,17 @@ async fn relay(
                 .await
         } else {
             let call = forwarder.call(path, headers, messages.clone(), rpc.retryable);
-            timeout(patience.max(RESPONSE_TIMEOUT), call)
+            timeout(call_timeout.max(RESPONSE_TIMEOUT), call)
                 .await
                 .map_err(|_| no_response(rpc))?
         };
 
+        // Only a call that has reached no server is repeated, so a write never happens twice.
         let Some(status) = Status::from_header_map(response.headers()).filter(is_not_sent) else {
             return Ok(response);
         };
-        if began.elapsed() >= patience {
+        if began.elapsed() >= call_timeout {
+            // The forwarder is also an agent's, and names that in its errors. There is no agent here.
             let message = status.message().trim_start_matches("cfgstore agent: ");
             return Err(Status::with_metadata(
                 status.code(),
@@ -79,6 +82,7 @@ async fn relay(
     }
 }
 
+/// Returns the error for a call that has timed out. If it is not safe to repeat, it may have taken effect.
 fn no_response(rpc: &Rpc) -> Status {
     Status::deadline_exceeded(if rpc.retryable {
         "the server did not respond; it is overloaded, stuck, or has no leader"

@@ -25,7 +25,7 @@ impl Sessions {
         self.codes.issue()
     }
 
-    /// Returns a token, or `None` if the code is wrong, used or expired.
+    /// Uses up a one-time code, and returns a new token for it. Returns `None` if the code is wrong, used or expired.
     pub fn redeem(&mut self, code: &[u8]) -> io::Result<Option<String>> {
         let Some(issued) = self.codes.take(code) else {
             return Ok(None);
@@ -41,7 +41,7 @@ impl Sessions {
     }
 }
 
-/// The valid secrets, the newest first.
+/// A list of valid codes or tokens, the newest first.
 #[derive(Default)]
 struct Secrets(VecDeque<IssuedSecret>);
 
