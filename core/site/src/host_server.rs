@@ -1,5 +1,8 @@
 //! Finds this host's `cfgstored`, running or stopped, and reads the copy of the store that it keeps for the host's
 //! programs. Nothing here starts a store, so these functions also serve during an outage.
+//!
+//! That copy is the *mirror*, in shared memory. The server is either the store itself, or an *agent* that follows the
+//! members of a cluster on other hosts.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,8 +21,8 @@ const SERVICE_MIRROR: &str = "/var/lib/cfgstore-agent/mirror";
 
 /// How a command reaches the store.
 pub struct StoreAccess {
-    /// The client's options, with which no server is started. `None` if the command's settings are invalid, which a
-    /// forced link tolerates.
+    /// The client's options, with which no server is started. `None` if the command's settings are invalid, which
+    /// `cfgctl env link --force` tolerates.
     pub options: Option<Options>,
     /// The time for one call.
     pub timeout: Duration,
@@ -45,7 +48,8 @@ pub struct HostServer {
 }
 
 impl HostServer {
-    /// Returns `None` for a connection to members or through a private agent. It starts no server.
+    /// Finds the server that the options lead to, without starting it. Returns `None` if no server has run there, or if
+    /// the options name the cluster's members or a private agent.
     pub async fn of(options: &Options) -> Option<HostServer> {
         let (expected, socket) = expected_place(options)?;
         let options = Options {
@@ -59,7 +63,8 @@ impl HostServer {
             None
         };
 
-        // The socket may be outside the data directory.
+        // The socket may be outside the data directory, so the directory that the server reports is tried too. The lock
+        // file shows which one is right.
         let reported = status
             .as_ref()
             .map(|status| HostPaths::new(&status.data_dir))
@@ -90,9 +95,10 @@ pub fn has_never_run(options: &Options) -> bool {
         .all(|path| matches!(path.try_exists(), Ok(false)))
 }
 
-/// Reads this host's copy as an application does. Returns `None` if the host cannot have one for these options. It
-/// starts no store.
+/// Opens this host's copy as an application does, and calls `read` with it. Returns `None` if the host cannot have a
+/// copy for these options. It starts no store.
 pub fn with_source<T: Send>(mut options: Options, read: impl FnOnce(&mut Source) -> T + Send) -> Option<T> {
+    // An application reaches the members through a local agent, which keeps the copy.
     if let Address::Members(members) = options.address {
         options.address = Address::Agent(members);
     }
@@ -104,6 +110,7 @@ pub fn with_source<T: Send>(mut options: Options, read: impl FnOnce(&mut Source)
         return None;
     }
     options.autostart &= has_agent;
+    // The packaged agent may be down, and then cannot say where its mirror is.
     if matches!(&options.address, Address::Unix(socket) if socket == Path::new(SERVICE_SOCKET)) {
         options.mirror_dir = Some(PathBuf::from(SERVICE_MIRROR)).filter(|link| link.is_symlink());
     }

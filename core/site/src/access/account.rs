@@ -18,11 +18,12 @@ use serde::{Deserialize, Serialize};
 use super::sys::{self, Credentials};
 use super::thread::thread_with_result;
 
+/// The id of the user `nobody`.
 const NOBODY: u32 = 65_534;
 /// The time for the files that are opened with a user's rights. They may be on a file system that hangs.
 const TIME_LIMIT: Duration = Duration::from_secs(20);
 
-/// Returns the owner of what a path leads to.
+/// Returns the id of the user who owns a file or folder. It follows symbolic links.
 pub fn owner_of(path: &Path) -> Option<u32> {
     path.metadata().ok().map(|metadata| metadata.uid())
 }
@@ -59,7 +60,7 @@ impl Account {
         }
     }
 
-    /// Returns the user who has only the rights of everybody.
+    /// Returns the user `nobody`, who can access only what is open to all users.
     pub fn nobody() -> Account {
         Account::with_id(NOBODY)
     }
@@ -84,7 +85,7 @@ impl Account {
         }
     }
 
-    /// Makes this process that user for good, with the user's groups. Only root can do that.
+    /// Switches this whole process permanently to this user and its groups. Only root can do that.
     pub fn assume(&self) -> io::Result<()> {
         sys::assume(&self.credentials())
     }
@@ -94,6 +95,7 @@ impl Account {
     /// # Errors
     /// Fails unless this process is root or that user, and after a time limit.
     pub fn with_rights<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+        // No switch is needed if this process is that user already.
         let credentials = (self.uid != effective_user_id()).then(|| self.credentials());
         let receiver = thread_with_result(move || {
             let restricted = credentials.as_ref().map_or(Ok(()), restrict_this_thread);
@@ -104,7 +106,8 @@ impl Account {
             .map_err(|_| io::ErrorKind::TimedOut)?
     }
 
-    /// Asks the kernel whether this user can read a file or folder. Only root gets an answer about another user.
+    /// Asks the kernel whether this user can read a file or folder. Returns `None` if there is no answer: after the
+    /// time limit, or because only root can ask about another user. The same holds for the other `can_` methods.
     pub fn can_read(&self, path: &Path) -> Option<bool> {
         self.can_read_any(vec![path.to_owned()])
     }

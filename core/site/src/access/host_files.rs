@@ -1,4 +1,7 @@
-//! Reads and writes the files that only the administrator or the server controls, such as the file of links.
+//! Reads and writes the files that only the administrator or the server controls.
+//!
+//! The main one is the *file of links*, each of whose lines gives an environment's variables to the PHP scripts in a
+//! directory. Every change replaces a file atomically, through a temporary one.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
@@ -17,12 +20,14 @@ pub fn links_text() -> cfgstore_client::Result<String> {
     file::read(&file::path())
 }
 
-/// Waits for other commands that change the links. Their turn comes when the returned file is closed.
+/// Takes the exclusive lock for changing the file of links, and waits if another command holds it. Closing the returned
+/// file releases the lock.
 pub fn lock_links() -> io::Result<File> {
     let path = file::path();
     let folder = path.parent().unwrap_or(Path::new("/"));
     if !folder.exists() {
         create_dirs(folder, 0o755)?;
+        // The umask may have narrowed the mode, but every user's PHP must reach the folder.
         fs::set_permissions(folder, Permissions::from_mode(0o755))?;
     }
 
@@ -33,7 +38,7 @@ pub fn lock_links() -> io::Result<File> {
     Ok(lock)
 }
 
-/// Reads a file beside the links.
+/// Reads a file that only the administrator can change. Other modules may not call `fs::read` themselves.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     fs::read(path)
 }
@@ -60,6 +65,7 @@ pub fn as_server(
     paths: &HostPaths,
     change: impl FnOnce() -> io::Result<()> + Send + 'static,
 ) -> io::Result<()> {
+    // The owner of the server's lock file is the server's user. A caller other than root just uses its own rights.
     match paths.lock().symlink_metadata() {
         Ok(lock) if effective_user_id() == 0 => Account::with_id(lock.uid()).with_rights(change)?,
         _ => change(),

@@ -45,7 +45,7 @@ pub enum LaunchError {
     TimedOut(PathBuf, Duration),
 }
 
-/// One start of a program.
+/// The description of a program to start.
 pub struct Launch {
     pub program: PathBuf,
     pub arguments: Vec<OsString>,
@@ -54,6 +54,7 @@ pub struct Launch {
     pub directory: PathBuf,
     /// The program's `argv[0]`, if that is not to be its path.
     pub title: Option<String>,
+    /// The bytes for its standard input.
     pub input: Vec<u8>,
 }
 
@@ -75,6 +76,7 @@ impl Launch {
         Launch::of(THIS_PROGRAM, arguments)
     }
 
+    /// Sets an environment variable.
     pub fn set(&mut self, name: impl Into<OsString>, value: impl Into<OsString>) {
         self.variables.insert(name.into(), value.into());
     }
@@ -83,10 +85,12 @@ impl Launch {
 /// Starts programs as one user.
 #[derive(Clone)]
 pub struct Launcher {
+    /// The time that a program has for its output.
     limit: Duration,
     /// `None` for the user of the command.
     account: Option<Account>,
-    /// The users whose programs have timed out. They get no further time, however many pools they have set up.
+    /// The users whose programs have timed out. Their further programs fail at once, so that a user with many pools of
+    /// php-fpm cannot hold up the command once for each.
     stalled_users: Arc<Mutex<BTreeSet<u32>>>,
 }
 
@@ -125,6 +129,9 @@ impl Launcher {
             return Err(LaunchError::Untrusted(program.into()));
         }
 
+        // An ordinary user's program inherits all variables. Root's own gets only those that a client reads, and one
+        // that root runs as another user gets none. All of them then get the search paths, without the unsafe
+        // directories.
         let mut launch = Launch::of(program, arguments);
         if effective_user_id() != 0 {
             launch.variables.extend(env::vars_os());
@@ -149,6 +156,7 @@ impl Launcher {
     /// dropped.
     pub fn run(&self, launch: Launch) -> Result<String, LaunchError> {
         let program = launch.program.clone();
+        // A program that keeps this process's user must be safe for that user. `cfgctl` itself is running already.
         if self.account.is_none() && program != Path::new(THIS_PROGRAM) && !is_safe_to_use(&program) {
             return Err(LaunchError::Untrusted(program));
         }
@@ -162,6 +170,7 @@ impl Launcher {
             Ok(child) => child,
             Err(error) => return Err(LaunchError::NotStarted(program, error)),
         };
+        // `ended` is `None` if either the output or the exit takes too long.
         let output = exchange(&mut child, launch.input).recv_timeout(self.limit);
         let ended = output
             .ok()
@@ -214,7 +223,8 @@ impl Launcher {
         let _ = child.kill();
     }
 
-    /// Creates a folder that only the user of this launcher's programs can enter, with some files for them.
+    /// Creates a folder that only the user of this launcher's programs can enter, with some files for them. Each has a
+    /// name and a content, and a name that ends in `/` makes a folder.
     pub fn scratch(&self, files: &[(&str, &[u8])]) -> io::Result<Scratch> {
         // Root's own $TMPDIR may be closed to that user.
         let usual = cfgstore_os::scratch_dir();
@@ -254,7 +264,8 @@ impl Scratch {
     }
 }
 
-/// Sends the input and collects the output, in a thread that the caller can give up.
+/// Sends the input and collects the output, in a thread that the caller can abandon. Errors of the pipes are ignored,
+/// because the program's exit status tells whether it has worked.
 fn exchange(child: &mut Child, input: Vec<u8>) -> mpsc::Receiver<Vec<u8>> {
     let pipes = child.stdin.take().zip(child.stdout.take());
     let (mut stdin, stdout) = pipes.expect("both are pipes");
@@ -289,7 +300,7 @@ fn safe_search_path(name: &str) -> Option<OsString> {
     env::join_paths(kept).ok()
 }
 
-/// Fails if [`Launcher::ask`] leaves a directory out of the variable `name`.
+/// Fails if the variable `name`, such as `PHPRC`, has a directory that [`Launcher::ask`] would leave out as unsafe.
 pub fn check_search_path(name: &str) -> Result<(), LaunchError> {
     let list = env::var_os(name).unwrap_or_default();
     let folders = env::split_paths(&list).flat_map(std::path::absolute);
@@ -298,18 +309,14 @@ pub fn check_search_path(name: &str) -> Result<(), LaunchError> {
         .try_for_each(|folder| check_search_folder(name, &folder))
 }
 
+/// Fails if root must not use a directory of a search path, or for most variables, any entry in it.
 fn check_search_folder(variable: &str, folder: &Path) -> Result<(), LaunchError> {
     let mut used = vec![folder.to_owned()];
     if !["HOME", "PATH"].contains(&variable) {
         // PHP and Python load files from these directories unasked, such as `sitecustomize.py`.
-        used.extend(
-            folder
-                .read_dir()
-                .into_iter()
-                .flatten()
-                .flatten()
-                .map(|entry| entry.path()),
-        );
+        if let Ok(entries) = folder.read_dir() {
+            used.extend(entries.flatten().map(|entry| entry.path()));
+        }
     }
     match used.into_iter().find(|path| !is_safe_to_use(path)) {
         Some(path) => Err(LaunchError::Untrusted(path)),
@@ -317,7 +324,8 @@ fn check_search_folder(variable: &str, folder: &Path) -> Result<(), LaunchError>
     }
 }
 
-/// Keeps the variables that a client reads. Others, such as `LD_PRELOAD`, must not reach a probe.
+/// Keeps only the variables that cfgstore's client reads. Others, such as `LD_PRELOAD`, must not reach a program that
+/// root starts.
 pub fn client_variables(all: impl IntoIterator<Item = (String, String)>) -> BTreeMap<String, String> {
     let is_read = |name: &str| {
         name.starts_with("CFGSTORE_")

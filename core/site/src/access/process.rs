@@ -6,7 +6,7 @@ use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// A process can make its own list of mappings very long.
+/// The limit for reading an entry in `/proc`. A process can make its own list of mappings very long.
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// A process, which is distinct from later ones with the same id.
@@ -24,15 +24,17 @@ impl Process {
     pub fn find(id: u32) -> Option<Process> {
         let stat = fs::read(format!("/proc/{id}/stat")).ok()?;
         let stat = String::from_utf8_lossy(&stat);
+        // The line is `PID (NAME) STATE …`. The name may itself contain parentheses, so the last one ends it.
         let (name, rest) = stat.split_once('(')?.1.rsplit_once(") ")?;
 
-        // These are the fields from the third on.
+        // proc(5) numbers the fields from 1, and these begin with its third: the state is field 3, the number of
+        // threads field 20, and the start time field 22.
         let fields: Vec<&str> = rest.split(' ').collect();
         let state = *fields.first()?;
         let threads = *fields.get(17)?;
         let start = fields.get(19)?;
 
-        // The files of a zombie stay open until its other threads have exited.
+        // A zombie counts as gone only once its other threads have exited too, because its files stay open until then.
         if matches!(state, "Z" | "X") && matches!(threads, "0" | "1") {
             return None;
         }
@@ -115,6 +117,7 @@ impl Process {
         Some(files.collect())
     }
 
+    /// Returns the numbers on the line of `/proc/PID/status` that begins with `field`.
     fn status_numbers(&self, field: &str) -> Vec<u32> {
         let status = self.read("status").unwrap_or_default();
         let numbers = status.lines().find_map(|line| line.strip_prefix(field));

@@ -3,6 +3,10 @@
 //! Root reads a regular file that lies in the site and has only one name, whoever owns it. Any other file is one at
 //! which a user has only pointed, with a symbolic link or a hard link. It is opened with the rights of that user, or of
 //! one whom the administrator has named for the site.
+//!
+//! A *site* is a PHP application on this host, whose files an unprivileged user controls. A plain *link*, as in
+//! [`Link`], is no symbolic link, but a line in this host's file of links. It gives an environment's variables to a
+//! site, and may name the site's users.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,6 +72,7 @@ impl std::error::Error for Refusal {}
 /// The content of a file, and where it came from.
 #[derive(Clone)]
 pub struct SiteFile {
+    /// Its path with all symbolic links resolved.
     pub real: PathBuf,
     pub bytes: Vec<u8>,
 }
@@ -77,7 +82,7 @@ pub struct SiteFile {
 pub struct SiteReader {
     /// The users whom the administrator has named for the site. Its code can read whatever they can.
     users: BTreeSet<u32>,
-    /// What [`SiteReader::read_once`] has returned.
+    /// The cache of [`SiteReader::read_once`], by the path that was asked for.
     known: RefCell<BTreeMap<PathBuf, SiteFile>>,
 }
 
@@ -134,7 +139,7 @@ impl SiteReader {
         })
     }
 
-    /// Returns the start of a regular file, or nothing.
+    /// Returns the first `bytes` of a regular file. The result is empty if the file cannot be opened.
     pub fn start_of(&self, path: &Path, bytes: u64) -> Vec<u8> {
         let mut start = Vec::new();
         if let Ok((_, file)) = self.open(path) {
@@ -145,9 +150,12 @@ impl SiteReader {
 
     /// Reads a file that the administrator has named. It may be a pipe, as in `<(sops -d .env)`.
     pub fn read_named(&self, path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
-        if path.starts_with("/dev") && !path.starts_with("/dev/shm") || path.starts_with("/proc/self/fd") {
+        // No site controls a device or a descriptor of this process. Any user can write to `/dev/shm`, however.
+        let is_device = path.starts_with("/dev") && !path.starts_with("/dev/shm");
+        if is_device || path.starts_with("/proc/self/fd") {
             return read_at_most(File::open(path)?, max_bytes);
         }
+        // A named pipe is read only if it is the caller's own. Every other path follows the usual rules.
         let real = real_path(path);
         match real {
             Ok(real) if !real.is_file() && owner_of(&real).is_some_and(is_caller) => {
@@ -157,7 +165,8 @@ impl SiteReader {
         }
     }
 
-    /// Reads a file whose path a user has written down, such as the library that its process has loaded.
+    /// Reads a file whose path a `user` has chosen, such as the library that its process has loaded. Root opens it with
+    /// that user's rights, unless only root can change the path.
     pub fn read_for(user: u32, path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
         let file = if effective_user_id() != 0 || is_controlled_by_root(path) {
             open_regular(&Route::to(path)?.real)?
@@ -175,8 +184,8 @@ impl SiteReader {
             return open_regular(&real).map(|file| (real, file));
         }
 
-        // Find the users whose symbolic links have led here, either out of their site or into a folder that is closed
-        // to them.
+        // Find the *choosers*: the users whose symbolic links have led here, either out of their site or into a folder
+        // that is closed to them.
         let folder = real.with_file_name("");
         let mut choosers = Vec::from_iter(route.exits().into_iter().map(|exit| exit.user));
         choosers.extend(
@@ -207,7 +216,7 @@ impl SiteReader {
         // deployment user may serve several sites, and must not lend its rights from one to another.
         let own_folder = target_of(&path.with_file_name(".")).unwrap_or_default();
         if !is_in_other_site(&real, &own_folder)
-            && !is_of_other_link(&real, path)
+            && !is_dotenv_of_other_link(&real, path)
             && let Some(file) = self.users.iter().filter(|user| **user != 0).find_map(open_as)
         {
             return Ok((real, file));
@@ -243,7 +252,8 @@ fn is_private_to_another(folder: &Path, user: u32) -> bool {
         && Account::with_id(user).can_enter(folder) == Some(false)
 }
 
-/// Returns whether `real` lies in an application or a deployment that does not hold `own_folder`.
+/// Returns whether the path `real` lies in another site than `own_folder` does. A site is recognised by an
+/// application's files, or by a symbolic link named `current`.
 pub fn is_in_other_site(real: &Path, own_folder: &Path) -> bool {
     let is_site = |folder: &Path| is_application(folder) || folder.join(CURRENT).is_symlink();
     let mut folders = real
@@ -254,7 +264,7 @@ pub fn is_in_other_site(real: &Path, own_folder: &Path) -> bool {
 
 /// Returns whether `real` is the dotenv file of another linked site than the one that holds the path `named`. Such a
 /// file may lie outside every site, as in `/etc`.
-fn is_of_other_link(real: &Path, named: &Path) -> bool {
+fn is_dotenv_of_other_link(real: &Path, named: &Path) -> bool {
     let Ok(links) = file::read(&file::path()).map(|text| Links::new(file::parse(&text))) else {
         return false;
     };
@@ -265,6 +275,7 @@ fn is_of_other_link(real: &Path, named: &Path) -> bool {
         .lines()
         .iter()
         .filter(|link| Some(link.environment()) != own.as_deref());
+    // Only the live copy of each other site, such as its current release, is examined.
     let mut copies = others.flat_map(|link| live_first(&link.directory).take(1));
     copies.any(|copy| {
         let mut targets = dotenv::USUAL
@@ -278,6 +289,7 @@ fn is_of_other_link(real: &Path, named: &Path) -> bool {
 /// have been anybody, and so this returns `nobody`.
 fn user_of_folder(folder: &Path) -> u32 {
     let mut owners = folder.ancestors().filter_map(|part| part.symlink_metadata().ok());
+    // Find the nearest folder that is not root's alone.
     owners
         .find(|metadata| metadata.uid() != 0 || metadata.mode() & 0o022 != 0)
         .map(|metadata| metadata.uid())
@@ -290,6 +302,8 @@ fn open_as(account: &Account, real: &Path) -> io::Result<File> {
     account.with_rights(move || open_regular(&real))?
 }
 
+/// Opens a regular file for reading. The first check avoids opening a device or a pipe, and the second one catches a
+/// file that was replaced in between.
 fn open_regular(real: &Path) -> io::Result<File> {
     let not_regular = || io::Error::other("it is not a regular file");
     if !real.symlink_metadata()?.is_file() {
@@ -303,7 +317,8 @@ fn open_regular(real: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// Opens a real path. It fails if a part of it has become a symbolic link meanwhile.
+/// Opens a path that has no symbolic links, one folder at a time. It fails if a part of it has become a symbolic link
+/// meanwhile.
 pub(super) fn open_exactly(real: &Path, flags: OFlags) -> io::Result<OwnedFd> {
     let always = OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let to_search = OFlags::PATH | OFlags::DIRECTORY | always;

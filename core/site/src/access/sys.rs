@@ -12,6 +12,7 @@ use std::process::Command;
 
 use rustix::process::{Signal, chdir, set_parent_process_death_signal, setsid};
 
+/// Linux's limit on the groups of one process.
 const MAX_GROUPS: libc::c_int = 65_536;
 
 /// The ids by which the kernel checks a process's access.
@@ -33,7 +34,8 @@ pub(super) fn groups_of(name: &str, gid: u32) -> Vec<u32> {
     groups
 }
 
-/// Gives this whole process other credentials for good. It only makes system calls.
+/// Switches this whole process permanently to other credentials. It only makes system calls, so it is safe between
+/// `fork` and `exec`.
 pub(super) fn assume(credentials: &Credentials) -> io::Result<()> {
     let Credentials { uid, gid, groups } = credentials;
     // SAFETY: the calls take numbers, and a list with its length.
@@ -49,7 +51,8 @@ pub(super) fn assume(credentials: &Credentials) -> io::Result<()> {
     }
 }
 
-/// Makes a child run as another user, out of reach of this terminal, and end with this process.
+/// Prepares a child so that it starts in `directory`, and is terminated when this process ends. With `credentials`, it
+/// also runs as that user, in a new session without this terminal.
 ///
 /// It enters `directory` only as that user, because root could bring it into a folder that is closed to it.
 pub(super) fn confine(
@@ -72,7 +75,7 @@ pub(super) fn confine(
     Ok(())
 }
 
-/// Adds variables to this process. It does nothing once the process has a second thread, which could be reading them.
+/// Adds variables to this process. It fails once the process has a second thread, which could be reading them.
 pub fn set_variables(variables: &BTreeMap<String, String>) -> io::Result<()> {
     if Path::new("/proc/self/task").read_dir()?.count() != 1 {
         return Err(io::Error::other("the process has several threads"));

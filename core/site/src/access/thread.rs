@@ -2,7 +2,8 @@
 
 use std::sync::mpsc;
 
-/// Runs `work` in a thread that nothing waits for, so that the caller can give it up.
+/// Runs `work` in a detached thread, and returns a channel for its result. The caller can wait on that with a time
+/// limit, and abandon the thread.
 pub fn thread_with_result<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> mpsc::Receiver<T> {
     let (sender, receiver) = mpsc::channel();
     std::thread::spawn(move || sender.send(work()).is_ok());

@@ -14,12 +14,14 @@ pub fn is_safe_to_use(path: &Path) -> bool {
     effective_user_id() != 0 || is_controlled_by_root(path)
 }
 
-/// Returns whether no user but root can change what a path leads to.
+/// Returns whether only root can change the file or folder at a path, and every folder and symbolic link on the way to
+/// it. A relative or missing path does not count.
 pub fn is_controlled_by_root(path: &Path) -> bool {
     is_controlled(path, MAX_SYMLINKS)
 }
 
-/// Returns whether no user but root can make a path lead elsewhere. What it names may belong to anybody, or be missing.
+/// Returns whether only root can make a path lead elsewhere. Unlike with [`is_controlled_by_root`], the file or folder
+/// at its end may belong to anybody, or be missing.
 pub fn is_fixed_by_root(path: &Path) -> bool {
     let existing_folder = path
         .ancestors()
@@ -41,7 +43,8 @@ fn is_controlled(path: &Path, symlinks_left: u32) -> bool {
             return symlinks_left > 0 && target.is_ok_and(|target| is_controlled(&target, symlinks_left - 1));
         }
 
-        // In a sticky directory, others can add entries but not replace those of root.
+        // In a sticky directory such as `/tmp`, others can add entries but not replace those of root. That suffices for
+        // a folder on the way, but not for the path itself.
         let protects_entry = part != path && metadata.mode() & libc::S_ISVTX != 0;
         protects_entry || !has_other_writers(part, &metadata)
     };
@@ -50,9 +53,10 @@ fn is_controlled(path: &Path, symlinks_left: u32) -> bool {
 
 /// Returns whether a user other than root can write to a file or folder of root's.
 fn has_other_writers(path: &Path, metadata: &Metadata) -> bool {
-    // With an access control list, the group's mode stands for every user and group in that list.
-    let has_list = || rustix::fs::lgetxattr(path, "system.posix_acl_access", &mut [0_u8; 0][..]).is_ok();
+    // Root's own group may write. With an access control list, however, the group's mode stands for every user and
+    // group in that list. The empty buffer only asks whether the list exists.
+    let has_acl = || rustix::fs::lgetxattr(path, "system.posix_acl_access", &mut [0_u8; 0][..]).is_ok();
     let all_write = metadata.mode() & 0o002 != 0;
     let group_writes = metadata.mode() & 0o020 != 0;
-    all_write || (group_writes && (metadata.gid() != 0 || has_list()))
+    all_write || (group_writes && (metadata.gid() != 0 || has_acl()))
 }

@@ -1,5 +1,6 @@
 //! Changes a site's files as root. The site's user could swap a folder for a symbolic link, and so direct the change
-//! elsewhere. So each call takes a real path, and fails if a part of it has become a symbolic link.
+//! elsewhere. So each call takes a *real* path, whose symbolic links have been resolved, and fails if a part of it has
+//! become a symbolic link.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -21,6 +22,7 @@ pub fn replace(old: &SiteFile, content: &[u8]) -> io::Result<()> {
         let present = File::from(rustix::fs::open(path, flags, Mode::empty())?);
         let mut staged = StagedFile::new(path, 0o644)?;
 
+        // The staged file takes over the old one's owner if this process may do that.
         let before = present.metadata()?;
         let after = staged.file.metadata()?;
         if (before.uid(), before.gid()) != (after.uid(), after.gid()) {
@@ -44,7 +46,8 @@ pub fn touch(real: &Path) -> io::Result<()> {
     in_folder_of(real, |path| match File::create_new(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         file => {
-            // A deployment may change the modes of all files there, and would fail at one of root's.
+            // A deployment may change the modes of all files there, and would fail at one of root's. The file serves
+            // its purpose with any owner, so an error is ignored.
             let folder = path.with_file_name(".").metadata()?;
             let _ = fchown(file?, Some(folder.uid()), Some(folder.gid()));
             Ok(())
@@ -52,7 +55,8 @@ pub fn touch(real: &Path) -> io::Result<()> {
     })
 }
 
-/// Calls `change` with a path that stays in the folder of `real`, whatever happens to the folders above it.
+/// Opens the folder of `real`, and calls `change` with a path of the form `/proc/self/fd/N/name`. That path stays in
+/// the opened folder, whatever happens to the folders above it.
 fn in_folder_of<T>(real: &Path, change: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     let (folder, name) = real
         .parent()
@@ -75,7 +79,8 @@ pub fn create_private(real: &Path, content: &[u8]) -> io::Result<()> {
     })
 }
 
-/// Creates an empty file for the owner of its folder, which only some further users can read. It fails if one exists.
+/// Creates an empty file that belongs to the owner of its folder. An access control list lets the `readers` read it
+/// too, and nobody else. It fails if the file exists.
 pub fn create_for_readers(real: &Path, readers: &BTreeSet<u32>) -> io::Result<()> {
     in_folder_of(real, |path| {
         let staged = StagedFile::fresh(path, 0o600)?;
@@ -84,7 +89,8 @@ pub fn create_for_readers(real: &Path, readers: &BTreeSet<u32>) -> io::Result<()
 
         let others = Vec::from_iter(readers.iter().filter(|user| **user != folder.uid()));
         if !others.is_empty() {
-            // The site could put a symbolic link in the place of the file's name.
+            // The list is set through the descriptor, because the site could put a symbolic link in the place of the
+            // file's name.
             let opened = PathBuf::from(format!("/proc/self/fd/{}", staged.file.as_raw_fd()));
             acl::grant(
                 &opened,
@@ -96,7 +102,7 @@ pub fn create_for_readers(real: &Path, readers: &BTreeSet<u32>) -> io::Result<()
     })
 }
 
-/// Replaces a file whatever it holds, as [`StagedFile::new`] describes.
+/// Replaces a file atomically, without checking its old content. [`StagedFile::new`] describes its owner and mode.
 pub fn overwrite(real: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     in_folder_of(real, |path| {
         let mut staged = StagedFile::new(path, mode)?;
