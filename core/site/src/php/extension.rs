@@ -11,26 +11,30 @@ use crate::access::{LaunchError, Launcher, Process, SiteReader, check_search_pat
 
 /// The largest file of the extension that is searched. A build with debugging information needs this much.
 const MAX_LIBRARY_BYTES: usize = 512 << 20;
-/// `php -i` would open the store and run a keyring's command, unless one of the settings is invalid. So each run gets
-/// one of these two.
+/// This setting and the next are invalid on purpose. With valid settings, `php -i` would open the store and run a
+/// keyring's command, so each run gets one of the two.
 pub(super) const INVALID_ENDPOINTS: &str = "cfgstore.endpoints=agent:";
 const INVALID_KEYRING: &str = "cfgstore.keyring=relative";
 
 /// The extension as a PHP program loads it from php.ini.
 pub(super) struct Extension {
     pub version: String,
+    /// Its settings, without the prefix `cfgstore.`.
     pub settings: BTreeMap<String, Setting>,
 }
 
 impl Extension {
     /// Asks `php` or `php-fpm`, with options such as `-d`. Returns `None` if it does not load the extension.
     pub fn of(php: &Path, options: &[&str], launcher: &Launcher) -> Result<Option<Extension>, LaunchError> {
+        // The launcher would drop an untrusted folder from these variables, and the answer would then be about another
+        // php.ini. So such a folder is an error.
         check_search_path("PHPRC")?;
         check_search_path("PHP_INI_SCAN_DIR")?;
 
-        // Each of the two runs spoils one setting, and shows the other.
-        let ask = |spoiled| {
-            let information = launcher.ask(php, &[options, &["-d", spoiled, "-i"]].concat())?;
+        // A run cannot show the real value of the setting that it makes invalid. So the first run gives all settings
+        // but `endpoints`, and the second one adds that.
+        let ask = |invalid_setting| {
+            let information = launcher.ask(php, &[options, &["-d", invalid_setting, "-i"]].concat())?;
             Ok(Extension::parse(&information))
         };
         let Some(mut extension) = ask(INVALID_ENDPOINTS)? else {
@@ -38,14 +42,16 @@ impl Extension {
         };
 
         extension.settings.remove("endpoints");
-        if let Some(mut other) = ask(INVALID_KEYRING)? {
+        if let Some(mut second_run) = ask(INVALID_KEYRING)? {
             extension
                 .settings
-                .extend(other.settings.remove_entry("endpoints"));
+                .extend(second_run.settings.remove_entry("endpoints"));
         }
         Ok(Some(extension))
     }
 
+    /// Parses the extension's section in the output of `php -i`, where each setting is a row such as
+    /// `cfgstore.endpoints => local value => master value`. Returns `None` if there is no such section.
     fn parse(information: &str) -> Option<Extension> {
         let section = information.split_once("\ncfgstore support => enabled\n")?.1;
         let version = section.lines().next()?.strip_prefix("Version => ")?.to_owned();
@@ -63,6 +69,7 @@ impl Extension {
     }
 }
 
+/// Converts the value that `php -i` shows for a setting. Returns `None` if it is unset.
 fn setting(name: &str, shown: &str) -> Option<Setting> {
     let value = match (name, shown) {
         // An empty value of a switch is PHP's form of "off".
@@ -78,7 +85,8 @@ fn setting(name: &str, shown: &str) -> Option<Setting> {
 }
 
 /// Returns whether an extension of this version has the features of 0.5: it obeys a link's `tool:NAME` and
-/// `cache-config`, and finds the mirror of a site's user.
+/// `cache-config`, and finds the mirror of a site's user. A *link* gives an environment's variables to the scripts in a
+/// directory, and a *mirror* is a copy of the store in shared memory.
 pub fn knows_new_options(version: &str) -> bool {
     is_at_least(version, [0, 5])
 }
@@ -93,6 +101,7 @@ pub(crate) enum LoadedExtension {
     File(Library),
 }
 
+/// The file of the extension that a process has loaded.
 pub(crate) struct Library {
     path: String,
     /// The process has chosen the path, so it is read with the rights of this user.
@@ -115,7 +124,8 @@ impl LoadedExtension {
 }
 
 impl Library {
-    /// Looks for a name that some version has introduced. Returns `None` if the file cannot be read.
+    /// Searches the file's bytes for a string. A string that some version has introduced shows that the extension is at
+    /// least that new. Returns `None` if the file cannot be read.
     pub fn contains(&self, name: &str) -> Option<bool> {
         let content = SiteReader::read_for(self.user, Path::new(&self.path), MAX_LIBRARY_BYTES).ok()?;
         Some(memchr::memmem::find(&content, name.as_bytes()).is_some())

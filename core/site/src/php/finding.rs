@@ -1,5 +1,8 @@
-//! What an examination of this host's PHP can find: whether each program loads cfgstore's extension, and why some could
-//! not be examined. `wording/php.rs` has the sentence for each finding.
+//! The results of examining this host's PHP: whether each program loads cfgstore's extension, and why some could not be
+//! examined. `wording/php.rs` has the sentence for each finding.
+//!
+//! The extension implements *links*, each of which gives an environment's variables to the PHP scripts in a directory.
+//! A [`Restart`] says how to restart the server concerned.
 
 use std::path::PathBuf;
 
@@ -18,7 +21,9 @@ pub enum PhpFinding {
     CommandLineLacksExtension {
         php: PathBuf,
     },
+    /// `php -i` could not be run.
     CommandLineNotAsked(LaunchError),
+    /// `php-fpm -i` could not be run.
     ServerNotAsked {
         server: String,
         error: LaunchError,
@@ -30,12 +35,13 @@ pub enum PhpFinding {
     MasterOfOtherUser {
         server: String,
     },
+    /// The server still runs the extension from a file that has been replaced or removed since.
     ReplacedExtension {
         server: String,
         file: String,
         restart: Restart,
     },
-    /// Its php.ini has got the extension since its start.
+    /// The server's php.ini names the extension, but did not when the server started.
     NotRestarted {
         server: String,
         restart: Restart,
@@ -44,7 +50,7 @@ pub enum PhpFinding {
         server: String,
         restart: Restart,
     },
-    /// It has the extension from a pool, or from a php.ini that its options name.
+    /// The server has the extension from a pool, or from a php.ini that its options name.
     OtherIni {
         server: String,
     },
@@ -53,24 +59,30 @@ pub enum PhpFinding {
         server: String,
         restart: Restart,
     },
+    /// The master's configuration files could not be read.
     UnknownPools {
         server: String,
         error: PoolsError,
     },
+    /// A pool sets a variable that looks as if it chose a store, but has no effect there.
     IgnoredVariable {
         pool: String,
         variable: &'static str,
     },
+    /// It is unknown which store a pool uses, because the pool cannot be imitated.
     UnknownStore {
         pool: String,
         obstacle: PoolObstacle,
     },
+    /// The pool has `clear_env = no`, and so inherits variables that php-fpm hides.
     KeepsMastersVariables {
         pool: String,
     },
+    /// Apache has the extension, but cannot be asked for its settings.
     ApacheHidesSettings {
         server: String,
     },
+    /// The caller cannot see whether Apache has the extension.
     ApacheOfOtherUser {
         server: String,
     },
@@ -79,34 +91,29 @@ pub enum PhpFinding {
 /// Why no probe can imitate a pool. A probe is a process that tries the store with the pool's user and settings.
 pub enum PoolObstacle {
     Chroot,
+    /// Its settings refer to variables of its master, which php-fpm hides.
     SettingsFromMaster,
+    /// Its user or group does not exist.
     UnknownAccount,
 }
 
 /// Why a PHP program ignores links.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
+    /// A running server lacks the extension. With `is_thread_safe`, it needs a thread-safe build of it.
     NotLoaded {
         server: String,
         is_thread_safe: bool,
         restart: Restart,
     },
-    Replaced {
-        server: String,
-        restart: Restart,
-    },
-    OldServer {
-        server: String,
-        restart: Restart,
-    },
-    Chroot {
-        pool: String,
-    },
-    NotInstalled {
-        program: String,
-    },
-    OldCommandLine {
-        program: String,
-        version: String,
-    },
+    /// A running server has an extension whose file has been replaced or removed.
+    Replaced { server: String, restart: Restart },
+    /// A running server has an extension that is too old for links.
+    OldServer { server: String, restart: Restart },
+    /// The pool runs in a chroot, where it cannot see the file of links.
+    Chroot { pool: String },
+    /// The command line lacks the extension.
+    NotInstalled { program: String },
+    /// The command line has an extension that is too old for links.
+    OldCommandLine { program: String, version: String },
 }

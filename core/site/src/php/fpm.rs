@@ -3,6 +3,9 @@
 //!
 //! Any user can start a master, or a process with a master's title. So its program is run, and its files are read, only
 //! with the rights of its own user.
+//!
+//! Each pool is described as a [`StoreProgram`] for a *probe*: a process that tries the store with the pool's user and
+//! settings.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,15 +23,17 @@ use crate::access::{Account, LaunchError, Launcher, Process, client_variables};
 /// The variables that look as if they chose a store, but have no effect in a pool.
 const IGNORED_VARIABLES: [&str; 3] = ["CFGSTORE_CONFIG", "CFGSTORE_ENDPOINTS", "CFGSTORE_KEYRING"];
 
+/// A running master process of php-fpm.
 pub(super) struct Master {
     process: Process,
     /// How messages name it.
     name: String,
     account: Account,
+    /// Its main configuration file, as its title names it.
     config: PathBuf,
 }
 
-/// What is known of one master.
+/// The result of examining one master.
 #[derive(Default)]
 pub(super) struct ExaminedMaster {
     /// `None` if it runs in a container.
@@ -36,6 +41,7 @@ pub(super) struct ExaminedMaster {
     /// The pools that load the extension, and whose user and settings are known well enough to try the store as they
     /// would.
     pub programs: Vec<StoreProgram>,
+    /// The version of the extension that php.ini names, if the master has loaded an extension.
     pub version: Option<String>,
     pub findings: Vec<PhpFinding>,
 }
@@ -100,12 +106,13 @@ impl Master {
         }
     }
 
-    /// Returns what its program prints for `-i`.
+    /// Returns the output of `php-fpm -i`. The invalid setting keeps the extension from opening the store.
     pub fn information(&self, launcher: &Launcher) -> Result<String, LaunchError> {
         let arguments = ["-d", INVALID_ENDPOINTS, "-i"];
         launcher.as_user(&self.account).ask(&self.program(), &arguments)
     }
 
+    /// Finds out whether the master has the extension, and describes its pools.
     pub fn examine(&self, launcher: &Launcher) -> ExaminedMaster {
         let mut found = ExaminedMaster::default();
         let server = self.name.clone();
@@ -115,7 +122,8 @@ impl Master {
         }
         let is_loaded = self.examine_loaded_file(&mut found.findings);
 
-        // Its user may control php.ini, and thereby the code that PHP loads.
+        // PHP is asked as the master's user, because that user may control php.ini, and thereby the code that PHP
+        // loads.
         let extension = match Extension::of(&self.program(), &[], &launcher.as_user(&self.account)) {
             Ok(extension) => extension,
             Err(error) => {
@@ -129,6 +137,8 @@ impl Master {
             BTreeMap::new()
         });
 
+        // The running process decides whether the master has the extension. If it is hidden from this user, php.ini
+        // does.
         let has_extension = is_loaded.unwrap_or(extension.is_some());
         found
             .findings
@@ -152,7 +162,8 @@ impl Master {
         found
     }
 
-    /// Returns whether the running master has the extension, if this user may see that.
+    /// Returns whether the running master has the extension, or `None` if this user may not see that. It adds a finding
+    /// if the extension is hidden or has been replaced.
     fn examine_loaded_file(&self, findings: &mut Vec<PhpFinding>) -> Option<bool> {
         let server = self.name.clone();
         match LoadedExtension::of(&self.process) {
@@ -174,7 +185,8 @@ impl Master {
         }
     }
 
-    /// Compares what php.ini says now with what the running master has loaded.
+    /// Returns the findings from comparing whether php.ini names the extension now with whether the master has loaded
+    /// it.
     fn judge_extension(
         &self,
         is_in_ini: bool,
@@ -199,6 +211,7 @@ impl Master {
             (false, _) => PhpFinding::OtherIni { server: server() },
         }];
 
+        // `cfgstore.env` names JSON documents in the store from which the pool takes its variables.
         let has_documents = |pool: &Pool| {
             pool.directives
                 .keys()
@@ -215,6 +228,7 @@ impl Master {
 
     fn pools(&self) -> Result<BTreeMap<String, Pool>, PoolsError> {
         let program = self.program();
+        // Relative paths begin at the installation's prefix, which is `/usr` for `/usr/sbin/php-fpm`.
         let prefix = program.ancestors().nth(2).unwrap_or(Path::new("/"));
         let all = pools::read(&self.config, prefix, &self.account)?;
 
@@ -230,7 +244,8 @@ impl Master {
             .collect())
     }
 
-    /// Only a master that runs as root can give its pools another user or group. Others ignore these directives.
+    /// Returns the user and group of a pool's workers, or `None` if they do not exist. Only a master that runs as root
+    /// can give its pools another user or group. Others ignore these directives.
     fn account_of(&self, pool: &Directives) -> Option<Account> {
         let user = match pool.get("user") {
             Some(user) if self.account.uid == 0 => user,
@@ -314,6 +329,8 @@ fn loads_extension_itself(pool: &Pool) -> bool {
     file.is_some_and(|file| file.contains("cfgstore"))
 }
 
+/// Returns the reason why no probe can imitate a pool, if there is one. `$NAME` and `${NAME}` take a value from the
+/// master's environment, which php-fpm hides.
 fn obstacle_to_probe(
     pool: &Pool,
     environment: &BTreeMap<String, String>,

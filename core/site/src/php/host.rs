@@ -1,5 +1,8 @@
 //! Finds and examines all PHP of this host: the command line, php-fpm's masters and pools, Apache's module, and
 //! FrankenPHP. `doctor` and the checks of links start from the result.
+//!
+//! A *link* is a line in the host's file of links that gives an environment's variables to the PHP scripts in a
+//! directory. cfgstore's PHP extension reads that file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -16,13 +19,14 @@ use super::server::{FRANKENPHP, Pool, Server};
 use super::service::Restart;
 use crate::access::{Launcher, Process, find_program};
 
-/// What to examine.
+/// The kinds of PHP to examine.
 #[derive(Clone, Copy)]
 pub struct PhpScope {
     pub command_line: bool,
     pub servers: bool,
 }
 
+/// The result of examining this host's PHP.
 #[derive(Default)]
 pub struct HostPhp {
     /// The command line and the pools that load the extension.
@@ -61,8 +65,8 @@ impl HostPhp {
         pools.filter_map(StoreProgram::uid).collect()
     }
 
-    /// Returns whether the administrator means this pool by `wanted`, which is a name or an address. A pool of root's
-    /// master outranks one to which a user has given the same name or address.
+    /// Returns whether `wanted`, a value of `--pool`, selects this pool by its name or address. Any user can start a
+    /// master with a pool of the same name, so such a pool is selected only if no pool of root's master matches.
     pub fn is_meant(&self, wanted: &str, name: &str, pool: &Pool) -> bool {
         let is_roots = |(name, pool): (&String, &Pool)| pool.has_root_master && pool.is_called(name, wanted);
         let is_outranked = || self.servers.iter().flat_map(|server| &server.pools).any(is_roots);
@@ -75,7 +79,8 @@ impl HostPhp {
         pools.any(|(name, pool)| pool.is_called(name, wanted))
     }
 
-    /// Returns what `--pool` takes for this pool alone: its name, or its address if another pool has that name too.
+    /// Returns the value of `--pool` that selects only this pool: its name, or its address if another pool has that
+    /// name too.
     pub fn word_for(&self, name: &str, pool: &Pool) -> String {
         let namesakes = self
             .servers
@@ -159,7 +164,9 @@ impl HostPhp {
     /// Returns the running servers of FrankenPHP that read the same file of links as this command. Unlike php-fpm, they
     /// show their environment.
     pub fn frankenphp() -> Vec<Server> {
-        let links_of = |id: u32| {
+        // Two processes read the same file if they have the same root directory, and the same value of the variable
+        // that can name another file.
+        let links_file_identity = |id: u32| {
             let mut variables = cfgstore_links::Process::with_id(id)?.own;
             let root = Path::new(&format!("/proc/{id}/root")).metadata().ok()?;
             Some((
@@ -170,7 +177,8 @@ impl HostPhp {
         };
 
         let mut processes = Process::all_named(|name| name == FRANKENPHP);
-        processes.retain(|process| links_of(process.id) == links_of(std::process::id()));
+        processes
+            .retain(|process| links_file_identity(process.id) == links_file_identity(std::process::id()));
         processes.into_iter().map(Server::without_pools).collect()
     }
 }

@@ -1,8 +1,9 @@
 //! Searches the files with which this host starts cron jobs and workers: crontabs, systemd's units and Supervisor's
 //! files.
 //!
-//! They show which users run a site's commands, which jobs read a dotenv file without PHP, and which queue workers
-//! would stay down after they have left for a change. The search goes by words, and understands no shell.
+//! They show which users run a site's commands, and which jobs read a dotenv file without PHP. A queue worker exits
+//! after a change of its variables, so they also show which workers would then stay down. The search goes by words, and
+//! understands no shell.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -29,6 +30,7 @@ const PERIODIC_SCRIPTS: [&str; 4] = [
     "/etc/cron.weekly/*",
     "/etc/cron.monthly/*",
 ];
+/// The files of systemd's services and of Supervisor's programs.
 const UNITS: [&str; 3] = [
     "/etc/systemd/system/*.service",
     "/etc/supervisor/conf.d/*",
@@ -38,6 +40,7 @@ const UNITS: [&str; 3] = [
 /// Returns the users of the system's cron jobs whose line `is_meant` accepts.
 pub fn users_of_system_cron(is_meant: impl Fn(&str) -> bool) -> Vec<u32> {
     let user_of = |line: &str| {
+        // The user follows the schedule, which is either one word such as `@daily`, or five fields.
         let time_fields = if line.trim().starts_with('@') { 1 } else { 5 };
         User::id_of(line.split_whitespace().nth(time_fields)?)
     };
@@ -72,16 +75,17 @@ pub fn users_of_workers(is_meant: impl Fn(&str) -> bool) -> Vec<u32> {
     users
 }
 
-/// The places that this module searches, for people.
+/// The places that this module searches, as a phrase for messages.
 pub const SEARCHED: &str = "crontabs, the units in /etc/systemd/system, and Supervisor's files in /etc";
 
-/// Returns the files of the jobs that read a dotenv file with this real path themselves. They may name it, as
-/// `EnvironmentFile=` does, enter its folder for `. ./.env`, or start a shell script that does either.
+/// Returns the files of the jobs that read the dotenv file `real` themselves, and not through PHP. A job may name the
+/// file, as `EnvironmentFile=` does, enter its folder for `. ./.env`, or start a shell script that does either.
 pub fn naming(real: &Path, site: &SiteReader) -> BTreeSet<PathBuf> {
     let crontabs = read(&SYSTEM_CRONTABS).chain(read(&USER_CRONTABS));
     let lines = crontabs
         .flat_map(|(file, text)| Vec::from_iter(text.lines().map(|line| (file.clone(), line.to_owned()))));
 
+    // A job is one line of a crontab, or a whole unit or script. It may enter any folder that it mentions.
     let mut found = BTreeSet::new();
     for (file, job) in lines.chain(read(&UNITS)).chain(read(&PERIODIC_SCRIPTS)) {
         let folders = Vec::from_iter(paths_in(&job).filter(|path| path.is_dir()));
@@ -124,9 +128,10 @@ fn names_file(text: &str, folders: &[&Path], real: &Path) -> bool {
     let is_real = |path: &Path| target_of(path).is_some_and(|target| target == real);
     named.any(|word| {
         let name = word.file_name().unwrap_or_default();
-        let is_elsewhere = word.is_absolute() && word.exists();
-        is_real(word) && word.is_absolute()
-            || (!is_elsewhere && folders.iter().any(|folder| is_real(&folder.join(name))))
+        // An absolute path that exists is taken as it stands. Any other word may be relative to one of the folders.
+        let is_existing_path = word.is_absolute() && word.exists();
+        let names_it_directly = is_real(word) && word.is_absolute();
+        names_it_directly || (!is_existing_path && folders.iter().any(|folder| is_real(&folder.join(name))))
     })
 }
 
@@ -156,10 +161,11 @@ pub fn unrestarted_workers(is_meant: impl Fn(&str) -> bool) -> Vec<UnrestartedWo
         let stays_down = |section: &str| {
             if is_of_systemd {
                 let unit = file.file_name().unwrap_or_default().to_string_lossy();
+                // A drop-in file may change `Restart=`, so all files of the unit are read as one text.
                 let files = unit_files(&unit).into_iter();
-                !systemd_restarts(&String::from_iter(
-                    files.map(|file| SiteReader::default().text_of(&file) + "\n"),
-                ))
+                let settings =
+                    String::from_iter(files.map(|file| SiteReader::default().text_of(&file) + "\n"));
+                !systemd_restarts(&settings)
             } else {
                 !supervisor_restarts(section)
             }
@@ -205,6 +211,7 @@ fn words_in(text: &str) -> impl Iterator<Item = &str> {
     let is_separator = |character: char| character.is_whitespace() || "=;&'\"()<>|`".contains(character);
     let lines = text.lines().filter(|line| !line.trim().starts_with(['#', ';']));
     let words = lines.flat_map(move |line| line.split(is_separator));
+    // systemd puts `-` before a path that may be missing, as in `EnvironmentFile=-/etc/app.env`.
     words.map(|word| word.trim_start_matches('-'))
 }
 

@@ -1,7 +1,8 @@
 //! Searches the settings of the web servers for the names of stored variables.
 //!
-//! A site may get a variable from its web server, which a new link would outrank. `cfgctl env setup` warns of that. The
-//! search understands no server's syntax, so it only shows where a variable may be set.
+//! A site may get a variable from its web server, which a new *link* would outrank. A link gives a stored environment's
+//! variables to the PHP scripts in a directory. `cfgctl env setup` warns of that. The search understands no server's
+//! syntax, so it only shows where a variable may be set.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -35,12 +36,14 @@ const MAX_DEPTH: usize = 5;
 const MAX_FILES: usize = 20_000;
 const MAX_FILE_BYTES: usize = 4 << 20;
 
+/// The result of a search.
 #[derive(Default)]
 pub struct Mentions {
     /// The names that each file mentions with another value.
     pub names_by_file: BTreeMap<PathBuf, BTreeSet<String>>,
     /// The files and patterns that could not be read.
     pub unread: BTreeSet<PathBuf>,
+    /// The files that have been searched, so that each is read once.
     seen: BTreeSet<PathBuf>,
 }
 
@@ -74,7 +77,7 @@ pub fn places_of_service(process: u32) -> Vec<PathBuf> {
 }
 
 impl Mentions {
-    /// Searches some folders and files, and what those include.
+    /// Searches some folders and files, and the files that those include. `stored` has the value of each variable.
     pub fn find(
         places: impl IntoIterator<Item = PathBuf>,
         site: &SiteReader,
@@ -101,11 +104,12 @@ impl Mentions {
 struct Search<'a> {
     site: &'a SiteReader,
     stored: &'a BTreeMap<String, String>,
-    /// The folder of relative paths.
+    /// The folder against which the relative paths of includes are resolved.
     base: &'a Path,
 }
 
 impl Search<'_> {
+    /// Searches a file, or a folder with all its entries. `depth` counts the folders and includes that have led here.
     fn visit(&self, path: &Path, depth: usize, found: &mut Mentions) {
         if found.seen.len() >= MAX_FILES {
             found.unread.insert(self.base.into());
@@ -130,6 +134,7 @@ impl Search<'_> {
         }
     }
 
+    /// Searches one file, and follows its includes. A file that is missing or not regular is skipped silently.
     fn read(&self, file: &Path, depth: usize, found: &mut Mentions) {
         let content = match self.site.read(file, MAX_FILE_BYTES) {
             Ok(content) => content,
@@ -143,7 +148,7 @@ impl Search<'_> {
                 return;
             }
         };
-        // An enabled site is often a link to an available one.
+        // A file in `sites-enabled` is often a symbolic link to one in `sites-available`, which is searched only once.
         if content.real != file && !found.seen.insert(content.real) {
             return;
         }
@@ -158,6 +163,7 @@ impl Search<'_> {
             let Some(pattern) = included_in(statement) else {
                 continue;
             };
+            // A path with a variable cannot be followed. Includes may nest twice as deep as folders.
             if pattern.contains('$') || depth >= 2 * MAX_DEPTH {
                 found.unread.insert(pattern.into());
                 continue;
@@ -185,6 +191,7 @@ fn words_in(statement: &str) -> impl Iterator<Item = &str> {
     statement.split(is_separator).filter(|word| !word.is_empty())
 }
 
+/// Returns the path or pattern that a statement includes, without the `-` that marks an optional file for systemd.
 fn included_in(statement: &str) -> Option<&str> {
     let is_include = |word: &&str| INCLUDES.iter().any(|include| include.eq_ignore_ascii_case(word));
     let path = words_in(statement).skip_while(|word| !is_include(word)).nth(1)?;

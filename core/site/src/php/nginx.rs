@@ -1,7 +1,8 @@
 //! Finds the variables that nginx passes to a site with `fastcgi_param`.
 //!
-//! `cfgctl env setup` must compare them with the store, because a link outranks them. Its trial of the application
-//! would miss them, because that runs on the command line.
+//! `cfgctl env setup` links a site, which gives it the stored variables, and those outrank nginx's. So the command must
+//! compare the two. Its trial run of the application would miss nginx's variables, because that runs on the command
+//! line.
 
 use std::path::{Path, PathBuf};
 
@@ -31,19 +32,23 @@ pub fn parameters(names_site: impl Fn(&str) -> bool) -> Vec<Parameter> {
     let mut configuration = Configuration::default();
     configuration.add_file(&Path::new(FOLDER).join("nginx.conf"), &[]);
 
+    // Braces are not matched. A block simply lasts from one `server` line to the next.
     let blocks = configuration.lines.split(|line| begins_server(&line.text));
     let own = blocks.filter(|block| block.iter().any(|line| names_site(&line.text)));
     own.flatten().filter_map(parameter).collect()
 }
 
+/// The lines of nginx's configuration, with all includes expanded.
 #[derive(Default)]
 struct Configuration {
     lines: Vec<ConfigLine>,
+    /// The number of files so far.
     files: usize,
 }
 
 impl Configuration {
-    /// Adds the lines of a file, with those of the files that it includes in their place.
+    /// Adds the lines of a file, with those of the files that it includes in their place. `parents` are the files that
+    /// have included this one, by which a cycle is found.
     fn add_file(&mut self, file: &Path, parents: &[&Path]) {
         self.files += 1;
         if parents.contains(&file) || self.files > MAX_FILES || self.lines.len() > MAX_LINES {

@@ -1,5 +1,7 @@
-//! Finds out how long opcache lets a pool run the old content of a changed PHP file. Symfony's `.env.local.php` is such
-//! a file, so a site must keep its link for that long after the file has been restored.
+//! Finds out how long opcache lets a pool run the old content of a changed PHP file.
+//!
+//! Symfony's compiled `.env.local.php` is such a file. After `cfgctl env unlink --restore-files` has written the values
+//! back into it, the site must go on getting them from the store for that long.
 
 use std::time::Duration;
 
@@ -8,10 +10,11 @@ use super::pools;
 use super::runtime::Php;
 use crate::access::{Launcher, Process};
 
+/// PHP's default for `opcache.revalidate_freq`.
 const DEFAULT_SECS: u64 = 2;
 
-/// Returns `None` if the server keeps the old content until it is reloaded. A server whose settings are unknown counts
-/// as having the default.
+/// Returns the time after which the server notices a changed file, or `None` if it keeps the old content until it is
+/// reloaded. A server whose settings are unknown counts as having the default.
 pub fn revalidation_time(server: &Php, launcher: &Launcher) -> Option<Duration> {
     let Some(pool) = &server.pool else {
         return Some(Duration::from_secs(DEFAULT_SECS));
@@ -19,6 +22,7 @@ pub fn revalidation_time(server: &Php, launcher: &Launcher) -> Option<Duration> 
     let master = Process::find(pool.master).and_then(Master::of);
     let information = master.and_then(|master| master.information(launcher).ok());
 
+    // The pool's own setting outranks that of php.ini.
     let setting = |wanted: &str| {
         let own = pools::settings(&pool.pool.directives).filter(|(_, name, _)| *name == wanted);
         let of_ini = || Some(shown_in(information.as_ref()?, wanted)?.to_owned());

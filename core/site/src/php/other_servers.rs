@@ -1,5 +1,6 @@
 //! Finds the PHP servers whose settings cannot be read, such as php-cgi and LiteSpeed's. The files in their memory
-//! still show whether they have the extension. Without it, they would run a linked site on its dotenv files.
+//! still show whether they have the extension. Without it, they would run a site on its dotenv files, although the site
+//! is linked to variables in the store.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,8 @@ use crate::access::Process;
 /// The servers that [`Php::servers`] finds, and that are left out here.
 const KNOWN: [&str; 3] = ["apache2", "httpd", FRANKENPHP];
 
-/// Returns the oldest process of each program and user.
+/// Returns one such server for each program and user, described by its oldest process. It returns none if the command
+/// uses another file of links than the host's servers do.
 pub fn find() -> Vec<Php> {
     if !is_for_host() {
         return Vec::new();
@@ -43,7 +45,8 @@ pub fn find() -> Vec<Php> {
 /// Returns whether a process serves PHP pages. It is then either a program of PHP's for a gateway protocol, or a server
 /// that has loaded PHP as a library.
 fn is_server(process: &Process) -> bool {
-    // A shell script may have such a name too, and then runs another program.
+    // A shell script may have such a name too, and then runs another program. So the process's own name counts only if
+    // its executable is a PHP.
     let program = process.program_name().unwrap_or_else(|| process.name.clone());
     let is_gateway = |name: &String| name.contains("lsphp") || (name.contains("php") && name.contains("cgi"));
     let is_named_so = is_gateway(&program) || (program.contains("php") && is_gateway(&process.name));
@@ -51,5 +54,6 @@ fn is_server(process: &Process) -> bool {
         let files = process.mapped_files().unwrap_or_default();
         files.iter().any(|file| file.contains("/libphp"))
     };
+    // A process that runs a PHP command is no server.
     (is_named_so || has_library()) && Command::of_process(process.id).is_none()
 }

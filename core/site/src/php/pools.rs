@@ -18,7 +18,7 @@ const SETTING_ARRAYS: [&str; 4] = ["php_value", "php_flag", "php_admin_value", "
 /// The directives of a pool by their names, such as `user` and `env[HOME]`.
 pub type Directives = BTreeMap<String, String>;
 
-/// Why the pools of a master are unknown.
+/// Why the pools of a master process are unknown.
 pub enum PoolsError {
     RelativePath(PathBuf),
     TooManyFiles(PathBuf),
@@ -26,6 +26,7 @@ pub enum PoolsError {
     TooLarge(PathBuf),
     /// The master is root's, but another user can change this file.
     Untrusted(PathBuf),
+    /// The master's user cannot read this file.
     ClosedToMaster {
         file: PathBuf,
         user: String,
@@ -54,9 +55,10 @@ pub(super) fn has_chroot(pool: &Directives) -> bool {
     pool.get("chroot").is_some_and(|root| !root.is_empty())
 }
 
-/// Returns the pools by their names. `prefix` is the directory of relative paths.
+/// Reads a master's configuration, and returns the pools by their names. `prefix` is the directory of relative paths.
 ///
-/// Any process can claim a configuration. So it is read with the rights of its `master`, and within a time limit.
+/// Any process can pose as a master, and name any file as its configuration. So root reads it with the rights of the
+/// `master`'s user, and within a time limit.
 pub(super) fn read(
     file: &Path,
     prefix: &Path,
@@ -81,6 +83,7 @@ pub(super) fn read(
         Account::with_id(effective_user_id())
     };
 
+    // The outer error comes from the change of user or the time limit, and the inner one from the parser.
     match rights.with_rights(parse) {
         Ok(Ok(mut pools)) => {
             pools.retain(|name, _| !name.eq_ignore_ascii_case("global"));
@@ -99,7 +102,9 @@ pub(super) fn read(
 
 struct Parser {
     prefix: PathBuf,
+    /// The number of files so far.
     files: usize,
+    /// The name of the current section, which lasts across includes.
     section: String,
     pools: BTreeMap<String, Directives>,
 }

@@ -3,6 +3,9 @@
 //!
 //! The client's own rules then choose the store, the kernel decides on permissions, and a probe that hangs can be
 //! killed.
+//!
+//! The probe is `cfgctl doctor --probe`. It reads a request as JSON from its standard input, calls [`imitate`], and
+//! prints its answer as JSON.
 
 use std::thread;
 use std::time::Duration;
@@ -22,6 +25,7 @@ const PARALLEL_PROBES: usize = 16;
 /// Why a probe gave no answer.
 pub enum ProbeError {
     Launch(LaunchError),
+    /// Its output was not the expected JSON.
     NoReport,
 }
 
@@ -48,6 +52,7 @@ where
     answers
 }
 
+/// Starts one probe, and waits for its answer.
 fn ask<Answer: DeserializeOwned>(
     request: &(impl AsRef<StoreProgram> + Serialize),
     timeout: Duration,
@@ -85,16 +90,16 @@ fn ask<Answer: DeserializeOwned>(
     serde_json::from_str(&output).map_err(|_| ProbeError::NoReport)
 }
 
-/// A probe that imitates a program.
+/// The state of a probe after it has taken on the identity of a program.
 pub struct Imitation {
-    /// Without root, a probe keeps the user of the command.
+    /// Whether the probe has the program's user. Without root, it keeps the user of the command.
     pub is_its_user: bool,
     /// The options with which the program would connect.
     pub options: cfgstore_client::Result<Options>,
 }
 
-/// Runs in the probe, and gives it the user and the variables of a program. Returns `None` if the probe is root, and
-/// would have to stay so.
+/// Runs in the probe, and gives it the user and the variables of a program. Returns `None` if the probe is root and
+/// cannot become that user, or if the variables cannot be set.
 pub fn imitate(program: &StoreProgram) -> Option<Imitation> {
     // A master that is root reads the host's settings for its pools, so this must happen before the user changes.
     let read_by_master = program.has_root_master.then(Selection::of_host);
@@ -104,6 +109,7 @@ pub fn imitate(program: &StoreProgram) -> Option<Imitation> {
     if !is_its_user && effective_user_id() == 0 {
         return None;
     }
+    // These variables were held back when the probe was started. Root is given up by now, so they are safe to set.
     if program.has_untrusted_variables() {
         set_variables(program.environment.as_ref()?).ok()?;
     }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::{Account, own_variables};
 
-/// What PHP shows in place of a password.
+/// The text that `php -i` shows in place of a password.
 pub const HIDDEN_PASSWORD: &str = "*";
 
 /// A program that uses a store.
@@ -19,7 +19,7 @@ pub struct StoreProgram {
     pub name: String,
     /// PHP's settings, without the prefix `cfgstore.`.
     pub settings: BTreeMap<String, Setting>,
-    /// `None` for cfgctl, whose probe is a thread of the command.
+    /// Its environment variables. `None` stands for cfgctl itself, whose probe is a thread of the command.
     pub environment: Option<BTreeMap<String, String>>,
     /// The name of its pool in php-fpm.
     pub pool: Option<String>,
@@ -28,7 +28,7 @@ pub struct StoreProgram {
     pub master: Option<u32>,
     /// `None` for the user of the command.
     pub account: Option<Account>,
-    /// Whether root reads the host's settings file for it.
+    /// Whether it is a pool whose master runs as root. That master reads the host's settings file for it.
     pub has_root_master: bool,
     /// The directories in which it sees other files than the rest of the host.
     pub private_dirs: Vec<PathBuf>,
@@ -37,6 +37,7 @@ pub struct StoreProgram {
     pub needs_no_access: bool,
 }
 
+/// One of PHP's settings.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Setting {
     pub value: String,
@@ -82,7 +83,8 @@ impl StoreProgram {
             .filter(|value| !value.is_empty())
     }
 
-    /// Returns the options of its client, as the extension and the Python module derive them.
+    /// Returns the options of its client, as the extension and the Python module derive them. `of_host` is the store
+    /// that the host's settings select, which applies unless the program selects its own.
     pub fn options(&self, of_host: cfgstore_client::Result<Selection>) -> cfgstore_client::Result<Options> {
         let text = |name| self.settings.get(name).map(|setting| setting.value.clone());
         let path = |name| self.setting(name).map(PathBuf::from);
@@ -102,11 +104,13 @@ impl StoreProgram {
             require_endpoints: text("require_endpoints")
                 .map_or_else(Default::default, |text| RequireEndpoints::parse(text.as_bytes())),
         };
+
         let selected = own.or_else(|| of_host)?;
         let (tls, credentials) = selected.security.resolve()?;
         let is_off =
             |value: String| ["", "0", "off", "no", "false"].contains(&value.to_ascii_lowercase().as_str());
         Ok(Options {
+            // An application reaches the cluster's members through a local agent.
             address: match Address::parse_with(&selected.endpoints, &tls)? {
                 Address::Members(members) => Address::Agent(members),
                 address => address,

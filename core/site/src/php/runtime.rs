@@ -1,5 +1,7 @@
-//! Sums up one way in which this host runs PHP: a pool of php-fpm, another web server, or a command line. It has what
-//! matters to a link: the user, the settings, and whether the extension is there to give a site its variables.
+//! Describes one way in which this host runs PHP: a pool of php-fpm, another web server, or a command line.
+//!
+//! A *link* gives an environment's variables to the PHP scripts in a directory. [`Php`] has the facts that decide
+//! whether that works: the user, the settings, and whether cfgstore's extension is loaded.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,29 +19,32 @@ use super::program::StoreProgram;
 use super::server::{Pool, Server};
 use crate::access::{Account, LaunchError, Launcher, find_program};
 
+/// A pool of php-fpm, another web server, or a command line.
 #[derive(Clone, Default)]
 pub struct Php {
     /// How messages name it.
     pub name: String,
+    /// `None` unless it is a pool of php-fpm.
     pub pool: Option<PoolOfServer>,
-    /// The user of its workers.
+    /// The user of its workers. `None` for a command line, and if there is no single known user.
     pub user: Option<u32>,
     /// When a server began, in milliseconds since the boot. `None` for a command line.
     pub started_ms: Option<u64>,
-    /// Why it ignores links.
+    /// Why it ignores links. `None` if nothing is known to prevent them.
     pub obstacle: Option<Obstacle>,
     /// The version of its extension, if that is known.
     pub version: Option<String>,
-    /// Whether a running server has an extension from before [`knows_new_options`].
+    /// Whether a running server has an extension from before 0.5. See [`knows_new_options`].
     pub lacks_new_options: bool,
     /// Its settings, without the prefix `cfgstore.`.
     pub settings: BTreeMap<String, String>,
-    /// What a pool sets with `env[NAME]`.
+    /// The variables that a pool sets with `env[NAME]`.
     pub variables: BTreeMap<String, String>,
     /// The store that a command line's settings choose, if they do.
     pub store: Option<Options>,
 }
 
+/// A pool, with the master that runs it.
 #[derive(Clone)]
 pub struct PoolOfServer {
     /// The process of its master.
@@ -49,7 +54,7 @@ pub struct PoolOfServer {
 }
 
 impl Php {
-    /// Returns this host's web servers and its command line.
+    /// Returns this host's web servers and its command line. A command line that cannot be run is left out.
     pub fn all(timeout: Duration) -> Vec<Php> {
         let mut all = Php::servers(None, timeout);
         all.extend(Php::command_line(Path::new("php"), &[], timeout));
@@ -82,14 +87,15 @@ impl Php {
         all
     }
 
-    /// Asks a command-line PHP, with these options, for its settings. The caller vouches for the options.
+    /// Asks a command-line PHP for its settings. An option can make PHP load code, so the caller must have checked the
+    /// `options`.
     pub(crate) fn command_line(
         program: &Path,
         options: &[&str],
         timeout: Duration,
     ) -> Result<Php, LaunchError> {
         let name = program.display().to_string();
-        // Root runs a program only by its whole path.
+        // The launcher lets root run a program only by its absolute path, so a bare name is looked up first.
         let found = if name.contains('/') {
             None
         } else {
@@ -134,8 +140,8 @@ impl Php {
         })
     }
 
-    /// Describes the wanted pools of a server. They get no `store`, because another user may control a pool's settings,
-    /// and must not make root send a file as a password.
+    /// Describes the wanted pools of a server. Their field `store` stays `None`, because another user may control a
+    /// pool's settings. With `password_file` and its own endpoint, it could make root send it any file.
     fn pools_of(
         server: &Server,
         programs: &[StoreProgram],
@@ -217,7 +223,7 @@ impl Php {
         users.is_empty() || self.user.is_none_or(|user| users.contains(&user))
     }
 
-    /// Returns whether its extension is known to be older than [`knows_new_options`].
+    /// Returns whether its extension is known to be older than 0.5.
     pub fn is_outdated(&self) -> bool {
         self.lacks_new_options
             || self

@@ -1,5 +1,6 @@
 //! Runs PHP code on the command line as a pool of php-fpm would run it: with its user, version, php.ini, settings and
-//! variables. `cfgctl env setup` loads an application's configuration this way, to compare it with and without a link.
+//! variables. `cfgctl env setup` loads an application's configuration this way, to compare it with and without a
+//! *link*, which gives a site the variables of a stored environment.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,7 +25,7 @@ const OWN_SETTINGS: [(&str, &str); 10] = [
     ("output_handler", ""),
     ("session.auto_start", "0"),
 ];
-/// What tells the command line where its extension and its store are.
+/// The variables of this process that PHP inherits, because they tell it where its extension and its store are.
 const KEPT_VARIABLES: [&str; 5] = [
     "CFGSTORE_CONFIG",
     "CFGSTORE_DATA_DIR",
@@ -41,10 +42,13 @@ pub struct Script<'a> {
     pub code: &'a str,
     /// The user to run as, unless `server` has its own user and group.
     pub user: u32,
+    /// The web server to imitate. With `None`, the code runs in the `php` of `$PATH`.
     pub server: Option<&'a Php>,
+    /// The working directory.
     pub directory: &'a Path,
-    /// The environment whose variables the code gets, as the setting `cfgstore.environment`.
+    /// The environment whose variables the code gets, as the setting `cfgstore.environment`. It is empty for none.
     pub environment: &'a str,
+    /// Further environment variables, which outrank the pool's.
     pub variables: BTreeMap<String, String>,
     pub limit: Duration,
 }
@@ -52,6 +56,7 @@ pub struct Script<'a> {
 pub enum ScriptError {
     /// Root never runs a site's code.
     AsRoot,
+    /// The private folder could not be created.
     NoScratch(io::Error),
     NoPhp,
     MasterStopped,
@@ -59,7 +64,7 @@ pub enum ScriptError {
 }
 
 impl Script<'_> {
-    /// Returns what the code prints.
+    /// Runs the code, and returns its standard output.
     pub fn run(&self) -> Result<String, ScriptError> {
         let account = self
             .server
@@ -79,6 +84,7 @@ impl Script<'_> {
             ),
         };
 
+        // If the pool confines its scripts, the code must still reach its private folder.
         if let Some(folders) = settings
             .get_mut("open_basedir")
             .filter(|folders| !folders.is_empty())
@@ -86,11 +92,12 @@ impl Script<'_> {
             *folders = format!("{folders}:{}", scratch.path().display());
         }
         settings.extend(OWN_SETTINGS.map(|(name, value)| (name.into(), value.into())));
+        // A pool's own `cfgstore.environment` stays, because it would outrank a link too.
         let environment = settings.entry("cfgstore.environment".into());
         environment.or_insert_with(|| self.environment.into());
 
-        // The values are passed in variables, because every user can read the arguments, and a pool's setting may have
-        // a password.
+        // Each setting becomes `-dNAME=${VARIABLE}`, which PHP expands. The values are passed in variables because
+        // every user can read the arguments, and a pool's setting may have a password.
         for (number, (name, value)) in settings.iter().enumerate() {
             let variable = format!("CFGSTORE_SETTING_{number}");
             launch.arguments.push(format!("-d{name}=${{{variable}}}").into());

@@ -1,5 +1,8 @@
 //! A running web server with PHP, and its pools if it is php-fpm. The methods say as which users it runs, which folders
 //! it can serve, and whether its extension obeys links.
+//!
+//! A *link* gives an environment's variables to the PHP scripts in a directory. The server's PHP needs cfgstore's
+//! extension for that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -15,6 +18,7 @@ use crate::access::{Account, Process, target_of};
 
 pub(super) const FRANKENPHP: &str = "frankenphp";
 
+/// The main process of php-fpm, Apache or another server with PHP.
 pub struct Server {
     pub process: Process,
     /// Its pools by their names. There are none for Apache and FrankenPHP, and if they could not be read.
@@ -40,7 +44,8 @@ impl Pool {
         self.directives.get("listen").map(String::as_str)
     }
 
-    /// Returns whether `--pool` means the pool of this `name`. An address is spelled as a web server has it.
+    /// Returns whether `wanted`, a value of `--pool`, matches this pool, whose name is `name`. It may be that name or
+    /// the pool's address, also with nginx's prefix `unix:`.
     pub fn is_called(&self, name: &str, wanted: &str) -> bool {
         let address = wanted.trim_start_matches("unix:");
         let is_own =
@@ -76,7 +81,8 @@ impl Pool {
         self.account.as_ref().map(|account| account.uid)
     }
 
-    /// Returns what it sets with `env[NAME]`. php-fpm hides what `$NAME` takes from its master.
+    /// Returns the variables that it sets with `env[NAME]`. Those whose value comes from the master, as in `$NAME`, are
+    /// left out, because php-fpm hides that value.
     pub fn variables(&self) -> BTreeMap<String, String> {
         let known = pools::entries(&self.directives, "env").filter(|(_, value)| !is_inherited(value));
         known.map(|(name, value)| (name.to_owned(), value)).collect()
@@ -87,7 +93,8 @@ fn is_inherited(value: &str) -> bool {
     value.starts_with('$') || value.contains("${")
 }
 
-/// Returns [`Pool::confinement`]. A relative folder, or one with a variable, may be anywhere.
+/// Returns the folders of a pool's `chroot`, or else of its `open_basedir`. Returns `None` if it has neither, or if a
+/// folder is relative or has a variable, and so may be anywhere.
 pub(super) fn confinement_of(pool: &Directives) -> Option<Vec<PathBuf>> {
     let list = match pool.get("chroot") {
         Some(root) if !root.is_empty() => root,
@@ -118,12 +125,13 @@ impl Server {
         format!("pool {pool} of {}", self.process.name)
     }
 
-    /// Says why it would ignore links. The file that it has loaded decides, not the one that php.ini names now.
+    /// Returns the reason why it would ignore links, if one is known. The extension's file that it has loaded decides,
+    /// not the one that php.ini names now.
     pub fn obstacle(&self) -> Option<Obstacle> {
         let is_thread_safe = self.process.name == FRANKENPHP;
         // A running extension cannot be asked for its version. So its file is searched for a name that came with the
         // first version that obeys links in such a server.
-        let needed = if is_thread_safe {
+        let version_marker = if is_thread_safe {
             RUN_VARIABLES
         } else {
             "cfgstore.environment\0"
@@ -138,7 +146,7 @@ impl Server {
                 restart,
             }),
             LoadedExtension::Replaced(_) => Some(Obstacle::Replaced { server, restart }),
-            LoadedExtension::File(library) if library.contains(needed) == Some(false) => {
+            LoadedExtension::File(library) if library.contains(version_marker) == Some(false) => {
                 Some(Obstacle::OldServer { server, restart })
             }
             LoadedExtension::File(_) | LoadedExtension::Hidden => None,
@@ -161,7 +169,8 @@ impl Server {
         }
     }
 
-    /// Returns the users of the server and its workers. Another process may have taken the same name, and does not count.
+    /// Returns the users of the server and its workers. Another process may have taken the same name, and does not
+    /// count.
     pub fn running_users(&self) -> BTreeSet<u32> {
         let workers = self.process.workers();
         workers

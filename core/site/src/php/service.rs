@@ -8,13 +8,16 @@ use crate::access::{Process, glob};
 /// How an administrator restarts a server.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Restart {
+    /// With `systemctl`, by this name.
     Unit(String),
+    /// By hand, because this process has no system service.
     Process(u32),
 }
 
 impl Restart {
     pub fn of(process: &Process) -> Restart {
-        // A user can give a service of its own the name of any service of the system.
+        // A user can give a service of its own the name of any service of the system, and root must not be told to
+        // restart that one.
         let is_of_user = process
             .read("cgroup")
             .is_some_and(|groups| groups.contains("/user@"));
@@ -32,6 +35,7 @@ pub fn service_of(process: &Process) -> Option<String> {
         .lines()
         .filter(|line| line.starts_with("0::") || line.contains(":name=systemd:"));
     let mut units = paths.flat_map(|line| line.rsplit('/'));
+    // The innermost unit decides. A scope, such as a login session, is no service.
     let unit = units.find(|name| name.ends_with(".service") || name.ends_with(".scope"))?;
     unit.ends_with(".service").then(|| unit.to_owned())
 }
@@ -47,8 +51,9 @@ pub(super) fn unit_files(unit: &str) -> Vec<PathBuf> {
     own.into_iter().chain(amendments).collect()
 }
 
-/// Returns the directories of which `PrivateTmp=` gives a process its own.
+/// Returns the directories, such as `/tmp`, of which systemd's `PrivateTmp=` gives the process a private version.
 pub(super) fn private_dirs(process: &Process) -> Vec<PathBuf> {
+    // The fourth field of a line in `mountinfo` is the mounted folder, and the fifth is the mount point.
     let private = |line: &str| match line.split(' ').collect::<Vec<_>>()[..] {
         [_, _, _, source, dir, ..] if source.contains("/systemd-private-") => Some(dir.into()),
         _ => None,
