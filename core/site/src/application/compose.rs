@@ -1,8 +1,8 @@
 //! Finds out what Docker Compose takes from an application's dotenv files.
 //!
 //! Compose passes a whole file to a container with `env_file`, and fills in `${NAME}` from the project's `.env`. It
-//! parses these files differently than PHP, which matters to an import. And no link reaches a container, which matters
-//! before the files are cleaned.
+//! parses these files differently than PHP, which matters to an import. And a container does not get the stored
+//! variables that the host's PHP gets, which matters before `cfgctl env clean` removes their lines.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -33,11 +33,11 @@ impl EnvFile {
 pub const OWN_PREFIX: &str = "COMPOSE_";
 const MAX_FILES: usize = 100;
 
-/// What the files of a Compose project take from dotenv files.
+/// The ways in which the files of a Compose project use dotenv files.
 #[derive(Default)]
 pub struct DotenvUse {
     pub env_files: Vec<EnvFile>,
-    /// All that could be the name of a variable, as in `${NAME}`, `$NAME`, or a `NAME` that is passed on.
+    /// Every word that could be the name of a variable, as in `${NAME}`, `$NAME`, or a `NAME` that is passed on.
     pub words: BTreeSet<String>,
 }
 
@@ -59,6 +59,7 @@ impl DotenvUse {
             let text = site.text_of(&file);
             found.env_files.extend(env_files_in(&text, folder));
 
+            // Instead of parsing `include` and `extends`, this follows every word that names a YAML file.
             for line in text.lines().filter(|line| !line.trim().starts_with('#')) {
                 found.words.extend(names_in(line).map(String::from));
                 let words = line.split([' ', '"', '\'', '[', ']', ',']).map(Path::new);
@@ -140,6 +141,7 @@ fn entries(setting: &Value, folder: &Path) -> Vec<EnvFile> {
     match member(setting, "path").unwrap_or(setting) {
         Value::Array(list) => list.iter().flat_map(|entry| entries(entry, folder)).collect(),
         Value::String(name) => {
+            // `raw` is the only format that Compose lets an entry name.
             let is_raw = member(setting, "format").is_some();
             Vec::from_iter(target_of(&folder.join(name)).map(|path| EnvFile { path, is_raw }))
         }

@@ -14,16 +14,19 @@ const ENGINES: [&str; 2] = ["docker", "podman"];
 const CONTAINERS_PER_CALL: usize = 100;
 const PROJECT_LABEL: &str = "com.docker.compose.project";
 
+/// A container of Docker or Podman.
 pub struct Container {
     pub name: String,
     pub mounts: Vec<HostMount>,
-    /// Whether it gets its variables from the store itself.
+    /// Whether it has `CFGSTORE_ENVIRONMENT`, and so gets its variables from the store itself.
     pub has_environment: bool,
+    /// `None` unless Compose has created it.
     pub project: Option<Project>,
 }
 
 /// A file or folder of this host in a container.
 pub struct HostMount {
+    /// Its path on the host, with symbolic links resolved.
     pub real: PathBuf,
     pub is_writable: bool,
 }
@@ -61,13 +64,14 @@ struct Settings {
     env: Option<Vec<String>>,
 }
 
-/// Returns `None` if no engine answers.
+/// Returns the containers of all installed engines, or `None` if no engine answers.
 pub fn containers(launcher: &Launcher) -> Option<Vec<Container>> {
     let mut found = None;
     for engine in ENGINES.into_iter().filter_map(find_program) {
-        // `ask` lists the containers and then inspects them. That fails if one has gone in between, so it gets a second
-        // try.
-        if let Some(descriptions) = ask(&engine, launcher).or_else(|| ask(&engine, launcher)) {
+        // Inspecting fails if a container has gone since it was listed, so there is one retry.
+        if let Some(descriptions) =
+            list_and_inspect(&engine, launcher).or_else(|| list_and_inspect(&engine, launcher))
+        {
             let all: &mut Vec<Container> = found.get_or_insert_default();
             all.extend(descriptions.into_iter().map(Container::of));
         }
@@ -75,7 +79,7 @@ pub fn containers(launcher: &Launcher) -> Option<Vec<Container>> {
     found
 }
 
-fn ask(engine: &Path, launcher: &Launcher) -> Option<Vec<Description>> {
+fn list_and_inspect(engine: &Path, launcher: &Launcher) -> Option<Vec<Description>> {
     let listed = launcher.ask(engine, &["ps", "-a", "-q"]).ok()?;
     let ids = Vec::from_iter(listed.split_whitespace());
 
@@ -117,6 +121,8 @@ impl Container {
 }
 
 impl Project {
+    /// Reads a project from the labels that Compose gives its containers, such as
+    /// `com.docker.compose.project.working_dir`.
     fn of(labels: &BTreeMap<String, String>) -> Option<Project> {
         let label = |name: &str| labels.get(&format!("{PROJECT_LABEL}.{name}"));
         let folder = PathBuf::from(label("working_dir")?);

@@ -10,6 +10,7 @@ use cfgstore_os::effective_user_id;
 
 use crate::access::{Account, SiteReader, writer};
 
+/// A checked place for an export.
 pub struct Destination {
     /// Where the path leads. Deployments link `.env` to a shared file, which is the one to replace.
     pub real: PathBuf,
@@ -19,9 +20,11 @@ pub struct Destination {
 }
 
 impl Destination {
-    /// Fails if a site's symbolic link leads to a place that its owner could not write to.
+    /// Resolves the path of an export. Fails if it is no regular file, or if a site's symbolic link leads to a place
+    /// that the link's owner could not write to.
     pub fn of(path: &Path) -> io::Result<Destination> {
         let not_regular = || io::Error::other("it is not a regular file");
+        // For a new file, the folder is checked in its place.
         if path
             .symlink_metadata()
             .is_err_and(|error| error.kind() == ErrorKind::NotFound)
@@ -34,6 +37,7 @@ impl Destination {
             });
         }
 
+        // The name exists, so a missing target means a dangling symbolic link.
         let real = match Route::to(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Err(not_regular()),
             route => writable_target(route?)?,

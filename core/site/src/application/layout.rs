@@ -1,8 +1,12 @@
 //! Works out how an application is deployed, from the directory that an administrator has typed.
 //!
 //! Many deployments make a new *copy* of the application for each release, and switch a symbolic link such as `current`
-//! to it. This finds the live copy, and a directory or pattern whose link also covers the later copies, so that PHP
-//! need not guess which folders belong to the site.
+//! to it. This finds the live copy, and a directory or pattern to *link*, which gives the stored variables to the PHP
+//! scripts there. That link should also cover the later copies, so that PHP need not guess which folders belong to the
+//! site.
+//!
+//! For example, with `/srv/shop/current -> releases/7`, the root is `/srv/shop`, the live copy is
+//! `/srv/shop/releases/7`, and the pattern is `/srv/shop/releases/*`.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -18,16 +22,18 @@ use cfgstore_links::{Link, Links, SYMLINK, after_switch, is_application};
 use super::named::{directory_named, unusable};
 use crate::access::owner_of;
 
+/// The folders of one deployed application.
 pub struct Layout {
     /// The real path of the folder with the application or its releases.
     pub root: PathBuf,
     /// The real path of the live copy.
     pub application: PathBuf,
-    /// What to link. `None` if its copies lie among other applications.
+    /// The directory or pattern to link. `None` if none is safe, because the copies may lie among other applications.
     pub directory: Option<PathBuf>,
 }
 
-/// Returns links that show what these directories would cover.
+/// Returns stand-in links for these directories, to ask which paths they would cover. Their environment `any` is only a
+/// placeholder.
 pub fn links_of(directories: &[PathBuf]) -> Links {
     let line = |directory: &PathBuf| Link {
         directory: directory.clone(),
@@ -36,8 +42,9 @@ pub fn links_of(directories: &[PathBuf]) -> Links {
     Links::new(directories.iter().map(line).collect())
 }
 
-/// Returns the site's top folder, which is the one above a folder such as `releases`. Any user can make
-/// `/tmp/releases`, and must not get all of `/tmp` by that.
+/// Returns the site's top folder. That is the parent of a folder with a name such as `releases`, and otherwise the
+/// folder itself. A parent that belongs to root and is open to all does not count: any user can make `/tmp/releases`,
+/// and must not get all of `/tmp` by that.
 fn top_of(copies: &Path) -> &Path {
     let is_open_to_all = |folder: &Path| {
         folder
@@ -64,6 +71,7 @@ impl Layout {
             return Ok(Layout::of_releases(directory));
         }
 
+        // A pointer is a symbolic link that deployments may switch: one named `current`, or the typed directory itself.
         let is_pointer = |part: &&Path| part.is_symlink() && (part.ends_with(CURRENT) || *part == live);
         let layout = match live.ancestors().find(is_pointer) {
             Some(pointer) => Layout::behind_symlink(pointer, &live, directory),
@@ -90,7 +98,8 @@ impl Layout {
         })
     }
 
-    /// `live` is at or below the symbolic link `pointer`, and a plain `env link` would give it the `directory`.
+    /// Returns the layout for a path `live` that is at or below the symbolic link `pointer`. `directory` is the one
+    /// that a plain `env link` would choose.
     fn behind_symlink(pointer: &Path, live: &Path, directory: PathBuf) -> io::Result<Layout> {
         let application = real_path(live)?;
         let target = real_path(pointer)?;
@@ -101,6 +110,7 @@ impl Layout {
         // Another symbolic link than `current` gives no pattern. If deployments may switch it, no directory is safe to
         // link.
         if !pointer.ends_with(CURRENT) {
+            // Switching is likely if its target lies beside it, among releases, or in a folder that PHP takes for a copy.
             let may_be_switched =
                 folder_of_copies == top || holds_releases || after_switch(pointer, &target).is_some();
             return Ok(Layout {

@@ -3,6 +3,12 @@
 //! Laravel reads one file, which `APP_ENV` chooses. Symfony reads several in a fixed order, or only its *dump*: the
 //! file `.env.local.php`, into which `composer dump-env` compiles the others. A *reader* is the library whose syntax
 //! applies. `cfgstore_import` parses the lines, and this file decides which files it gets.
+//!
+//! Three kinds of values meet in a [`DotenvFiles`], which is called `reading` here:
+//!
+//! - `lines` are the assignments in the files, in the order in which they are loaded.
+//! - `given` are the variables that exist before the files are read, and so outrank them.
+//! - `stored` are the variables that the environment has in the store. They are empty before the first import.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -27,7 +33,8 @@ const MAX_INPUT_BYTES: usize = 16 << 20;
 
 type Result<T> = std::result::Result<T, Error>;
 
-/// Returns what an application gets from a file, or from those that `app_env` chooses in a directory, if they can be read.
+/// Returns the values that an application gets from one dotenv file, or from the files that `app_env` chooses in a
+/// directory. Returns `None` if there are no such files, or if they cannot be read.
 pub fn own_values(site: &SiteReader, path: &Path, app_env: Option<&String>) -> Option<Values> {
     values_from(site, path, app_env, &Sources::default())
 }
@@ -55,7 +62,8 @@ pub fn values_from(
         load_file(site, &mut reading, path, &file.bytes).ok()?;
     }
 
-    // A dump also has the values of the lines that an import cannot resolve.
+    // Add the given variables, which include a dump's. A dump also has the values of the lines that an import cannot
+    // resolve. Where a line has the same value, the line's entry stays.
     let mut values = reading.values().ok()?;
     let is_new = |name: &String, given: &mut SeenVariable| {
         values.get(name).map(SeenVariable::value) != Some(given.value())
@@ -108,8 +116,8 @@ fn folder_of(path: &Path) -> &Path {
     }
 }
 
-/// Chooses the reader, and returns the paths below `folder` of the files that it has read. `chosen` are the files if the
-/// reader must not choose them.
+/// Loads the dotenv files of a `folder` into `reading`, and returns their paths below that folder. If `chosen` is not
+/// empty, it names the files. Otherwise the reader's rules choose them.
 pub fn load_directory(
     site: &SiteReader,
     reading: &mut DotenvFiles<'_>,
@@ -182,7 +190,7 @@ fn check_agreement(reading: &DotenvFiles<'_>, alternative: Option<Reader>) -> Re
     ))
 }
 
-/// Returns the names in Symfony's vaults, which keep each in a file such as `prod/prod.NAME.1a2b3c.php`.
+/// Returns the names of the secrets in Symfony's vaults, which keep each in a file such as `prod/prod.NAME.1a2b3c.php`.
 pub fn vault(values: &Values, application: &Path) -> BTreeSet<String> {
     let app_env = values.get(APP_ENV).map(SeenVariable::value).unwrap_or_default();
     let name_in = |file: PathBuf| {
@@ -226,6 +234,8 @@ impl DotenvDirectory<'_> {
         Ok(loaded)
     }
 
+    /// Loads the one file that Laravel would: `.env.APP_ENV` if that variable comes from outside and the file exists,
+    /// and otherwise `.env`.
     fn load_as_laravel(&self, reading: &mut DotenvFiles<'_>) -> Result<Vec<String>> {
         let file_of = |app_env: Option<&str>| laravel::own_dotenv(app_env, |file| self.has(file));
         let given = reading.given.get(APP_ENV).map(SeenVariable::value);
@@ -233,7 +243,8 @@ impl DotenvDirectory<'_> {
             return self.load_existing(reading, &[file]);
         }
 
-        // With a link, the stored APP_ENV comes from outside, and may choose another file than `.env`.
+        // Once the site gets its variables from the store, the stored APP_ENV comes from outside. If `.env` does not
+        // set that same value, the file for the stored one replaces the lines that were just loaded.
         let files = self.load_existing(reading, &[".env"])?;
         let stored = reading.stored_app_env();
         if given.is_none()
@@ -266,6 +277,7 @@ impl DotenvDirectory<'_> {
         Ok(fits.then_some(dump))
     }
 
+    /// Loads a Symfony application. If it has a dump, the dump's values outrank the files, as they do for Symfony.
     fn load_with_dump(&self, reading: &mut DotenvFiles<'_>) -> Result<Vec<String>> {
         let Some(mut dump) = self.dump(reading)? else {
             return self.load_as_symfony(reading);
@@ -279,18 +291,19 @@ impl DotenvDirectory<'_> {
 
         // Symfony ignores the other files now. They only tell where a dumped value came from, and its references.
         let files = self.load_as_symfony(reading);
-        let is_first = reading.stored.is_empty();
-        if is_first && (files.is_err() || reading.values().is_err()) {
+        let is_first_import = reading.stored.is_empty();
+        // A first import can do with the dump alone, so files with an error are dropped instead of failing it.
+        if is_first_import && (files.is_err() || reading.values().is_err()) {
             reading.lines.clear();
         }
         // Keep only the lines of the variables that the dump or the store has.
-        let all_lines = reading.lines.len();
+        let line_count = reading.lines.len();
         let given = &reading.given;
         let stored = reading.stored;
         reading
             .lines
             .retain(|line| given.contains_key(&line.name) || stored.contains_key(&line.name));
-        if is_first {
+        if is_first_import {
             return Ok(vec![DUMP.to_owned()]);
         }
 
@@ -304,8 +317,10 @@ impl DotenvDirectory<'_> {
                 .given
                 .retain(|name, seen| *name != line.name || seen.line.source != DUMP);
         }
+        // If lines were dropped above, the files have variables that the dump lacks, and so only the dump counts as
+        // read.
         let files = files?;
-        if reading.lines.len() == all_lines {
+        if reading.lines.len() == line_count {
             Ok(files)
         } else {
             Ok(vec![DUMP.to_owned()])
@@ -347,10 +362,12 @@ impl DotenvDirectory<'_> {
     }
 }
 
+/// Returns the `APP_ENV` that the application would have after the lines that are loaded so far.
 fn seen_app_env(reading: &DotenvFiles<'_>) -> Result<Option<SeenVariable>> {
     Ok(reading.values()?.remove(APP_ENV))
 }
 
+/// Adds the lines of a dotenv file. A `.php` file is parsed as a dump.
 fn add_lines(reading: &mut DotenvFiles<'_>, path: &Path, bytes: &[u8]) -> Result<()> {
     if path.extension().is_some_and(|extension| extension == "php") {
         reading
@@ -392,6 +409,7 @@ fn name_of(path: &Path) -> String {
         .into_owned()
 }
 
+/// Returns how an error names a file.
 fn title_of(path: &Path) -> String {
     match &*path.to_string_lossy() {
         "-" => "standard input".to_owned(),

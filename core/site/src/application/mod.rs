@@ -1,4 +1,5 @@
-//! An application's directory: its copies, its dotenv files and their reader, and the record of its move.
+//! Examines an application's directory: its copies such as releases, its dotenv files and the library that reads them,
+//! and the record that `cfgctl env setup` keeps of it.
 
 pub mod compose;
 pub mod containers;

@@ -1,5 +1,8 @@
 //! Interprets a directory that an administrator has typed, either for a new link or to refer to an existing one. The
 //! site controls the symbolic links in it, and must not make the command act on another site.
+//!
+//! A *link* here is a line in this host's file of links, which gives an environment's variables to the PHP scripts in a
+//! directory. Symbolic links are always called so.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,6 +16,7 @@ pub fn directory_named(named: &Path, verb: &str) -> Result<LinkDirectory, Error>
     LinkDirectory::named(named).map_err(|error| unusable(named, verb, &error))
 }
 
+/// Returns the error for a directory that cannot be resolved.
 pub(crate) fn unusable(named: &Path, verb: &str, error: &io::Error) -> Error {
     let hint = if ForeignSymlink::of(error).is_some() {
         ForeignSymlink::ADVICE
@@ -27,7 +31,7 @@ pub(crate) fn unusable(named: &Path, verb: &str, error: &io::Error) -> Error {
 pub struct NamedDirectory {
     /// The absolute form of what was typed.
     pub typed: PathBuf,
-    /// The directory that a new link would get.
+    /// The directory that a new link would get, or the same as `typed` if that cannot be resolved.
     pub place: PathBuf,
 }
 
@@ -44,13 +48,16 @@ impl NamedDirectory {
     }
 
     /// Returns whether it and `directory` lead to the same folder, through no symbolic link that has left its site.
+    ///
+    /// If the site has pointed its `current` out of its folders, the link of that `current` still matches, so that an
+    /// administrator can remove it.
     pub fn leads_to(&self, directory: &Path) -> bool {
         is_same_in_site(directory, &self.place)
-            || (self.is_led_astray() && directory == self.typed.join(CURRENT))
+            || (self.has_foreign_symlink() && directory == self.typed.join(CURRENT))
     }
 
     /// Returns whether the site has pointed a symbolic link, such as its `current`, out of its own folders.
-    fn is_led_astray(&self) -> bool {
+    fn has_foreign_symlink(&self) -> bool {
         LinkDirectory::named(&self.typed).is_err_and(|error| ForeignSymlink::of(&error).is_some())
     }
 }

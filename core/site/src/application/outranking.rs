@@ -24,7 +24,8 @@ pub struct Outranking {
     pub files: Vec<(String, Vec<String>)>,
 }
 
-/// Looks beside `file`, whose content is stored as `json`.
+/// Looks beside `file`, whose content is stored as `json`, for files that the framework prefers and that have other
+/// values. Returns `None` if there are none, or if `file` is no dotenv file.
 pub fn outranking(file: &Path, json: &[u8]) -> Option<Outranking> {
     let stored = file.file_name()?.to_str()?;
     let own_suffix = stored.strip_prefix(".env")?;
@@ -69,11 +70,14 @@ fn is_preferred(suffix: &str, own_suffix: &str) -> bool {
     {
         return false;
     }
+    // Any other file may outrank a general one. The file for one APP_ENV, such as `.env.prod`, is outranked only by
+    // `.env.prod.local` and by Symfony's compiled `.env.local.php`.
     ["", ".local", ".dist"].contains(&own_suffix)
         || suffix == ".local.php"
         || suffix == format!("{own_suffix}.local")
 }
 
+/// Returns the stored variables that have another value in `file`, or `None` if that cannot be read or parsed.
 fn differing_names(file: &Path, stored: &[(String, Value)]) -> Option<Vec<String>> {
     let format = if file.ends_with(".env.local.php") {
         Format::Php

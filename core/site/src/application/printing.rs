@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use cfgstore_client::environment::{Part, Text};
 use cfgstore_documents::{Dialect, IfEmpty, ValuePiece, env_line, is_symfony_name};
 
-/// Returns the line of a variable with its references, if the dialect has one. `values` are the resolved ones.
+/// Returns the dotenv line for a variable, with its references such as `${HOST}` intact. Returns `None` if the dialect
+/// cannot express it. `values` has the resolved value of every variable.
 pub fn line_for(
     name: &str,
     text: &Text,
@@ -27,6 +28,7 @@ pub fn targets_first(texts: &BTreeMap<String, Text>) -> Vec<&String> {
     let mut order = Vec::new();
     let mut waiting = Vec::from_iter(texts.keys());
     while !waiting.is_empty() {
+        // Each round takes the names whose references all point at names of earlier rounds.
         let unwritten = waiting.clone();
         let is_written = |target: &str| unwritten.iter().all(|name| *name != target);
         order.extend(waiting.extract_if(.., |name| texts[*name].uses().all(is_written)));
@@ -34,7 +36,8 @@ pub fn targets_first(texts: &BTreeMap<String, Text>) -> Vec<&String> {
     order
 }
 
-/// Returns `None` if the dialect would not read one of the text's references as the store does.
+/// Converts a text to the pieces of a dotenv value. Returns `None` if the dialect would not read one of its references
+/// as the store does.
 fn pieces(text: &Text, values: &BTreeMap<String, String>, dialect: Dialect) -> Option<Vec<ValuePiece>> {
     let pieces = text.parts().iter().map(|part| match part {
         Part::Literal(text) => Some(ValuePiece::Text(text.clone())),
@@ -43,7 +46,8 @@ fn pieces(text: &Text, values: &BTreeMap<String, String>, dialect: Dialect) -> O
     pieces.collect()
 }
 
-/// `value` is the present value of the variable `name`.
+/// Converts a reference to the variable `name`, whose present value is `value`. `default` is empty if the reference has
+/// none. Returns `None` if a library might resolve it differently than the store.
 fn reference(name: &str, default: &str, value: &str, dialect: Dialect) -> Option<ValuePiece> {
     // Some versions of Symfony unescape what they have substituted.
     let suits_symfony = is_symfony_name(name) && !value.contains("\\\\") && !value.ends_with('\\');

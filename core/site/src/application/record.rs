@@ -1,5 +1,9 @@
 //! Remembers what `cfgctl env setup` has found out about each site, in a JSON file beside the file of links. `env
 //! clean`, `env unlink` and a repeated `env setup` use the record, and so need not guess again. PHP never reads it.
+//!
+//! A *link* is a line in the file of links, which gives an environment's variables to the PHP scripts in a directory.
+//! `env setup` *moves* a site: it imports its dotenv files, and links it. A *copy* of the application is a folder with
+//! its code, such as one release.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind as IoErrorKind};
@@ -38,7 +42,8 @@ pub struct SiteRecord {
     /// The real paths of the files when the site was moved. No other symbolic link may lead a later command out of the
     /// site.
     pub real_files: Vec<PathBuf>,
-    /// The users, tools and options that somebody has left out, as the words of a link.
+    /// The users, tools and options that the administrator has left out, spelled as in a link's line. A repeated
+    /// `env setup` does not propose them again.
     pub declined: BTreeSet<String>,
     /// Whether this host has begun the import, and has not linked yet.
     pub is_importing: bool,
@@ -82,7 +87,7 @@ fn read_all() -> Result<Vec<SiteRecord>, Error> {
 }
 
 impl SiteRecord {
-    /// Finds the site to which a user refers with a directory.
+    /// Finds the site that a user means by a directory. A literal match outranks one through symbolic links.
     pub fn find(directory: &Path) -> Result<Option<SiteRecord>, Error> {
         let named = NamedDirectory::of(directory);
         let mut all = read_all()?;
@@ -130,6 +135,7 @@ impl SiteRecord {
         Reader::from_str(self.reader.as_ref()?, false).ok()
     }
 
+    /// Returns the site's reader and files. The list of files is empty if the framework chooses them.
     pub fn sources(&self) -> Sources {
         Sources {
             reader: self.reader(),
@@ -154,7 +160,8 @@ impl SiteRecord {
         real.starts_with(&self.root) || linked.any(|directory| real.starts_with(directory))
     }
 
-    /// Returns the way to one of the site's files or folders. It fails if a symbolic link leads elsewhere.
+    /// Resolves the path of one of the site's files or folders. It fails if that leads out of the site, except to one
+    /// of the recorded `real_files`.
     pub fn route_to(&self, path: &Path) -> io::Result<Route> {
         let route = Route::to(path)?;
         if self.contains(&route.real) || self.real_files.contains(&route.real) {
@@ -184,6 +191,7 @@ impl SiteRecord {
         self.replace_with(None)
     }
 
+    /// Removes every record that shares a directory with this one, and puts the `new` one first in the file.
     fn replace_with(&self, new: Option<SiteRecord>) -> Result<(), Error> {
         let mut all = read_all()?;
         all.retain(|site| {

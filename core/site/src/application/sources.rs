@@ -22,7 +22,8 @@ const SIGNS_OF_SYMFONY: [&str; 5] = [
     DUMP,
 ];
 
-/// How an application's files are read. The default leaves both to the import.
+/// The library and the files from which an application gets its variables. With no reader or no files, the import
+/// detects them.
 #[derive(Clone, Default)]
 pub struct Sources {
     pub reader: Option<Reader>,
@@ -49,7 +50,8 @@ impl Sources {
     }
 }
 
-/// Returns the libraries that an application may have, by its packages.
+/// Returns the library that an application has, judging by its packages. The list is empty if there is no sign of one,
+/// and has two entries if it is Symfony's in an unknown version.
 pub(super) fn installed_readers(site: &SiteReader, application: &Path) -> Vec<Reader> {
     let requires = |package| mentions(site, application, composer::MANIFEST, package);
     let has_only_phpdotenv = has(application, PHPDOTENV_LIBRARY) && !has(application, SYMFONY_LIBRARY);
@@ -79,6 +81,7 @@ pub fn has(application: &Path, file: &str) -> bool {
     }
 }
 
+/// Returns whether one of the application's files contains a word.
 pub(super) fn mentions(site: &SiteReader, application: &Path, file: &str, word: &str) -> bool {
     let found = site.read(&application.join(file), cfgstore_import::MAX_FILE_BYTES);
     found.is_ok_and(|file| String::from_utf8_lossy(&file.bytes).contains(word))
@@ -94,7 +97,9 @@ pub fn name_of_reader(reader: Reader) -> String {
 pub enum NoDotenv {
     /// The directory above has such a file.
     IsSubfolder,
+    /// WordPress itself loads no dotenv file.
     PlainWordpress,
+    /// CakePHP comes with its loader commented out.
     DisabledInCakephp,
     Unknown,
 }
@@ -115,6 +120,7 @@ impl NoDotenv {
 
     /// Returns whether the application's code is known to ignore its dotenv file.
     pub fn is_ignored(framework: Framework, site: &SiteReader, application: &Path) -> bool {
+        // Look for a line that uses the library, and is no comment.
         let loads = |line: &str| line.contains("Dotenv") && !line.trim().starts_with(['/', '#', '*']);
         framework == Framework::Cakephp
             && !site

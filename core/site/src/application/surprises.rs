@@ -1,5 +1,8 @@
 //! Looks for signs that an application does not really run with the values that an import has read from its files. It
 //! may have an older cache, load other files, or get its variables through Docker Compose.
+//!
+//! A *link* gives a stored environment's variables to the PHP scripts in a directory. Symfony's *dump* is
+//! `.env.local.php`, into which it compiles the other files.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -25,6 +28,7 @@ const RUNTIME_OPTIONS: [&str; 5] = [
     "env_var_name",
 ];
 
+/// A sign that the imported values are not the ones with which the application runs.
 pub enum ImportWarning {
     /// Laravel's cached configuration is older than the files.
     OldConfigCache,
@@ -32,7 +36,7 @@ pub enum ImportWarning {
     OldDump,
     /// `composer.json` has this one of [`RUNTIME_OPTIONS`].
     RuntimeOption(&'static str),
-    /// Laravel would prefer `.env.APP_ENV` under a link.
+    /// Laravel would load `.env.APP_ENV` in place of the imported file, once a link sets that variable.
     UnreadOwnFile { app_env: String },
     /// These dotenv files exist, but were not read.
     UnreadFiles(Vec<String>),
@@ -42,6 +46,7 @@ pub enum ImportWarning {
     ComposeDiffers {
         file: String,
         names: Vec<String>,
+        /// Whether the import has followed Compose's syntax, and not PHP's.
         is_compose_imported: bool,
     },
 }
@@ -49,14 +54,17 @@ pub enum ImportWarning {
 /// The files that an import has read.
 pub struct Imported<'a> {
     pub site: &'a SiteReader,
+    /// The parsed lines, with the import's options and the variables that are stored already.
     pub reading: &'a DotenvFiles<'a>,
     /// The directory or the one file that was named.
     pub path: &'a Path,
+    /// The names of the files that were read.
     pub files: &'a [String],
 }
 
 impl Imported<'_> {
-    /// Fails if a directory's files are probably meant for another environment.
+    /// Fails if the directory is linked to another environment, because its files are then probably meant for that one.
+    /// An import into an empty environment is allowed, and so is one with --overwrite.
     pub fn check_link(&self, environment: &Name) -> Result<(), Error> {
         let links = Links::new(file::readable_links());
         let Some(place) = links.covering(self.path) else {
@@ -77,7 +85,7 @@ impl Imported<'_> {
         ))
     }
 
-    /// Examines a directory, from which the application gets these `values`.
+    /// Returns the warnings about an imported directory, from which the application gets these `values`.
     pub fn surprises(&self, values: &Values) -> Vec<ImportWarning> {
         let mut warnings = self.outdated_files();
         for option in RUNTIME_OPTIONS {
@@ -92,6 +100,7 @@ impl Imported<'_> {
         warnings
     }
 
+    /// Warns of a cache or a dump that is older than the dotenv files. Laravel's cache matters only to a first import.
     fn outdated_files(&self) -> Vec<ImportWarning> {
         let modified = |file: &str| {
             self.path
@@ -116,11 +125,13 @@ impl Imported<'_> {
         warnings
     }
 
+    /// Warns of existing dotenv files that the application may load, although the import has not.
     fn unread_files(&self, app_env: String) -> Option<ImportWarning> {
         let is_unread = |file: &str| has(self.path, file) && !self.files.iter().any(|read| read == file);
         if laravel::own_dotenv(Some(&app_env), is_unread).is_some() {
             return Some(ImportWarning::UnreadOwnFile { app_env });
         }
+        // If somebody has chosen this APP_ENV, now or in an earlier import, the choice of files is deliberate.
         if self.reading.is_settled(&app_env) {
             return None;
         }
@@ -151,6 +162,8 @@ impl Imported<'_> {
             .collect()
     }
 
+    /// Reads an `env_file` both as PHP and as Compose would. Returns `None` if it was not imported, if PHP's reader
+    /// cannot read it, or if both get the same values.
     fn compare(&self, folder: &Path, env_file: &EnvFile) -> Option<ImportWarning> {
         let file = self
             .files
@@ -162,6 +175,7 @@ impl Imported<'_> {
             values_from(self.site, &folder.join(&file), None, &Sources { reader, files })
         };
         let is_compose_imported = self.reading.reader == Some(Reader::Compose);
+        // With `None`, the installed packages choose the reader.
         let reader_of_php = if is_compose_imported {
             None
         } else {
