@@ -1,8 +1,11 @@
 //! Gives the unix users that links name access to their environments, and takes it away again.
 //!
-//! This host's server keeps a separate mirror for each such user, with only that user's environments. It learns of them
-//! from a [list](SiteUsers) in its data directory. This file keeps that list in step with the links, and waits until
-//! the server obeys it.
+//! A *link* is a line in this host's file of links that gives an environment's variables to the PHP scripts in a
+//! directory. The host's server keeps a separate *mirror*, a copy of the store in shared memory, for each user that a
+//! link names, with only that user's environments. It learns of these users from a [list](SiteUsers) in its data
+//! directory. This file keeps that list in step with the links, and waits until the server has applied it.
+//!
+//! A command calls [`Admissions::admit`] before it writes new links, and [`Admissions::settle`] after any change.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -30,6 +33,7 @@ const READ_TIME: Duration = Duration::from_secs(2);
 /// Changes the list's entries for the environments that one command links or unlinks. The lock of the links also guards
 /// the list.
 pub(super) struct Admissions {
+    /// The environments whose entries this command may change.
     environments: BTreeSet<Name>,
     paths: HostPaths,
     /// `None` while the server is stopped. It reads the list when it starts.
@@ -44,11 +48,13 @@ struct UserLists {
 }
 
 impl Admissions {
-    /// Returns `None` if none of these links has users. An interrupted or older `link` command can leave users in the
-    /// list that no link names. If this command `removes` users, those count too.
-    pub async fn of(store: &StoreAccess, links: &[Link], removes: bool) -> Result<Option<Admissions>> {
+    /// Prepares to change the list for the environments of `links`. Returns `None` if none of these links has users.
+    ///
+    /// An interrupted or older `link` command can leave users in the list that no link names. If this command
+    /// `removes_users`, those count too.
+    pub async fn of(store: &StoreAccess, links: &[Link], removes_users: bool) -> Result<Option<Admissions>> {
         let listed = match store.host_paths() {
-            Some(paths) if removes => SiteUsers::read(&paths.site_users()).unwrap_or_default(),
+            Some(paths) if removes_users => SiteUsers::read(&paths.site_users()).unwrap_or_default(),
             _ => SiteUsers::default(),
         };
         let has_users = |link: &&Link| {
@@ -73,6 +79,7 @@ impl Admissions {
                     .hint("start it, and run the command without a login or the endpoints of members"),
             ));
         };
+        // A running server that reports no digest of the list is too old for it, or does not show it to this caller.
         if status
             .as_ref()
             .is_some_and(|status| status.site_users_digest.is_none())
@@ -91,10 +98,11 @@ impl Admissions {
         }))
     }
 
-    /// Gives the users of `links` their access. A forced command goes on without the server's answer, and gets a warning.
+    /// Gives the users of `links` their access. A forced command goes on without the server's answer, and gets a
+    /// warning.
     pub async fn admit(&self, links: &[Link], is_forced: bool) -> Result<Option<Finding>> {
         let admitting = async {
-            self.prepare(links).await?;
+            self.enable_site_users(links).await?;
             self.apply(links).await
         };
         match admitting.await {
@@ -106,7 +114,8 @@ impl Admissions {
         }
     }
 
-    /// Takes their access from the users that no link names now. The caller must not have locked the links.
+    /// Revokes the access of the users that no link names now. It locks the file of links, so the caller must not hold
+    /// that lock. A failure is returned as a finding.
     pub async fn settle(&self) -> Vec<Finding> {
         let settling = async {
             let file = LinksFile::lock()?;
@@ -120,7 +129,7 @@ impl Admissions {
     /// Removes the entries that `links` do not ask for, and the copies of their environments that were saved for those
     /// users.
     async fn remove_unnamed(&self, links: &[Link]) -> Result<Vec<Finding>> {
-        let UserLists { present, wanted } = self.lists(links)?;
+        let UserLists { present, wanted } = self.read_lists(links)?;
         self.apply(links).await?;
 
         let stays = |old: &SiteUser| {
@@ -150,20 +159,22 @@ impl Admissions {
         Ok(findings)
     }
 
-    fn lists(&self, links: &[Link]) -> Result<UserLists> {
+    /// Reads the present list, and works out the wanted one: in it, the entries for this command's environments are
+    /// replaced with those that `links` ask for.
+    fn read_lists(&self, links: &[Link]) -> Result<UserLists> {
         let present =
             SiteUsers::read(&self.paths.site_users()).map_err(|error| self.failure("read", &error))?;
         let entries = Vec::from_iter(links.iter().flat_map(|link| self.entries_of(link, &present)));
 
         // A new user often gets the id of a deleted one, and must not inherit its sites.
-        let is_of_predecessor = |old: &SiteUser| {
+        let is_of_deleted_user = |old: &SiteUser| {
             entries
                 .iter()
                 .any(|new| new.uid == old.uid && new.name != old.name)
                 && User::id_of(&old.name) != Some(old.uid)
         };
         let mut wanted = present.clone();
-        wanted.retain(|user| !self.environments.contains(&user.environment) && !is_of_predecessor(user));
+        wanted.retain(|user| !self.environments.contains(&user.environment) && !is_of_deleted_user(user));
 
         for entry in entries {
             wanted.add(entry).map_err(|limit| {
@@ -200,8 +211,8 @@ impl Admissions {
 
     /// Asks the cluster to enable the users of sites, if `links` add one. Fails if they exceed a limit, or if a member
     /// is too old to know such a user's role.
-    async fn prepare(&self, links: &[Link]) -> Result<()> {
-        let UserLists { present, wanted } = self.lists(links)?;
+    async fn enable_site_users(&self, links: &[Link]) -> Result<()> {
+        let UserLists { present, wanted } = self.read_lists(links)?;
         let has_new = wanted.iter().any(|new| present.iter().all(|old| old != new));
         if !has_new {
             return Ok(());
@@ -220,11 +231,12 @@ impl Admissions {
 
     /// Makes the list agree with `links`, and returns its digest if that has changed it.
     fn write(&self, links: &[Link]) -> Result<Option<u64>> {
-        let UserLists { present, wanted } = self.lists(links)?;
+        let UserLists { present, wanted } = self.read_lists(links)?;
         if present == wanted {
             return Ok(None);
         }
 
+        // The owner of the server's lock file is the server's user, who must be able to read the list.
         let server = self.paths.lock().metadata();
         let written = server.and_then(|server| {
             host_files::give_to_server(&self.paths.site_users(), server.uid(), &wanted.to_text())
@@ -241,6 +253,8 @@ impl Admissions {
 
         let began = Instant::now();
         loop {
+            // The server reports the digest of the list that it has applied, and an error text that is empty if all is
+            // well.
             let status = client.agent_status().await?.unwrap_or_default();
             let reason = match status.site_users_error.as_str() {
                 "" if status.site_users_digest == Some(digest) => return Ok(()),
@@ -258,8 +272,8 @@ impl Admissions {
         }
     }
 
-    /// Finds out whether the store has a port and no authentication. It then serves every local user, whatever the list
-    /// says.
+    /// Returns a warning if the store listens on a port without authentication. It then serves every local user,
+    /// whatever the list says.
     pub async fn open_port(&self) -> Option<Finding> {
         if !self.paths.is_networked() || self.paths.has_joined() {
             return None;

@@ -1,5 +1,8 @@
 //! Examines an application's files before it is linked. [`examine`] finds what would keep the link from working, and
 //! [`leftovers`] the credentials that remain in the files, and whether they can be deleted.
+//!
+//! A *link* gives an environment's variables to the PHP scripts in a directory, where they outrank the dotenv files. A
+//! *copy* of the application is a folder with its code, such as one release, and the *live* copy serves the requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -22,10 +25,11 @@ use crate::application::own_values;
 /// With these settings in a site's own files, its requests would use another store than the one that was checked.
 const STORE_SETTINGS: [&str; 3] = ["cfgstore.endpoints", "cfgstore.data_dir", "cfgstore.mirror_dir"];
 
-/// Finds what would keep the link from working in any copy.
+/// Adds to `verdict` the problems that would keep the link from working, in any copy of the application.
 pub(super) fn examine(site: &SiteReader, link: &Link, variables: &Resolved, verdict: &mut LinkVerdict) {
     for copy in copies(&link.directory) {
         examine_entry_points(site, &copy, verdict);
+        // Once the link sets APP_ENV, Laravel loads `.env.APP_ENV` in place of `.env`, if that file exists.
         if let Some(app_env) = variables.values.get(APP_ENV) {
             let displaced =
                 displaced_by_laravel(site, &copy, app_env, |name| variables.values.contains_key(name));
@@ -70,7 +74,8 @@ pub(crate) fn set_by_apache(text: &str) -> BTreeMap<String, String> {
     text.lines().filter_map(assignment).collect()
 }
 
-/// Finds the credentials that remain in the application's files.
+/// Returns findings about the credentials that remain in the application's dotenv files and in Laravel's cache. Each
+/// finding about a dotenv file says whether its lines can be deleted.
 pub(super) fn leftovers(site: &SiteReader, link: &Link, variables: &Resolved) -> Vec<Finding> {
     let mut findings = Vec::new();
     let live = live(&link.directory);
@@ -85,7 +90,8 @@ pub(super) fn leftovers(site: &SiteReader, link: &Link, variables: &Resolved) ->
     // `composer dump-env` compiles Symfony's files into a *dump*. It resolves references without the stored secrets,
     // and so needs their lines.
     let needed_by_dump = referred_to(&files.dumped_lines, variables);
-    let lacks_tools = live.is_some_and(|live| describe_unlisted_tools(&live, link).is_some());
+    // A command-line tool that the link does not name, such as `wp`, still reads the files.
+    let has_unlinked_tools = live.is_some_and(|live| describe_unlisted_tools(&live, link).is_some());
 
     for DotenvFile {
         path,
@@ -100,7 +106,7 @@ pub(super) fn leftovers(site: &SiteReader, link: &Link, variables: &Resolved) ->
             .partition(|name| needed_by_dump.contains(name));
         let deletion = if !is_loaded {
             Deletion::FileIsForOtherAppEnv
-        } else if lacks_tools {
+        } else if has_unlinked_tools {
             Deletion::NeededByTools
         } else {
             Deletion::Safe
@@ -147,7 +153,7 @@ fn codeigniter_prefers_file(site: &SiteReader, application: &Path, variables: &R
 #[derive(Default)]
 struct DotenvFiles {
     by_real_path: BTreeMap<PathBuf, DotenvFile>,
-    /// The lines from which Symfony would make its dump.
+    /// The name and value of each line from which `composer dump-env` would compile Symfony's `.env.local.php`.
     dumped_lines: Vec<(String, String)>,
 }
 
@@ -181,6 +187,8 @@ impl DotenvFiles {
                     real: real.clone(),
                     is_loaded,
                 };
+                // Several copies may share one file through symbolic links. It counts as loaded if any of them loads
+                // it.
                 all.by_real_path.entry(real).or_insert(file).is_loaded |= is_loaded;
             }
         }
@@ -191,16 +199,22 @@ impl DotenvFiles {
 /// The names of the credentials in one file, by what the environment has for them.
 #[derive(Default)]
 struct Credentials {
+    /// The environment has the same value.
     stored: Vec<String>,
+    /// The environment has another value.
     differing: Vec<String>,
+    /// The environment has no such variable.
     unstored: Vec<String>,
 }
 
 impl Credentials {
     fn in_file(site: &SiteReader, file: &Path, variables: &Resolved) -> Credentials {
         let lines = assignments(site, file);
-        let exact = own_values(site, file, None).unwrap_or_default();
-        // What the front end's build puts into every page is no secret, and the build needs these lines.
+        // `lines` has the texts as they are written, and this has the values as the application's library resolves
+        // them.
+        let as_loaded = own_values(site, file, None).unwrap_or_default();
+        // The front end's build puts some variables into every page. Those are no secrets, and the build needs their
+        // lines.
         let is_public = |name: &String| {
             let mut for_build = lines.iter().filter(|(other, _)| is_for_build(other));
             for_build.any(|(other, value)| other == name || value.contains(&format!("${{{name}}}")))
@@ -215,7 +229,7 @@ impl Credentials {
                 None => found.unstored.push(name.clone()),
                 Some(stored)
                     if stored == value
-                        || exact.get(name).map(SeenVariable::value).as_ref() == Some(stored) =>
+                        || as_loaded.get(name).map(SeenVariable::value).as_ref() == Some(stored) =>
                 {
                     found.stored.push(name.clone());
                 }
@@ -230,6 +244,8 @@ impl Credentials {
     }
 }
 
+/// Returns whether a line holds a secret itself. A placeholder does not, and neither does a line that refers to a
+/// stored secret.
 fn is_credential(name: &str, value: &str, variables: &Resolved) -> bool {
     let text = Text::parse(value).unwrap_or_else(|_| Text::literal(value));
     let refers_to_secret = text.uses().any(|target| variables.secrets.contains(target));

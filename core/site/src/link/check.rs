@@ -4,6 +4,10 @@
 //! For each link, the check chooses the pools of php-fpm and the users that may run the site. It examines their
 //! settings, and tries the link in a *probe*: a process with the user and the settings of one of these programs. The
 //! result is a [`LinkVerdict`] for each link.
+//!
+//! A *link* is a line in this host's file of links that gives an environment's variables to the PHP scripts in a
+//! directory. It may name the site's unix users and pools. An [`Obstacle`] is a reason why a PHP ignores links, such as
+//! a missing extension.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -47,6 +51,8 @@ pub(crate) fn try_as_programs(
     check_links(links, all, pools, Depth::Probes, timeout)
 }
 
+/// Checks `links` before a command relies on them, and returns a verdict for each. `all` are all links of the host, and
+/// `pools` are the values of `--pool`.
 pub(super) fn check_links(
     links: &[Link],
     all: &Links,
@@ -59,7 +65,8 @@ pub(super) fn check_links(
         servers: is_for_host() || !pools.is_empty(),
     };
     let php = HostPhp::examine(scope, &Launcher::new(timeout));
-    let mut verdicts = LinkCheck::new(&php, pools, true).try_links(links, all, depth, timeout);
+    let is_strict = true;
+    let mut verdicts = LinkCheck::new(&php, pools, is_strict).try_links(links, all, depth, timeout);
 
     for verdict in &mut verdicts {
         let unknown = pools.iter().filter(|wanted| !php.has_pool(wanted));
@@ -79,13 +86,16 @@ pub(super) struct LinkCheck<'a> {
     first_equal: Vec<usize>,
     /// The pools that `--pool` names.
     named_pools: &'a [String],
-    /// Whether a command is about to rely on the link. `doctor` is more lenient.
-    is_new: bool,
+    /// Whether a command is about to rely on the link. It is false for `doctor`, which leaves out some findings and
+    /// reports others as mere warnings.
+    is_strict: bool,
 }
 
+/// A master of php-fpm or an Apache, with the facts about it that are the same for all links.
 struct RunningServer<'a> {
     server: &'a Server,
     obstacle: Option<Obstacle>,
+    /// Whether its extension is older than 0.5, and so too old for a link's unix users.
     lacks_new_options: bool,
     /// The users of its workers, if its pools are unknown.
     users: BTreeSet<u32>,
@@ -104,14 +114,14 @@ struct ChosenServers<'a> {
     /// The users that the link names.
     users: BTreeSet<u32>,
     pools: Vec<ChosenPool<'a>>,
-    /// Whether nobody has chosen pools, so that servers without pools count too.
-    is_open: bool,
+    /// Whether servers without pools, such as Apache, count too. They do only if nobody has chosen pools.
+    includes_poolless: bool,
 }
 
 impl ChosenServers<'_> {
     /// Returns whether a server without pools, such as Apache, counts if it runs as this user.
     fn admits_server_of(&self, user: u32) -> bool {
-        self.is_open && (self.users.is_empty() || self.users.contains(&user))
+        self.includes_poolless && (self.users.is_empty() || self.users.contains(&user))
     }
 }
 
@@ -122,11 +132,11 @@ enum Candidate {
     PhpAs(u32),
 }
 
-/// A program, and what it makes of a link. The latter is `None` if its probe has failed.
+/// A program, and the result of trying one link as that program. The result is `None` if the probe has failed.
 type ProbeAnswer = (StoreProgram, Option<TriedLink>);
 
 impl<'a> LinkCheck<'a> {
-    pub fn new(php: &'a HostPhp, named_pools: &'a [String], is_new: bool) -> LinkCheck<'a> {
+    pub fn new(php: &'a HostPhp, named_pools: &'a [String], is_strict: bool) -> LinkCheck<'a> {
         let examine = |server: &'a Server| RunningServer {
             server,
             obstacle: server.obstacle(),
@@ -145,10 +155,11 @@ impl<'a> LinkCheck<'a> {
             frankenphp: HostPhp::frankenphp().iter().filter_map(of_frankenphp).collect(),
             first_equal: first_equal_of(&php.programs),
             named_pools,
-            is_new,
+            is_strict,
         }
     }
 
+    /// Returns a verdict for each of `links`, in their order. `all` are all links of the host.
     pub fn try_links(
         &self,
         links: &[Link],
@@ -156,7 +167,7 @@ impl<'a> LinkCheck<'a> {
         depth: Depth,
         timeout: Duration,
     ) -> Vec<LinkVerdict> {
-        let choices = Vec::from_iter(links.iter().map(|link| self.choice_for(link)));
+        let choices = Vec::from_iter(links.iter().map(|link| self.choose_servers(link)));
         let mut answers = Vec::from_iter(links.iter().map(|_| Vec::new()));
         if depth == Depth::Probes {
             self.ask_programs(links, &choices, timeout, &mut answers);
@@ -181,18 +192,23 @@ impl<'a> LinkCheck<'a> {
         timeout: Duration,
         answers: &mut [Vec<ProbeAnswer>],
     ) {
-        // Each link by its position, with the number of further pools for which the candidate stands.
+        // Group the links by the program to probe. An entry has the link's index, and the number of equal pools that
+        // are skipped because this program stands for them.
         let mut links_of = BTreeMap::<Candidate, Vec<(usize, usize)>>::new();
         for (position, (link, choice)) in links.iter().zip(choices).enumerate() {
-            for (candidate, further) in self.candidates_for(link, choice) {
-                links_of.entry(candidate).or_default().push((position, further));
+            for (candidate, skipped_pools) in self.candidates_for(link, choice) {
+                links_of
+                    .entry(candidate)
+                    .or_default()
+                    .push((position, skipped_pools));
             }
         }
 
+        // Build one request for each program, and remember which links it is about.
         let trial = |(position, _): &(usize, usize)| Trial {
             line: links[*position].line(),
             file: file::path().display().to_string(),
-            is_new: self.is_new,
+            is_new: self.is_strict,
         };
         let mut requests = Vec::new();
         let mut positions = Vec::new();
@@ -204,22 +220,25 @@ impl<'a> LinkCheck<'a> {
             }
         }
 
+        // Hand each result back to its link. A probe that has failed has no results, so all its links get `None`.
         let replies = probe::ask_all::<_, Vec<Option<TriedLink>>>(&requests, timeout);
         for ((request, own), reply) in requests.iter().zip(positions).zip(replies) {
             let mut results = reply.unwrap_or_default().into_iter();
-            for (position, further) in own {
+            for (position, skipped_pools) in own {
                 let mut program = request.program.clone();
-                if further > 0 {
-                    program.name += &format!(", like {further} more with its settings,");
+                if skipped_pools > 0 {
+                    program.name += &format!(", like {skipped_pools} more with its settings,");
                 }
                 answers[position].push((program, results.next().flatten()));
             }
         }
     }
 
-    /// Chooses the pools that may serve a link. Those of `--pool` come first. Next come those that the link records, as
-    /// long as one of them runs. Otherwise all pools of the link's users count.
-    fn choice_for(&self, link: &Link) -> ChosenServers<'a> {
+    /// Chooses the pools that may serve a link. These are the ones that `--pool` names, if it was given. Otherwise they
+    /// are the ones that the link records, as long as one of them runs, and otherwise all pools of the link's users.
+    ///
+    /// Without `--pool`, no server counts unless the command uses the host's usual file of links ([`is_for_host`]).
+    fn choose_servers(&self, link: &Link) -> ChosenServers<'a> {
         let users = named_users(link);
         let has_user = |pool: &Pool| users.is_empty() || pool.user().is_none_or(|user| users.contains(&user));
         let is_among = |words: &[&str], chosen: &ChosenPool<'_>| {
@@ -241,7 +260,7 @@ impl<'a> LinkCheck<'a> {
         let named = Vec::from_iter(self.named_pools.iter().map(String::as_str));
         let recorded = Vec::from_iter(link.pools());
         let folders = real_folders(link);
-        let mut is_open = false;
+        let mut includes_poolless = false;
         if !named.is_empty() {
             pools.retain(|chosen| is_among(&named, chosen));
         } else {
@@ -249,7 +268,7 @@ impl<'a> LinkCheck<'a> {
             if pools.iter().any(|chosen| is_among(&recorded, chosen)) {
                 pools.retain(|chosen| is_among(&recorded, chosen));
             } else {
-                is_open = is_for_host();
+                includes_poolless = is_for_host();
                 // A pool that is confined to other folders serves another site, unless all are.
                 if pools.iter().any(|chosen| chosen.pool.can_reach(&folders)) {
                     pools.retain(|chosen| chosen.pool.can_reach(&folders));
@@ -259,7 +278,7 @@ impl<'a> LinkCheck<'a> {
         ChosenServers {
             users,
             pools,
-            is_open,
+            includes_poolless,
         }
     }
 
@@ -302,6 +321,7 @@ impl<'a> LinkCheck<'a> {
         candidates
     }
 
+    /// Returns the index of the command-line PHP in [`HostPhp::programs`].
     fn command_line(&self) -> Option<usize> {
         self.php.programs.iter().position(|program| program.name == "php")
     }
@@ -331,7 +351,7 @@ impl<'a> LinkCheck<'a> {
         Some(program)
     }
 
-    /// Adds what the settings of the chosen web servers show, without a probe.
+    /// Adds the findings that follow from the settings of the chosen web servers, without a probe.
     fn examine_servers(&self, link: &Link, choice: &ChosenServers<'_>, verdict: &mut LinkVerdict) {
         let users = &choice.users;
         let mut is_served = false;
@@ -343,7 +363,8 @@ impl<'a> LinkCheck<'a> {
                 self.examine_server(running, &pools, !users.is_empty(), verdict);
             }
 
-            if self.is_new && choice.pools.len() > 1 && running.obstacle.is_none() {
+            // If several pools may serve the site, a refusal lists them, so that the administrator can name one.
+            if self.is_strict && choice.pools.len() > 1 && running.obstacle.is_none() {
                 let describe = |(name, pool): &(&String, &Pool)| {
                     (running.server.title_of(name), self.php.word_for(name, pool))
                 };
@@ -352,13 +373,14 @@ impl<'a> LinkCheck<'a> {
         }
 
         // The link names users, but no web server runs as one of them. That is fine for a site without pages.
-        if !is_served && !users.is_empty() && !self.servers.is_empty() && is_for_host() {
+        let lacks_server_of_users = !is_served && !users.is_empty() && !self.servers.is_empty();
+        if lacks_server_of_users && is_for_host() {
             let has_index =
                 |application: &Path| document_roots(application).any(|root| root.join("index.php").is_file());
             let has_page = live(&link.directory).is_some_and(|application| has_index(&application));
-            if self.is_new && has_page {
+            if self.is_strict && has_page {
                 verdict.failing.push(Finding::NoPoolOfUsers);
-            } else if self.is_new || has_page {
+            } else if self.is_strict || has_page {
                 verdict.warnings.push(Finding::NoPoolOfUsers);
             }
         }
@@ -370,6 +392,7 @@ impl<'a> LinkCheck<'a> {
         }
     }
 
+    /// Adds the findings about one server and its chosen `pools`. `has_users` says whether the link names unix users.
     fn examine_server(
         &self,
         running: &RunningServer<'_>,
@@ -386,7 +409,7 @@ impl<'a> LinkCheck<'a> {
         }
 
         let name = server.process.name.clone();
-        let is_known = !server.pools.is_empty()
+        let can_probe_all_pools = !server.pools.is_empty()
             && pools
                 .iter()
                 .all(|(name, _)| self.program_of_pool(server, name).is_some());
@@ -394,7 +417,7 @@ impl<'a> LinkCheck<'a> {
             verdict.failing.push(Finding::Obstacle(obstacle.clone()));
         } else if running.lacks_new_options && has_users {
             verdict.failing.push(Finding::TooOldForUsers { program: name });
-        } else if self.is_new && !is_known {
+        } else if self.is_strict && !can_probe_all_pools {
             // Doctor says that once, as something that it has not examined.
             verdict.warnings.push(Finding::ServerNotChecked { server: name });
         }
@@ -421,7 +444,8 @@ impl<'a> LinkCheck<'a> {
         }
     }
 
-    /// Turns the probes' answers into findings. A denial is judged apart if the link does not name the program's user.
+    /// Turns the probes' answers into findings. If the store has denied access to a user whom the link does not name,
+    /// that may be just as it should, so this case has rules of its own.
     fn add_answers(&self, link: &Link, answers: Vec<ProbeAnswer>, verdict: &mut LinkVerdict) {
         let users = named_users(link);
         let works = |tried: &TriedLink| matches!(tried.outcome, TrialOutcome::Works(_));
@@ -432,7 +456,7 @@ impl<'a> LinkCheck<'a> {
         for (program, tried) in answers {
             let Some(tried) = tried else {
                 // Doctor has already reported that it cannot examine the program.
-                if self.is_new {
+                if self.is_strict {
                     verdict.failing.push(Finding::NotChecked {
                         program: program.name,
                     });
@@ -441,7 +465,7 @@ impl<'a> LinkCheck<'a> {
             };
 
             let is_denied = matches!(tried.outcome, TrialOutcome::Fails { is_denied: true, .. });
-            let stranger = match &program.account {
+            let unnamed_user = match &program.account {
                 Some(account) if is_denied && !users.contains(&account.uid) => account,
                 _ => {
                     self.add_answer(link, program.name, tried, verdict);
@@ -449,7 +473,7 @@ impl<'a> LinkCheck<'a> {
                 }
             };
 
-            let is_owner = owner(link) == Some(stranger.uid);
+            let is_owner = owner(link) == Some(unnamed_user.uid);
             if is_owner {
                 verdict.unreadable.extend(
                     tried
@@ -460,12 +484,12 @@ impl<'a> LinkCheck<'a> {
             }
             // For `doctor`, the denial is no fault if another pool works: the store keeps the pools of other sites out,
             // as it should.
-            if self.is_new || !has_working_pool || is_owner {
+            if self.is_strict || !has_working_pool || is_owner {
                 verdict.is_denied = true;
                 verdict.failing.push(Finding::NoAccess {
                     program: program.name.clone(),
                     environment: link.environment().into(),
-                    user: stranger.name.clone(),
+                    user: unnamed_user.name.clone(),
                 });
             }
         }
@@ -493,11 +517,11 @@ impl<'a> LinkCheck<'a> {
             TrialOutcome::Fails { error, .. } => {
                 verdict.failing.push(Finding::NoVariables { program, error })
             }
-            TrialOutcome::Works(gets) => {
-                // A closed file prevents only a new link with `cache-config`. Scripts may rely on any other `link`
-                // succeeding here.
-                let closed = closed_dotenv(link, &program, &tried.unreadable, &gets);
-                if self.is_new && link.caches_config() {
+            TrialOutcome::Works(received) => {
+                // An unreadable dotenv file prevents only a new link with `cache-config`. For any other link it is a
+                // warning, because scripts may rely on `cfgctl env link` succeeding here.
+                let closed = closed_dotenv(link, &program, &tried.unreadable, &received);
+                if self.is_strict && link.caches_config() {
                     verdict.failing.extend(closed);
                 } else {
                     verdict.warnings.extend(closed);
@@ -507,21 +531,23 @@ impl<'a> LinkCheck<'a> {
                 verdict.working.push(Finding::Works { program, environment });
                 add_new(
                     &mut verdict.ignored,
-                    gets.ignored.into_iter().map(Finding::IgnoredLines),
+                    received.ignored.into_iter().map(Finding::IgnoredLines),
                 );
-                add_new(&mut verdict.notes, gets.notes.into_iter().map(Finding::Note));
+                add_new(&mut verdict.notes, received.notes.into_iter().map(Finding::Note));
             }
         }
     }
 }
 
-/// Returns [`LinkCheck::first_equal`]. If every pool were tried with every link, the work would grow with the square of
-/// the number of one user's sites.
+/// Returns for each program the index of the first one with the same master, user, settings and variables, so that one
+/// probe can stand for many pools. If every pool were tried with every link, the work would grow with the square of the
+/// number of one user's sites.
 fn first_equal_of(programs: &[StoreProgram]) -> Vec<usize> {
     let of_host = Selection::of_host();
 
-    // Only an access rule can tell two pools of one user apart.
-    let likeness = |program: &StoreProgram| {
+    // Returns the properties by which pools are grouped, or `None` for a program that must be probed by itself. That
+    // includes a pool with an access rule of its own, because the server then treats it unlike its user's other pools.
+    let group_key = |program: &StoreProgram| {
         let name = program.pool.clone()?;
         let account = program.account.as_ref()?;
         let subject = Subject::Pool {
@@ -548,8 +574,8 @@ fn first_equal_of(programs: &[StoreProgram]) -> Vec<usize> {
     };
 
     let mut first = BTreeMap::new();
-    let position_of = |(position, program)| match likeness(program) {
-        Some(likeness) => *first.entry(likeness).or_insert(position),
+    let position_of = |(position, program)| match group_key(program) {
+        Some(group_key) => *first.entry(group_key).or_insert(position),
         None => position,
     };
     programs.iter().enumerate().map(position_of).collect()
@@ -559,7 +585,8 @@ fn first_equal_of(programs: &[StoreProgram]) -> Vec<usize> {
 /// below it.
 fn examine_application(link: &Link, all: &Links, verdict: &mut LinkVerdict) {
     if let Some(application) = live(&link.directory) {
-        for found in dotenv::overwriting(&SiteReader::of_link(link), &application, |_| true) {
+        // The stored names are not known here, so the closure counts every name as stored.
+        for found in dotenv::overwriting(&SiteReader::of_link(link), &application, |_name| true) {
             if found.prevents_link {
                 verdict.failing.push(Finding::Overwriting(found.sentence));
             } else {
@@ -583,21 +610,27 @@ fn examine_application(link: &Link, all: &Links, verdict: &mut LinkVerdict) {
     }
 }
 
-/// Finds the variables that a Laravel would lose because the program cannot read its dotenv file, which Laravel
-/// silently ignores. With Laravel's own cache, which a link replaces, only the user of the deployments has had to read
-/// that file.
+/// Finds the variables that a Laravel application would lose because the program cannot read its dotenv file. Laravel
+/// ignores such a file silently.
+///
+/// This can go unnoticed until the link is made: while the site ran on Laravel's own cache, which a link replaces, only
+/// the user who deploys had to read the file.
 fn closed_dotenv(
     link: &Link,
     program: &str,
     unreadable: &[String],
-    gets: &ReceivedVariables,
+    received: &ReceivedVariables,
 ) -> Option<Finding> {
     if unreadable.is_empty() || link.has(KEEP_CONFIG_CACHE) {
         return None;
     }
 
     let site = SiteReader::of_link(link);
-    let loaded = dotenv::files(&site, &live_laravel(&link.directory)?, gets.app_env.as_deref());
+    let loaded = dotenv::files(
+        &site,
+        &live_laravel(&link.directory)?,
+        received.app_env.as_deref(),
+    );
     let file = unreadable
         .iter()
         .find(|file| loaded.iter().any(|loaded| loaded == Path::new(file)))?;
@@ -605,6 +638,6 @@ fn closed_dotenv(
     Some(Finding::ClosedDotenv {
         program: program.into(),
         file: file.clone(),
-        names: any_of(names.filter(|name| !gets.names.contains(name)))?,
+        names: any_of(names.filter(|name| !received.names.contains(name)))?,
     })
 }

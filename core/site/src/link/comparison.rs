@@ -1,5 +1,8 @@
 //! Compares the values that an application has today with those that a new link would give it. A link outranks the web
 //! server's variables and all dotenv files, so each difference would change the running site.
+//!
+//! A *link* gives a stored environment's variables to the PHP scripts in a directory. In this file, `variables` are the
+//! stored ones, and each function is named for what it compares them with.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +19,7 @@ use crate::application::own_values;
 
 const MAX_NAMED_FILES: usize = 10;
 
-/// Compares the variables that the web server sets.
+/// Adds a failure for each pool or file of the web server that sets a stored variable to another value.
 pub(super) fn with_servers(link: &Link, variables: &Resolved, verdict: &mut LinkVerdict) {
     for (place, values) in &verdict.overridden {
         let is_changed =
@@ -31,13 +34,15 @@ pub(super) fn with_servers(link: &Link, variables: &Resolved, verdict: &mut Link
     }
 }
 
-/// Compares the files that the application loads.
+/// Compares the stored variables with the dotenv files that the application loads. An empty secret that would replace a
+/// real value is a failure, and other differences are warnings.
 pub(super) fn with_files(site: &SiteReader, link: &Link, variables: &Resolved, verdict: &mut LinkVerdict) {
     let refused = live_first(&link.directory).find_map(|copy| site.refused_dotenv(&copy));
     verdict.warnings.extend(refused.map(Finding::NotCompared));
 
     let stored = &variables.values;
-    // The files may choose APP_ENV, or the web server may already set the stored one.
+    // Read the files twice, because either they choose APP_ENV themselves, or the web server already sets the stored
+    // one. A variable changes if either reading has another value for it that is no placeholder.
     let readings = [None, stored.get(APP_ENV)].map(|app_env| newest_values(site, link, app_env));
     let is_changed = |name: &&String| {
         let mut own = readings
@@ -65,7 +70,8 @@ pub(super) fn with_files(site: &SiteReader, link: &Link, variables: &Resolved, v
     }
 }
 
-/// Returns the values of the current or else the newest release with dotenv files, if the web server sets this `APP_ENV`.
+/// Returns the values of the current or else the newest release with dotenv files, if the web server sets this
+/// `APP_ENV`.
 fn newest_values(site: &SiteReader, link: &Link, app_env: Option<&String>) -> Values {
     let mut copies = live_first(&link.directory);
     copies
@@ -73,16 +79,21 @@ fn newest_values(site: &SiteReader, link: &Link, app_env: Option<&String>) -> Va
         .unwrap_or_default()
 }
 
-/// Compares the values of a link that is replaced. After a move, the files are often empty, and the application has had
-/// its values from that link.
-pub(super) fn with_earlier_link(old: &Link, had: &Resolved, new: &Link, gets: &Resolved) -> Vec<Finding> {
-    let changed = had
+/// Compares the variables of a replaced link with those of the new one. The dotenv files cannot show that difference,
+/// because they are often empty once a site has had a link.
+pub(super) fn with_earlier_link(
+    old: &Link,
+    old_variables: &Resolved,
+    new: &Link,
+    new_variables: &Resolved,
+) -> Vec<Finding> {
+    let changed = old_variables
         .values
         .keys()
-        .filter(|name| gets.values.get(*name) != had.values.get(*name));
+        .filter(|name| new_variables.values.get(*name) != old_variables.values.get(*name));
     let (lost, replaced): (Vec<_>, Vec<_>) = changed
         .cloned()
-        .partition(|name| gets.values.get(name).is_none_or(String::is_empty));
+        .partition(|name| new_variables.values.get(name).is_none_or(String::is_empty));
 
     let lost = any_of(lost).map(|names| Finding::LostValues {
         old: old.environment().into(),
@@ -117,6 +128,7 @@ pub(super) fn with_other_files(
     usual.retain(|file| symfony::is_in_use(&application) || !file.ends_with(symfony::LOCAL));
     usual.extend([application.join(".env"), application.join(DUMP)]);
 
+    // The closure returns whether to search below a folder. It stops where the link does not apply.
     let mut outranked = BTreeMap::new();
     search([application], |folder| {
         for file in children(folder).filter(|file| dotenv::is_for_servers(file) && !usual.contains(file)) {
@@ -134,15 +146,18 @@ pub(super) fn with_other_files(
     });
 
     let environment = link.environment().to_owned();
-    let count = outranked.len().saturating_sub(MAX_NAMED_FILES);
+    let omitted = outranked.len().saturating_sub(MAX_NAMED_FILES);
     let named = outranked.into_iter().take(MAX_NAMED_FILES);
     let mut findings = Vec::from_iter(named.map(|(file, names)| Finding::OutranksFile {
         environment: environment.clone(),
         file,
         names,
     }));
-    if count > 0 {
-        findings.push(Finding::OutranksMoreFiles { environment, count });
+    if omitted > 0 {
+        findings.push(Finding::OutranksMoreFiles {
+            environment,
+            count: omitted,
+        });
     }
     findings
 }

@@ -2,6 +2,9 @@
 //!
 //! Laravel's own `config:cache` freezes the values of the variables, so a link does not use it. With this option, PHP's
 //! extension keeps a cache of the configuration instead, and renews it when a variable changes.
+//!
+//! A *link* gives an environment's variables to the PHP scripts in a directory. A *copy* of an application is a folder
+//! with its code, such as one release.
 
 use std::path::PathBuf;
 
@@ -14,7 +17,7 @@ use super::folders::{directory_of, live_laravel};
 use super::users::named_users;
 use crate::php::StoreProgram;
 
-/// The next step towards a fast Laravel.
+/// The step that an administrator must still take to get a cached configuration for a linked Laravel.
 pub enum CacheAdvice {
     /// The link lacks the option.
     AddOption,
@@ -23,6 +26,7 @@ pub enum CacheAdvice {
 }
 
 impl CacheAdvice {
+    /// Returns `None` if the link has no Laravel application, or if it has a cache of either kind.
     pub fn of(link: &Link) -> Option<CacheAdvice> {
         let application = live_laravel(&link.directory)?;
         if link.has(KEEP_CONFIG_CACHE) {
@@ -30,6 +34,7 @@ impl CacheAdvice {
         } else if !link.caches_config() {
             Some(CacheAdvice::AddOption)
         } else if Inputs::of(&application, None).versions().is_none() {
+            // There are no versions until somebody has asked for a cache in this copy.
             Some(CacheAdvice::AskForCache(application))
         } else {
             None
@@ -44,12 +49,14 @@ pub struct LinkedCache {
     pub pool: Option<String>,
     /// Laravel's own caches from before the link.
     pub on_disk: Vec<PathBuf>,
+    /// The state of the extension's caches for this link.
     pub reports: Vec<CacheReport>,
 }
 
 /// Examines the links and pools that have the option.
 pub fn linked_caches(programs: &[StoreProgram]) -> Vec<LinkedCache> {
     let links = Vec::from_iter(file::readable_links().into_iter().filter(Link::caches_config));
+    // A pool's setting `cfgstore.environment` acts as a link for all of that pool's scripts.
     let link_of = |pool: &StoreProgram| {
         pool.setting("environment")
             .map(Link::of_everything)
@@ -88,6 +95,7 @@ pub fn linked_caches(programs: &[StoreProgram]) -> Vec<LinkedCache> {
 
 /// Deletes the caches that only the `earlier` links used. No request would use them again, and they hold the secrets.
 pub(super) fn remove_unused(earlier: &Links, present: &Links) {
+    // The closure gets the application and environment of a cache, and returns whether to delete it.
     remove_for_all_users(|application, environment| {
         let is_used_by = |links: &Links| {
             links.covering(application).is_some_and(|place| {

@@ -1,5 +1,8 @@
 //! Finds edits that do not reach a linked site, for `cfgctl env status`. Somebody may change a password in `.env` out
 //! of habit, and not notice that the link outranks that file.
+//!
+//! A *link* gives an environment's variables to the PHP scripts in a directory. A site that was linked with `env setup`
+//! also has a [`SiteRecord`], which names its dotenv files.
 
 use std::path::PathBuf;
 
@@ -12,6 +15,7 @@ use super::folders::{directory_of, live};
 use crate::access::SiteReader;
 use crate::application::SiteRecord;
 
+/// A way in which an edit of a dotenv file, or of the store, may not reach the application.
 pub enum IneffectiveEdit {
     /// The link outranks these lines.
     Ignored { file: PathBuf, names: Vec<String> },
@@ -21,7 +25,7 @@ pub enum IneffectiveEdit {
     Hidden { site: PathBuf, names: Vec<String> },
 }
 
-/// Examines the files of the live copy.
+/// Compares the dotenv files of the application's live copy, such as the current release, with the stored `variables`.
 pub fn edits_of(link: &Link, variables: &Resolved) -> Vec<IneffectiveEdit> {
     let Some(application) = live(directory_of(link)) else {
         return Vec::new();
@@ -29,6 +33,7 @@ pub fn edits_of(link: &Link, variables: &Resolved) -> Vec<IneffectiveEdit> {
     let reader = SiteReader::of_link(link);
     let stored = &variables.values;
 
+    // Use the recorded files if they are fixed. Otherwise the stored APP_ENV chooses them.
     let record = SiteRecord::find(&link.directory).ok().flatten();
     let files = match &record {
         Some(record) if !record.has_usual_files => {

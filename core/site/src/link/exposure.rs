@@ -3,6 +3,10 @@
 //! A program reads the store from a *mirror* in shared memory, beside which the server offers the encryption keys. A
 //! user whom a link names has a mirror with only its own sites. But a user may also reach a wider mirror, and then can
 //! read every environment whose keys that has. [`LinkedSite::is_run_by`] says which sites are the user's own.
+//!
+//! A *link* gives an environment's variables to the PHP scripts in a directory, and may name the site's unix users. A
+//! user reaches a wider mirror in one of three ways: it runs the server, it has the server's group, or one of the
+//! server's access rules admits it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
@@ -26,6 +30,7 @@ pub struct Exposure {
     pub way_in: WayIn,
 }
 
+/// The access that a user has beyond the needs of its own sites.
 pub enum Ability {
     /// It can read the secrets of these environments.
     ReadsSecrets(BTreeSet<String>),
@@ -50,6 +55,7 @@ pub enum WayIn {
     },
 }
 
+/// One step by which a user leaves the server's group without losing its own sites.
 pub enum ExposureStep {
     /// Name the user in this link.
     AddToLink(Link),
@@ -61,22 +67,28 @@ pub enum ExposureStep {
     RestartApache,
 }
 
-/// What the running PHP processes of a user show.
+/// The facts about one unix user, collected from its running PHP processes.
 #[derive(Default)]
 struct PhpUser {
     groups: BTreeSet<u32>,
     pools: BTreeSet<String>,
+    /// The process ids of the masters of its pools.
     masters: BTreeSet<u32>,
     runs_apache: bool,
+    /// Whether it runs a pool or Apache's PHP, and not just commands.
     serves_pages: bool,
 }
 
 type PhpUsers = BTreeMap<u32, PhpUser>;
 
+/// A link, with the facts that show which users run its site.
 struct LinkedSite<'a> {
     link: &'a Link,
+    /// The users that the link names.
     named: BTreeSet<u32>,
+    /// The owner of the linked directory.
     owner: Option<u32>,
+    /// The site's dotenv files. `None` if the directory has no copy of an application.
     files: Option<ValueFiles>,
 }
 
@@ -90,8 +102,11 @@ impl LinkedSite<'_> {
         }
     }
 
-    /// Returns whether the site is this user's own. A link without users does not say who runs the site. Every user
-    /// then counts whom its dotenv files did not keep out, unless the directory's owner has a pool of its own.
+    /// Returns whether the site is this user's own. That is so if the link names the user, or if the user owns the
+    /// directory.
+    ///
+    /// A link without users does not say who runs the site. If the directory's owner serves pages, the site is that
+    /// owner's alone. Otherwise every user counts who can read its dotenv files, and so has its secrets anyway.
     fn is_run_by(&self, uid: u32, users: &PhpUsers) -> bool {
         if self.named.contains(&uid) || self.owner == Some(uid) {
             return true;
@@ -135,7 +150,8 @@ impl HostServer {
         found
     }
 
-    /// With a `moved` site, it also names the users whose pages have more rights than that site needs.
+    /// Returns the exposures of all users but root. `moved` is the environment that `env setup` has just linked, if it
+    /// is the caller. The result then also has the users who serve that site with more rights than it needs.
     pub(super) fn find_exposures(
         &self,
         links: &[Link],
@@ -166,6 +182,7 @@ impl HostServer {
             .collect()
     }
 
+    /// Returns `None` if the user can read no other site's secrets, and has no excess rights worth reporting.
     fn exposure(
         &self,
         uid: u32,
@@ -181,6 +198,7 @@ impl HostServer {
         };
         let own_environments = environments_of(&own);
 
+        // An environment is exposed if only other users' sites have it, and one of this user's mirrors offers its keys.
         let mut exposed = &environments_of(&others) - &own_environments;
         let readable = readable_environments(&mirrors);
         exposed.retain(|environment| readable.contains(environment));
@@ -213,19 +231,20 @@ impl HostServer {
         })
     }
 
-    /// Returns the mirrors that a user can open besides that of its own sites, and what admits it to them.
+    /// Returns how a user is admitted to mirrors besides that of its own sites, and the paths of those mirrors.
     fn admission(&self, uid: u32, user: &PhpUser) -> Option<(Admission, Vec<PathBuf>)> {
+        // The main mirror's owner and group are those of the server.
         let reported = self.status.as_ref().map(|status| status.mirror_dir.clone());
         let main = Some(self.paths.mirror_link())
             .filter(|link| link.exists())
             .or(reported)?;
-        let server = main.metadata().ok()?;
-        if server.uid() == uid {
+        let main_folder = main.metadata().ok()?;
+        if main_folder.uid() == uid {
             return Some((Admission::Owner, vec![main]));
         }
         if acl::group_may_search(&main) {
-            let has_group = user.groups.contains(&server.gid()) || is_member(uid, server.gid());
-            return has_group.then(|| (Admission::Group(server.gid()), vec![main]));
+            let has_group = user.groups.contains(&main_folder.gid()) || is_member(uid, main_folder.gid());
+            return has_group.then(|| (Admission::Group(main_folder.gid()), vec![main]));
         }
 
         // Each access rule has its own mirror. A rule may name the user, one of its groups, or one of its pools.
@@ -238,12 +257,15 @@ impl HostServer {
     }
 }
 
+/// Returns the environments whose encryption keys any of these mirrors offers.
 fn readable_environments(mirrors: &[PathBuf]) -> BTreeSet<String> {
     let folders = mirrors.iter().filter_map(|link| target_of(link));
     let keys = folders.flat_map(|folder| all_offered_keys(&folder).unwrap_or_default());
     keys.map(|(environment, _)| environment).collect()
 }
 
+/// Returns the steps that take a user out of the group `gid`. Its `own` links must name it first, so that it keeps
+/// those sites. Its workers are replaced last, because a running process keeps its groups.
 fn steps_out_of(gid: u32, uid: u32, user: &PhpUser, own: &[&LinkedSite<'_>]) -> Vec<ExposureStep> {
     let unnamed = own.iter().filter(|site| !site.named.contains(&uid));
     let mut steps = Vec::from_iter(unnamed.map(|site| ExposureStep::AddToLink(site.link.clone())));

@@ -38,8 +38,10 @@ impl LinksFile {
         file::parse(&self.text)
     }
 
-    /// Replaces the `old` links with the `new` ones, and keeps all other lines. Returns all links once running
-    /// processes obey them, so that the next command may delete a `.env` file.
+    /// Replaces the `old` links with the `new` ones, keeps all other lines, and releases the lock. Returns all links.
+    ///
+    /// It sleeps until running processes have read the change, so that the next command may safely delete a `.env`
+    /// file.
     pub(super) fn replace(self, old: &[Link], new: &[Link]) -> Result<Links, Error> {
         let is_kept = |line: &&str| !Link::parse(line).is_some_and(|link| old.contains(&link));
         let kept = self.text.lines().filter(is_kept).map(String::from);

@@ -1,7 +1,7 @@
 //! The results of checking a link, which gives an environment's variables to the PHP scripts in a directory.
 //!
-//! The checks return each result as a [`Finding`], and sort them into a [`LinkVerdict`]. `wording/link.rs` has the sentence
-//! for each finding, which is also its best explanation.
+//! The checks return each result as a [`Finding`], and sort them into a [`LinkVerdict`]. `wording/link.rs` has the
+//! sentence for each finding, which is also its best explanation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -17,11 +17,13 @@ use crate::php::Obstacle;
 /// PHP's log shares.
 #[derive(Clone, PartialEq)]
 pub enum Finding {
-    // What a program gets.
+    // The result of trying the link as one PHP program.
+    /// The program gets the variables.
     Works {
         program: String,
         environment: String,
     },
+    /// The setting of PHP in `source` takes the place of every link.
     OutrankedBySetting {
         program: String,
         source: String,
@@ -30,24 +32,30 @@ pub enum Finding {
         program: String,
         file: String,
     },
+    /// PHP does not show the password in its php.ini, so the program could not be tried.
     HiddenPassword {
         program: String,
     },
+    /// The store does not answer, and the host has no copy of it for this program.
     NoCopy {
         program: String,
     },
+    /// Reading the variables has failed.
     NoVariables {
         program: String,
         error: String,
     },
+    /// The store refuses the program's user, whom the link does not name.
     NoAccess {
         program: String,
         environment: String,
         user: String,
     },
+    /// The process that should try the link as this program gave no answer.
     NotChecked {
         program: String,
     },
+    /// The program cannot read a dotenv file, and so lacks these variables, which are not stored.
     ClosedDotenv {
         program: String,
         file: String,
@@ -57,9 +65,11 @@ pub enum Finding {
 
     // This host's servers and its command line.
     Obstacle(Obstacle),
+    /// The program's extension is too old for a link that names unix users.
     TooOldForUsers {
         program: String,
     },
+    /// The command line's extension is too old for the tools, such as `wp`, that the link names.
     IgnoresTools {
         version: String,
     },
@@ -67,30 +77,40 @@ pub enum Finding {
     ServerNotChecked {
         server: String,
     },
+    /// No running web server has one of the link's users.
     NoPoolOfUsers,
     UnknownPool(String),
 
-    // The application's folders.
+    // The application's folders. A copy is a folder with its code, such as one release.
     MissingDirectory,
+    /// A symbolic link, such as `current`, leads out of the site, so the link does not cover its target.
     LeavesSite(ForeignSymlink),
     /// A dotenv file that root does not read, and the reason.
     NotCompared((PathBuf, String)),
+    /// The directory is only the application's `public` folder.
     IsDocumentRoot(PathBuf),
+    /// Other applications inside the linked one would get its variables.
     CoversInner {
         environment: String,
         folders: Vec<PathBuf>,
     },
+    /// Other applications inside the linked one are left out, and keep their own files.
     SparesInner(Vec<PathBuf>),
+    /// Folders that the link takes for copies have other secrets or another database.
     CoversForeignCopies(Vec<PathBuf>),
+    /// Folders that the link's `*` matches have other secrets or another database.
     PatternCoversForeign(Vec<PathBuf>),
+    /// The directory is the present target of `symlink`, and the copies beside it have no link.
     UnlinkedCopies {
         folders: Vec<PathBuf>,
         symlink: PathBuf,
     },
+    /// The link reaches these copies only once `symlink` points at them.
     MissedCopies {
         folders: Vec<PathBuf>,
         symlink: PathBuf,
     },
+    /// The link would not cover a deployment's next copy before `symlink` is switched to it.
     CoversOnlyTarget {
         symlink: PathBuf,
         environment: String,
@@ -102,27 +122,36 @@ pub enum Finding {
     DifferentSites {
         other: Option<PathBuf>,
     },
+    /// A directory inside the linked one has its own link, which lacks a tool of the new one.
     InnerLinkLacksTools(PathBuf),
 
-    // Its files.
+    // The application's files.
+    /// The application's code lets its dotenv files overwrite the link's variables.
     Overwriting(String),
+    /// The application has command-line tools that the link does not name.
     UnlistedTools(String),
+    /// With the stored `APP_ENV`, Laravel would load another file in place of `.env`.
     Displaced(String),
+    /// Lines of a dotenv file have no effect, because the link gives other values.
     IgnoredLines(String),
+    /// This `.user.ini` or `.htaccess` chooses a store, which may not be the one that was checked.
     ChoosesStore(PathBuf),
     CodeigniterPrefersFile,
+    /// A dotenv file still has these credentials.
     StillHolds {
         file: PathBuf,
         names: Vec<String>,
         deletion: Deletion,
     },
+    /// Laravel's own cache files still exist. The flags are the link's `keep-config-cache` and `cache-config`.
     CacheHoldsCredentials {
         files: Vec<PathBuf>,
         is_kept: bool,
         caches_config: bool,
     },
 
-    // Its values before and after the link.
+    // The application's values before and after the link.
+    /// The link would override variables that a pool or a file of the web server, the `place`, sets.
     OverridesServer {
         environment: String,
         place: String,
@@ -136,10 +165,12 @@ pub enum Finding {
         environment: String,
         names: Vec<String>,
     },
+    /// The front end's build reads these variables from `.env`, and not through the link.
     ReadByBuild {
         environment: String,
         names: Vec<String>,
     },
+    /// The `new` environment has no values for variables that the `old` one gave.
     LostValues {
         old: String,
         new: String,
@@ -150,6 +181,7 @@ pub enum Finding {
         new: String,
         names: Vec<String>,
     },
+    /// The link also outranks a dotenv file that a script below the application may load itself.
     OutranksFile {
         environment: String,
         file: PathBuf,
@@ -160,19 +192,22 @@ pub enum Finding {
         count: usize,
     },
 
-    // Its users and processes.
+    // The site's users and processes. The first three variants have the text of an error.
     UsersMayLackAccess(String),
     UserMayKeepAccess(String),
     UsersKeepAccess(String),
+    /// `is_immediate` is false if the server is stopped, and so revokes the access when it starts.
     LostAccess {
         user: String,
         environment: String,
         is_immediate: bool,
     },
+    /// `--no-unix-user` has left the user its access, because the link of `directory` names it too.
     KeepsAccess {
         user: String,
         directory: PathBuf,
     },
+    /// `--no-unix-user` has named a user that the link did not have.
     HadNoUser(String),
     /// The link gives this user the secrets, which these files have kept from it.
     UserCouldNotRead {
@@ -181,21 +216,26 @@ pub enum Finding {
         directory: PathBuf,
         files: Vec<PathBuf>,
     },
+    /// The store listens on a port without authentication.
     OpenPort,
     SavedCopyRemains {
         environment: String,
         error: String,
     },
+    /// The server could not be told of the commands that began before the link.
     CommandsNotListed(String),
+    /// These running commands began before the link, and need a restart.
     EarlierCommands(Vec<String>),
+    /// These running commands do not restart by themselves after a change.
     NotFollowing(Vec<String>),
+    /// A process keeps the values of an environment that has lost its last link.
     KeepsValues {
         message: String,
         environment: String,
         next_step: String,
     },
 
-    // Its return to the files.
+    // The checks of `env unlink`, after which the application returns to its dotenv files.
     OuterLinkApplies {
         environment: String,
         directory: PathBuf,
@@ -212,6 +252,7 @@ pub enum Finding {
         programs: Vec<String>,
         file: String,
     },
+    /// Opcache may still have an earlier version of Symfony's compiled `.env.local.php`.
     DumpInOpcache,
     OldConfigCache(PathBuf),
 }
@@ -219,29 +260,24 @@ pub enum Finding {
 /// A way in which a program's values may differ from the store's.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub enum ValueNote {
-    SavedWhileLocked {
-        environment: String,
-    },
-    FromEarlierStore {
-        environment: String,
-    },
-    Saved {
-        environment: String,
-        revision: i64,
-    },
-    /// `names` is empty if the overrides cannot be decrypted.
-    Overridden {
-        environment: String,
-        names: Vec<String>,
-    },
+    /// They come from the host's saved copy on disk, because the store's secrets are locked.
+    SavedWhileLocked { environment: String },
+    /// They come from the host's saved copy of an earlier store, because the present one lacks the environment.
+    FromEarlierStore { environment: String },
+    /// They come from the host's saved copy, until the server has the environment again.
+    Saved { environment: String, revision: i64 },
+    /// This host overrides some variables. `names` is empty if the overrides cannot be decrypted.
+    Overridden { environment: String, names: Vec<String> },
 }
 
-/// Whether the lines with some credentials can go.
+/// Whether the lines with some credentials can be deleted from a dotenv file, and if not, why.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Deletion {
     Safe,
     FileIsForOtherAppEnv,
+    /// Command-line tools that the link does not name still read them.
     NeededByTools,
+    /// Unstored lines refer to them, and `composer dump-env` resolves those references without the store.
     NeededByDump,
     OtherValue,
     NotStored,
@@ -301,7 +337,7 @@ pub(crate) fn any_of<T>(items: impl IntoIterator<Item = T>) -> Option<Vec<T>> {
 /// A change of the links that was not made.
 pub struct Refused {
     pub error: Box<Error>,
-    /// What has prevented it.
+    /// The findings that have prevented it.
     pub failing: Vec<Finding>,
     pub warnings: Vec<Finding>,
 }

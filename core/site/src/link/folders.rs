@@ -1,5 +1,9 @@
 //! Finds the folders that a link covers: the live copy of its application, such as the current release, and any other
 //! applications below it, which would get its variables too.
+//!
+//! A *link* gives an environment's variables to the PHP scripts in a directory. That directory may be a pattern such as
+//! `releases/*`, or go through a symbolic link such as `current`, so it can stand for several *copies* of the
+//! application. The *live* copy is the one that serves the requests.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -49,7 +53,8 @@ pub(super) fn covers(link: &Link, all: &Links, folder: &Path) -> bool {
     all.covering(folder).is_some_and(|place| place.link == *link)
 }
 
-/// Visits some folders, and those below each one for which `visit` returns true. It enters no symbolic link.
+/// Visits some folders, and those below each one for which `visit` returns true. It enters no symbolic link. The search
+/// is breadth-first, and ends silently after [`MAX_SEARCHED_FOLDERS`].
 pub(super) fn search(roots: impl IntoIterator<Item = PathBuf>, mut visit: impl FnMut(&Path) -> bool) {
     let roots = Vec::from_iter(roots);
     let mut waiting = VecDeque::from(roots.clone());
@@ -83,6 +88,7 @@ pub(super) struct InnerApplications {
     pub spared: Vec<PathBuf>,
 }
 
+/// Searches below the copies of a link's application for other applications. `all` are all links of the host.
 pub(super) fn inner_applications(link: &Link, all: &Links) -> InnerApplications {
     let mut inner = InnerApplications::default();
     // A container's link of everything is meant for all its applications.
@@ -90,20 +96,23 @@ pub(super) fn inner_applications(link: &Link, all: &Links) -> InnerApplications 
         return inner;
     }
 
-    let own = copies(&link.directory);
-    search(own.clone(), |folder| {
+    let own_copies = copies(&link.directory);
+    // The closure returns whether to go on below a folder. The search ends at each application that it finds.
+    search(own_copies.clone(), |folder| {
         if folder.is_symlink() {
+            // `nested` is set if the path belongs to another application, at which the link ends.
             if all.around(folder).is_some_and(|place| place.nested.is_some()) {
                 inner.spared.push(folder.into());
             }
             return false;
         }
-        if own.contains(folder) || !dotenv::exists_in(folder) || !is_application(folder) {
+        if own_copies.contains(folder) || !dotenv::exists_in(folder) || !is_application(folder) {
             return true;
         }
 
         match all.covering(&folder.join("index.php")) {
             Some(place) if place.link == *link => inner.covered.push(folder.into()),
+            // The inner application has a link of its own.
             Some(_) => {}
             None => inner.spared.push(folder.into()),
         }

@@ -1,5 +1,8 @@
 //! Examines this host's existing links for `cfgctl doctor`: whether each site's PHP gets its variables, and whether a
 //! unix user has access that it should not have.
+//!
+//! A *link* gives an environment's variables to the PHP scripts in a directory, and may name the site's unix users. The
+//! host's server admits those users by a list in its data directory.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
@@ -21,6 +24,7 @@ use crate::access::Account;
 use crate::host_server::HostServer;
 use crate::php::{HostPhp, StoreProgram, is_for_host};
 
+/// The result of examining one link.
 pub enum LinkHealth {
     /// The link names other users than the caller. A site's user is meant to fail at its neighbours' links.
     ForOtherUsers,
@@ -34,12 +38,15 @@ pub fn examine_links(
     commands: &[RunningCommand],
     timeout: Duration,
 ) -> Vec<LinkHealth> {
-    let verdicts = LinkCheck::new(php, &[], false).try_links(all.lines(), all, Depth::Probes, timeout);
+    // No command is about to rely on these links, and no `--pool` narrows the check.
+    let is_strict = false;
+    let verdicts = LinkCheck::new(php, &[], is_strict).try_links(all.lines(), all, Depth::Probes, timeout);
     let caller = effective_user_id();
 
     let complete = |(link, mut verdict): (&Link, LinkVerdict)| {
         let users = named_users(link);
-        if caller != 0 && !users.is_empty() && !users.contains(&caller) && verdict.working.is_empty() {
+        let is_outsider = caller != 0 && !users.is_empty() && !users.contains(&caller);
+        if is_outsider && verdict.working.is_empty() {
             return LinkHealth::ForOtherUsers;
         }
 
@@ -56,7 +63,8 @@ pub fn examine_links(
     all.lines().iter().zip(verdicts).map(complete).collect()
 }
 
-/// Names the users to whom the link gives more than the site's files would.
+/// Warns of each user who gets the site's secrets through the link, although it can read neither the site's dotenv
+/// files nor a cache of them. Such a user may not belong to the site. The directory's owner is exempt.
 fn users_kept_from_files(link: &Link, php: &HostPhp) -> Vec<Finding> {
     let Some(mut files) = ValueFiles::of_link(link) else {
         return Vec::new();
@@ -69,7 +77,7 @@ fn users_kept_from_files(link: &Link, php: &HostPhp) -> Vec<Finding> {
     files.dotenv.retain(|file| !is_for_root(file));
 
     let examine = |uid: u32| {
-        // A pool may give its user another group.
+        // A pool may give its user another group, so try the user's account in each pool as well as its usual one.
         let pools = php.programs.iter().filter_map(|program| program.account.clone());
         let mut accounts = pools
             .filter(|account| account.uid == uid)
@@ -90,8 +98,9 @@ fn users_kept_from_files(link: &Link, php: &HostPhp) -> Vec<Finding> {
     users.filter_map(examine).collect()
 }
 
-/// Marks the pools that the store is meant to refuse. Where links name their users, these are the pools of all other
-/// users, unless their settings ask for the store.
+/// Sets `needs_no_access` on the pools that the store is meant to refuse, so that `doctor` need not take that for a
+/// fault. Where links name their users, these are the pools of all other users, unless their settings ask for the
+/// store.
 pub fn mark_other_pools(programs: &mut [StoreProgram]) {
     let named = BTreeSet::from_iter(readable_links().iter().flat_map(named_users));
     if named.is_empty() {

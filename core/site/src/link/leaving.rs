@@ -1,5 +1,8 @@
 //! Checks for `cfgctl env unlink` that an application gets the same variables without its link. It then returns to its
 //! dotenv files, which may have been cleaned, or have old values.
+//!
+//! A *link* gives an environment's variables to the PHP scripts in a directory. A *copy* of the application is a folder
+//! with its code, such as one release. A *record* is what `env setup` has noted about the site.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -19,6 +22,7 @@ pub(super) struct Departure<'a> {
     pub link: &'a Link,
     /// The directory that the command has named.
     pub named: &'a Path,
+    /// `None` if the site was linked without `env setup`.
     pub record: Option<&'a SiteRecord>,
     pub site: SiteReader,
     /// The values that the link gives now.
@@ -26,10 +30,12 @@ pub(super) struct Departure<'a> {
 }
 
 impl Departure<'_> {
-    /// `others` are the links that remain, and `unreadable` has each program with a dotenv file that it may not read.
+    /// Returns the failures and warnings about removing the link. `others` are the links that remain, and `unreadable`
+    /// has each program with a dotenv file that it may not read.
     pub fn examine(&self, others: &Links, unreadable: &[(String, String)]) -> LinkVerdict {
         let mut verdict = LinkVerdict::default();
-        let Some(last) = copies(&self.link.directory).pop_last() else {
+        // Without a copy there is nothing to compare. That is a failure only if a symbolic link leads out of the site.
+        let Some(any_copy) = copies(&self.link.directory).pop_last() else {
             verdict
                 .failing
                 .extend(exit_of(self.link).map(Finding::LeavesSite));
@@ -37,7 +43,7 @@ impl Departure<'_> {
         };
 
         // If an outer link takes over, the files do not matter.
-        if let Some(place) = others.covering(&last.join("index.php")) {
+        if let Some(place) = others.covering(&any_copy.join("index.php")) {
             if place.link.environment() != self.link.environment() {
                 verdict.failing.push(Finding::OuterLinkApplies {
                     environment: place.link.environment().into(),
@@ -47,6 +53,7 @@ impl Departure<'_> {
             return verdict;
         }
 
+        // The live copy's files cannot be compared if root refuses to read one.
         if let Some(refused) = live_first(&self.link.directory)
             .take(1)
             .find_map(|copy| self.site.refused_dotenv(&copy))
@@ -55,12 +62,13 @@ impl Departure<'_> {
             return verdict;
         }
 
+        // Compare the live copy, or else the newest one whose files have values.
         let with_values =
             live_first(&self.link.directory).find_map(|copy| Some((self.values_of(&copy)?, copy)));
-        let (own, copy) = with_values.unwrap_or((Values::new(), last));
+        let (in_files, copy) = with_values.unwrap_or((Values::new(), any_copy));
         verdict.warnings.extend(self.lacking_releases());
-        verdict.failing.extend(self.changed_values(&copy, &own));
-        verdict.failing.extend(closed_files(&copy, &own, unreadable));
+        verdict.failing.extend(self.changed_values(&copy, &in_files));
+        verdict.failing.extend(closed_files(&copy, &in_files, unreadable));
 
         // Caches may still have older values than the files.
         if copy.join(DUMP).is_file() {
@@ -91,6 +99,7 @@ impl Departure<'_> {
         }
     }
 
+    /// Returns the values that a copy would get from its dotenv files, or `None` if it has no readable ones.
     fn values_of(&self, copy: &Path) -> Option<Values> {
         let app_env = self
             .record
@@ -98,20 +107,22 @@ impl Departure<'_> {
         values_from(&self.site, copy, app_env, &self.sources_of(copy))
     }
 
-    /// Finds the releases whose files lack values. `env clean` has also removed the lines of earlier releases, but works
-    /// only on a site with a record.
+    /// Finds the releases whose files lack stored variables, because `env clean` removes the lines of earlier releases
+    /// too.
     fn lacking_releases(&self) -> Option<Finding> {
+        // Without a record, nothing was cleaned.
         self.record?;
         let lacks_values = |copy: &PathBuf| {
-            let own = self.values_of(copy);
-            own.is_some_and(|own| self.stored.keys().any(|name| !own.contains_key(name)))
+            let in_files = self.values_of(copy);
+            in_files.is_some_and(|in_files| self.stored.keys().any(|name| !in_files.contains_key(name)))
         };
         any_of(live_first(&self.link.directory).filter(lacks_values)).map(Finding::ReleasesLackValues)
     }
 
-    fn changed_values(&self, copy: &Path, own: &Values) -> Option<Finding> {
+    /// Finds the stored variables for which the files of a copy have another value or none.
+    fn changed_values(&self, copy: &Path, in_files: &Values) -> Option<Finding> {
         let is_changed =
-            |name: &&String| own.get(*name).map(SeenVariable::value).as_ref() != self.stored.get(*name);
+            |name: &&String| in_files.get(*name).map(SeenVariable::value).as_ref() != self.stored.get(*name);
         Some(Finding::FilesLackValues {
             names: any_of(self.stored.keys().filter(is_changed).cloned())?,
             copy: copy.into(),
@@ -135,8 +146,8 @@ impl Departure<'_> {
 }
 
 /// Finds the files that the application needs without its link, and that one of its programs cannot read.
-fn closed_files(copy: &Path, own: &Values, unreadable: &[(String, String)]) -> Vec<Finding> {
-    let loaded = own.values().map(|seen| seen.line.source.as_str());
+fn closed_files(copy: &Path, in_files: &Values, unreadable: &[(String, String)]) -> Vec<Finding> {
+    let loaded = in_files.values().map(|seen| seen.line.source.as_str());
     let names = BTreeSet::from_iter(loaded.chain([".env", DUMP, cakephp::DOTENV]));
 
     let finding = |name: &str| {

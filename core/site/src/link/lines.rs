@@ -2,6 +2,9 @@
 //!
 //! A line has a directory, an environment, and words for options, tools, users and pools. A command that repeats a link
 //! keeps that link's tools, users, pools and `cache-config`, unless it removes them.
+//!
+//! In a [`Link`], all words after the directory are its `target`. A *tool* is a command-line program such as `wp` that
+//! gets the variables too, and the pools are those of php-fpm that serve the site.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -21,6 +24,7 @@ use super::folders::{covers, exit_of};
 use super::options::LinkOptions;
 use crate::application::{NamedDirectory, directory_named};
 
+/// The lines that one command adds to the file of links, and those that it removes.
 pub struct NewLines {
     /// One for each directory, and so at least one. All have the same tools and users.
     pub new: Vec<Link>,
@@ -28,8 +32,10 @@ pub struct NewLines {
     pub replaced: Vec<Link>,
 }
 
-/// Returns the directory for a new line. A site may have pointed its `current` out of its folders. That must not keep
-/// root from changing the users of its existing link.
+/// Returns the directory for a new line.
+///
+/// A directory whose `current` points out of the site is normally refused. It is accepted if it has a link already,
+/// because a site must not be able to keep root from changing that link's users.
 fn directory_to_link(named: &Path, present: &[Link]) -> Result<LinkDirectory, Error> {
     directory_named(named, "link").or_else(|error| {
         let typed = NamedDirectory::of(named).typed;
@@ -47,6 +53,7 @@ fn directory_to_link(named: &Path, present: &[Link]) -> Result<LinkDirectory, Er
 }
 
 impl NewLines {
+    /// Builds a line for each directory in `options`. `present` are the links that the file has now.
     pub(super) fn plan(options: &LinkOptions, present: &[Link]) -> Result<NewLines, Error> {
         let mut directories: Vec<LinkDirectory> = Vec::new();
         for named in &options.directories {
@@ -62,7 +69,9 @@ impl NewLines {
                 .any(|new| is_same_in_site(&old.directory, &new.path))
         });
 
-        // A deployment's script may repeat a `link` that is older than these options, and must not remove them.
+        // A link is repeated if it has the same directory and environment. It passes on its options, because a
+        // deployment's script may repeat a `link` command that is older than they are, and must not remove them. The
+        // link in `environment` serves only for that comparison.
         let environment = Link::of_everything(options.environment.as_str());
         let repeated = Vec::from_iter(replaced.iter().filter(|old| old.has_environment_of(&environment)));
         let wants_cache = options.cache_config || repeated.iter().any(|old| old.caches_config());
@@ -127,7 +136,8 @@ impl NewLines {
             .collect()
     }
 
-    /// Says where `--no-unix-user` has had no effect. `all` are the links after the change.
+    /// Returns a warning for each user for whom `--no-unix-user` has had no effect: either another link of the
+    /// environment still names it, or the replaced links never did. `all` are the links after the change.
     pub(super) fn unremoved_users(&self, options: &LinkOptions, all: &Links) -> Vec<Finding> {
         let examine = |user: &String| {
             let has_user = |link: &Link| link.users().any(|(name, _)| is_same_user(name, user));
@@ -212,6 +222,7 @@ fn users_of(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeMap<String
     let readers = options.users.iter().map(|name| (name, false));
     let writers = options.writers.iter().map(|name| (name, true));
     for (name, writes) in readers.chain(writers) {
+        // `u32::MAX` is the id -1, which no real user can have.
         let Some(uid) = User::id_of(name).filter(|uid| *uid != u32::MAX) else {
             let message = cause!("the unix user {name} does not exist");
             return Err(invalid(

@@ -3,6 +3,8 @@
 //! With the file of links locked, it gives the links' unix users access to the environment, checks that the site would
 //! work, and only then writes the file. Afterwards it takes away the access that no link asks for, also if the check
 //! has failed.
+//!
+//! A *link* is a line in that file that gives an environment's variables to the PHP scripts in a directory.
 
 use cfgstore_client::{Error, ErrorKind, cause, shell_word};
 use cfgstore_common::listed;
@@ -23,9 +25,11 @@ use super::{application, comparison, config_cache, neighbours, saved};
 use crate::access::SiteReader;
 use crate::host_server::StoreAccess;
 
-/// The last check of `env setup`, which runs once the link's users have access. It returns other options if the
-/// application turns out to need those. With this check, the files are not compared here, because `env setup` does that
-/// itself, and has its own advice for them.
+/// A last check that `env setup` supplies, and that runs once the link's users have access. It returns `Some` with
+/// other options if the application turns out to need those.
+///
+/// Only `env setup` passes one, so its presence also identifies that caller. The dotenv files are then not compared
+/// here, because `env setup` does that itself, and has its own advice for them.
 pub type FinalCheck<'a> = &'a dyn Fn(&Resolved) -> Result<Option<LinkOptions>, Error>;
 
 /// Links that are planned. No other command can change the file meanwhile.
@@ -47,6 +51,7 @@ pub struct WrittenLinks {
 }
 
 impl<'a> NewLinks<'a> {
+    /// Locks the file of links, and works out the new lines. It changes nothing yet.
     pub fn plan(options: &'a LinkOptions, store: &'a StoreAccess) -> Result<NewLinks<'a>, Error> {
         let file = LinksFile::lock()?;
         let lines = NewLines::plan(options, &file.links())?;
@@ -62,14 +67,17 @@ impl<'a> NewLinks<'a> {
     pub async fn make(
         mut self,
         variables: Option<&Resolved>,
-        proof: Option<FinalCheck<'_>>,
+        final_check: Option<FinalCheck<'_>>,
     ) -> Result<WrittenLinks, Refused> {
         let options = self.options;
         let store = self.store;
         let changed = [&self.lines.new[..], &self.lines.replaced].concat();
         let admissions = Admissions::of(store, &changed, !options.removed_users.is_empty()).await?;
 
-        let checked = self.admit_and_check(admissions.as_ref(), variables, proof).await;
+        // Both branches below release the lock of the file, because `settle` takes it again.
+        let checked = self
+            .admit_and_check(admissions.as_ref(), variables, final_check)
+            .await;
         let NewLinks { file, lines, .. } = self;
         let earlier = Links::new(file.links());
         let written = match checked {
@@ -84,14 +92,15 @@ impl<'a> NewLinks<'a> {
         };
 
         // Whether or not the links were written, only the users that the file names now keep their access.
-        let settled = match &admissions {
+        let revocations = match &admissions {
             Some(admissions) => admissions.settle().await,
             None => Vec::new(),
         };
         let (verdict, all) = match written {
             Ok(written) => written,
             Err(mut refused) => {
-                let failures = settled
+                // Nothing was linked, so only a failure to revoke an access is worth a warning.
+                let failures = revocations
                     .into_iter()
                     .filter(|finding| matches!(finding, Finding::UserMayKeepAccess(_)));
                 refused.warnings.extend(failures);
@@ -100,16 +109,22 @@ impl<'a> NewLinks<'a> {
         };
 
         let mut made = WrittenLinks {
-            warnings: [verdict.warnings, settled, lines.unremoved_users(options, &all)].concat(),
+            warnings: [
+                verdict.warnings,
+                revocations,
+                lines.unremoved_users(options, &all),
+            ]
+            .concat(),
             exposures: Vec::new(),
             lines,
             all,
         };
-        made.tidy_up(store, &earlier, proof.is_some());
+        made.tidy_up(store, &earlier, final_check.is_some());
+        // Look for users who can read the secrets of other sites. A forced link skips that like every other check.
         if !options.force
             && let Some(server) = store.host_server().await
         {
-            let moved = proof.is_some().then_some(&options.environment);
+            let moved = final_check.is_some().then_some(&options.environment);
             made.exposures = server.find_exposures(made.all.lines(), &verdict.pool_users, moved);
             if let Some(admissions) = &admissions {
                 made.warnings.extend(admissions.open_port().await);
@@ -118,11 +133,13 @@ impl<'a> NewLinks<'a> {
         Ok(made)
     }
 
+    /// Gives the users their access, and runs the checks. It replaces `self.lines` if the final check amends the
+    /// options.
     async fn admit_and_check(
         &mut self,
         admissions: Option<&Admissions>,
         variables: Option<&Resolved>,
-        proof: Option<FinalCheck<'_>>,
+        final_check: Option<FinalCheck<'_>>,
     ) -> Result<LinkVerdict, Refused> {
         let mut verdict = LinkVerdict::default();
         if let Some(admissions) = admissions {
@@ -143,12 +160,12 @@ impl<'a> NewLinks<'a> {
             lines: &self.lines,
             depth: Depth::Probes,
         };
-        examination.run(variables, proof.is_some(), &mut verdict);
+        examination.run(variables, final_check.is_some(), &mut verdict);
         if !verdict.failing.is_empty() {
-            return Err(refusal(verdict, proof.is_some()));
+            return Err(refusal(verdict, final_check.is_some()));
         }
-        if let Some(proof) = proof
-            && let Some(amended) = proof(variables)?
+        if let Some(final_check) = final_check
+            && let Some(amended) = final_check(variables)?
         {
             self.lines = NewLines::plan(&amended, &self.file.links())?;
         }
@@ -156,7 +173,7 @@ impl<'a> NewLinks<'a> {
     }
 }
 
-/// Returns what `env setup` would find with these variables, as far as settings and files show it. It changes nothing.
+/// Runs the checks of `env setup` for a dry run, as far as settings and files allow. It changes nothing.
 pub fn foresee(
     options: &LinkOptions,
     store: &StoreAccess,
@@ -172,7 +189,8 @@ pub fn foresee(
     };
 
     let mut verdict = LinkVerdict::default();
-    examination.run(variables, true, &mut verdict);
+    let is_setup = true;
+    examination.run(variables, is_setup, &mut verdict);
     Ok(verdict)
 }
 
@@ -180,13 +198,15 @@ pub fn foresee(
 struct Examination<'a> {
     options: &'a LinkOptions,
     store: &'a StoreAccess,
+    /// The links that the file has now.
     present: Vec<Link>,
     lines: &'a NewLines,
     depth: Depth,
 }
 
 impl Examination<'_> {
-    /// Adds the findings about each new link to `verdict`.
+    /// Adds the findings about each new link to `verdict`. With `is_setup`, it leaves out the checks of the
+    /// application's usual dotenv files.
     fn run(&self, variables: &Resolved, is_setup: bool, verdict: &mut LinkVerdict) {
         let lines = self.lines;
         let kept = self.present.iter().filter(|link| !lines.replaced.contains(link));
@@ -205,26 +225,31 @@ impl Examination<'_> {
             self.depth,
             self.store.timeout,
         );
-        for (link, mut own) in lines.new.iter().zip(tried) {
-            application::examine(&site, link, variables, &mut own);
+        for (link, mut link_verdict) in lines.new.iter().zip(tried) {
+            application::examine(&site, link, variables, &mut link_verdict);
             if !is_setup {
-                own.warnings
+                link_verdict
+                    .warnings
                     .extend(application::leftovers(&site, link, variables));
             }
-            neighbours::examine(&site, link, &all, variables, &mut own);
+            neighbours::examine(&site, link, &all, variables, &mut link_verdict);
 
-            comparison::with_servers(link, variables, &mut own);
+            comparison::with_servers(link, variables, &mut link_verdict);
             if !is_setup {
-                comparison::with_files(&site, link, variables, &mut own);
+                comparison::with_files(&site, link, variables, &mut link_verdict);
             }
-            own.warnings
+            link_verdict
+                .warnings
                 .extend(comparison::with_other_files(&site, link, &all, variables));
-            own.warnings
+            link_verdict
+                .warnings
                 .extend(self.compare_with_predecessor(link, variables).unwrap_or_default());
-            verdict.merge(own);
+            verdict.merge(link_verdict);
         }
     }
 
+    /// Compares the variables with those of the link that this one replaces. Returns `None` if there is no such link to
+    /// another environment, or if its variables cannot be read.
     fn compare_with_predecessor(&self, link: &Link, variables: &Resolved) -> Option<Vec<Finding>> {
         let old = self
             .lines
@@ -236,14 +261,16 @@ impl Examination<'_> {
 }
 
 impl WrittenLinks {
-    /// Removes what only the `earlier` links needed, and looks for what the new ones do not reach.
+    /// Deletes the caches and saved copies that only the `earlier` links needed, and adds warnings about the inner
+    /// links and running commands that the new links do not reach.
     fn tidy_up(&mut self, store: &StoreAccess, earlier: &Links, is_setup: bool) {
         config_cache::remove_unused(earlier, &self.all);
         self.warnings
             .extend(saved::remove_unused(store, earlier, &self.all));
         self.warnings.extend(self.lines.inner_without_tools(&self.all));
 
-        // Commands that began before the link have no record of their values, so the server is told of them.
+        // A linked command records which values it has started with. Commands that began before the link have no such
+        // record, so they are added to a list for the server. That happens under the lock of the links.
         let commands = running(&self.all);
         if let Some(options) = &store.options
             && let Some(usage) = HostUsage::find(options, &commands)
@@ -287,7 +314,8 @@ fn refusal(verdict: LinkVerdict, is_setup: bool) -> Refused {
     }
 }
 
-/// Continues a hint that names `--pool`.
+/// Lists the possible values of `--pool`, as the continuation of a hint. Each choice has a pool's name for people, and
+/// its word for that option.
 fn wording_of_choices(choices: &[(String, String)]) -> String {
     if choices.is_empty() {
         return String::new();

@@ -1,4 +1,8 @@
 //! Checks, makes and removes links, and finds out who can read their secrets.
+//!
+//! A *link* is a line in this host's file of links. PHP's extension gives the variables of its environment to the
+//! scripts in its directory. `make` and `unlink` change the file, `health` examines it for `doctor`, and the other
+//! modules are their steps.
 
 mod file;
 mod finding;

@@ -3,6 +3,9 @@
 //! A deployment keeps several copies, such as releases, and switches a symbolic link between them. PHP tells these from
 //! the application's neighbours only by the names of their folders. This checks that guess against their dotenv files:
 //! a copy has the same secrets and database, and a neighbour has others.
+//!
+//! A *link* gives an environment's variables to the PHP scripts in a directory. The *live* copy is the one that the
+//! symbolic link points at.
 
 use std::path::{Path, PathBuf};
 
@@ -20,7 +23,9 @@ use super::lines::NewLines;
 use crate::access::SiteReader;
 use crate::application::own_values;
 
+/// The variables that name an application's database.
 const DATABASE_NAMES: [&str; 4] = ["DATABASE_URL", "DB_DATABASE", "DB_NAME", "DB_URL"];
+/// A folder's name counts as a date if it has a number with this many digits, as in `2024-05-01`.
 const DATE_DIGITS: usize = 8;
 
 /// Tells by a folder's dotenv files whether it is a copy of the application.
@@ -32,9 +37,12 @@ struct Likeness<'a> {
 }
 
 impl Likeness<'_> {
-    /// Returns whether a folder's files have the application's secrets and database, or `None` if they have neither.
+    /// Compares a folder's dotenv files with the application's values. Returns `Some(true)` for a copy of the
+    /// application, `Some(false)` for another site, and `None` if the files have no secret or database by which to
+    /// tell.
     fn agrees(&self, folder: &Path) -> Option<bool> {
         let values = own_values(self.site, folder, None)?;
+        // Returns whether one variable has the same value in the folder, or `None` if it says nothing about the site.
         let verdict_on = |(name, stored): (&String, &String)| {
             let value = values.get(name)?.value();
             let mut live = self
@@ -43,7 +51,8 @@ impl Likeness<'_> {
                 .filter_map(|values| values.get(name).map(SeenVariable::value));
             let is_same = value == *stored || live.any(|live| live == value);
 
-            // Two applications may well share a database's host.
+            // Two applications may well share a database's host. So the other settings of a database count only if they
+            // differ.
             let is_of_database = name.starts_with("DB_") || name.starts_with("DATABASE_");
             let identifies_site = self.variables.secrets.contains(name)
                 || DATABASE_NAMES.contains(&name.as_str())
@@ -69,11 +78,11 @@ pub(super) fn examine(
         live: Vec::new(),
     };
 
-    // The pointer is the symbolic link that deployments switch. Either the link's directory goes through it, or it is
-    // only near that directory.
-    let followed = LiveSymlink::of(&link.directory);
-    let is_followed = followed.is_some();
-    let Some(pointer) = followed.or_else(|| pointer_to(&link.directory)) else {
+    // The pointer is the symbolic link that deployments switch. Either the link's directory goes through it, or it only
+    // points at that directory from nearby. Without a pointer, only a `*` can cover other sites.
+    let in_directory = LiveSymlink::of(&link.directory);
+    let goes_through_pointer = in_directory.is_some();
+    let Some(pointer) = in_directory.or_else(|| pointer_to(&link.directory)) else {
         return verdict
             .failing
             .extend(foreign_under_pattern(link, all, &likeness));
@@ -85,6 +94,7 @@ pub(super) fn examine(
     // The live copy's `.env` alone counts too, because another copy may have only the committed defaults.
     let live = [&target, &target.join(".env")].map(|path| own_values(site, path, None).unwrap_or_default());
     likeness.live = live.into();
+    // `others` are the folders to which a deployment might switch the pointer.
     let applications = pointer
         .candidates()
         .map(|copy| PathBuf::from_iter(copy.iter().chain(&pointer.rest)));
@@ -92,6 +102,7 @@ pub(super) fn examine(
     let others_where =
         |is_meant: &dyn Fn(&Path) -> bool| any_of(others.iter().filter(|folder| is_meant(folder)).cloned());
 
+    // None of those that the link covers may be another site.
     let is_foreign = |folder: &Path| {
         !is_release(link, &target, folder)
             && covers(link, all, folder)
@@ -101,8 +112,9 @@ pub(super) fn examine(
         .failing
         .extend(others_where(&is_foreign).map(Finding::CoversForeignCopies));
 
+    // If the link names one copy by its real path, every other copy needs a link too.
     let symlink = pointer.symlink.clone();
-    if !is_followed {
+    if !goes_through_pointer {
         let is_unlinked =
             |folder: &Path| all.covering(folder).is_none() && likeness.agrees(folder) == Some(true);
         let unlinked = others_where(&is_unlinked).map(|folders| Finding::UnlinkedCopies { folders, symlink });
@@ -125,10 +137,13 @@ pub(super) fn examine(
 pub(crate) fn covers_only_target(link: &Link, all: &Links) -> Option<Finding> {
     let pointer = LiveSymlink::of(&link.directory)?;
     let target = real_path(&pointer.application()).ok()?;
+    // All is well if the directory is not behind the symbolic link, or if PHP recognises the other copies by their
+    // names.
     if !link.directory.starts_with(&pointer.symlink) || after_switch(&link.directory, &target).is_some() {
         return None;
     }
 
+    // All is well too if another link has a pattern for all copies.
     let folder_of_copies = real_path(&pointer.symlink).ok()?.parent()?.to_owned();
     let pattern = PathBuf::from_iter(folder_of_copies.join("*").iter().chain(&pointer.rest));
     if all.lines().iter().any(|other| other.directory == pattern) {
@@ -169,6 +184,7 @@ fn pointer_to(directory: &Path) -> Option<LiveSymlink> {
 /// Returns whether a folder is a release by its name. Other values then do not show another site, because old releases
 /// have old values.
 fn is_release(link: &Link, live: &Path, folder: &Path) -> bool {
+    // A release has a digit in the name that the link's `*` matches, or the live copy lies in `releases`.
     let matched = link.directory.iter().zip(folder).find(|(part, _)| *part == "*");
     let has_number = matched.is_some_and(|(_, name)| name.as_encoded_bytes().iter().any(u8::is_ascii_digit));
     has_number || live.iter().any(|part| part == RELEASES)
@@ -189,6 +205,7 @@ fn foreign_under_pattern(link: &Link, all: &Links, likeness: &Likeness<'_>) -> O
 /// Checks that the directories of one command are copies of one application, and so agree with each other. A shell
 /// expands an unquoted `/var/www/*` to every site of the host.
 pub(super) fn examine_together(site: &SiteReader, lines: &NewLines, variables: &Resolved) -> Option<Finding> {
+    // The directories must all have been linked to the same other environment, or none of them.
     let first = &lines.new[0];
     let earlier_environment = |link| {
         let earlier = lines
@@ -212,6 +229,7 @@ pub(super) fn examine_together(site: &SiteReader, lines: &NewLines, variables: &
     let own = Vec::from_iter(&lines.new);
     let mut applications = Vec::from_iter(lines.new.iter().filter_map(|link| live(&link.directory)));
     applications.retain(|folder| !is_dated_release(folder, &own));
+    // Take the most similar application as the model. `Some(true)` sorts above `Some(false)`, and that above `None`.
     let model = applications.iter().max_by_key(|folder| likeness.agrees(folder));
     likeness
         .live

@@ -1,4 +1,4 @@
-//! What an administrator asks of a link, which gives an environment's variables to the PHP scripts in a directory.
+//! The options of `cfgctl env link`. A link gives an environment's variables to the PHP scripts in a directory.
 
 use std::path::PathBuf;
 
@@ -14,6 +14,7 @@ pub struct LinkOptions {
     pub users: Vec<String>,
     /// The unix users that may also change them.
     pub writers: Vec<String>,
+    /// The users to remove from an existing link.
     pub removed_users: Vec<String>,
     /// Further command-line tools that get the variables, such as `wp`.
     pub tools: Vec<String>,
@@ -22,6 +23,7 @@ pub struct LinkOptions {
     pub pools: Vec<String>,
     /// Whether PHP's extension is to cache Laravel's configuration, and renew that after a change.
     pub cache_config: bool,
+    /// Whether to remove `cache_config` from an existing link, which otherwise keeps it.
     pub no_cache_config: bool,
     /// Whether Laravel keeps using its own cache, which follows no change.
     pub keep_config_cache: bool,

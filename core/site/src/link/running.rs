@@ -1,5 +1,8 @@
 //! Finds the running PHP commands, such as queue workers, that a link applies to. A command gets its variables when it
 //! starts, so it may need a restart after a new link or a change.
+//!
+//! A *link* gives an environment's variables to the PHP scripts in a directory. Two types describe a process here:
+//! [`access::Process`] is its entry in `/proc`, and [`Process`] has its variables, by which PHP's extension decides.
 
 use cfgstore_links::{
     Command, Link, Links, NO_RESTART, Process, Program, ProgramFacts, Reason, Role, decide, frameworks,
@@ -9,6 +12,7 @@ use cfgstore_links::{
 use super::users::{ValueFiles, named_users, owner};
 use crate::access::{self, Account};
 
+/// A running PHP command that a link applies to.
 pub struct RunningCommand {
     pub link: Link,
     /// How messages name it.
@@ -33,6 +37,8 @@ pub fn running(links: &Links) -> Vec<RunningCommand> {
         .collect()
 }
 
+/// Makes the decision that PHP's extension would make for this process. Returns `None` if it is no PHP command, would
+/// get no variables, or belongs to a user who has nothing to do with the site.
 fn command_of(running: &access::Process, links: &Links) -> Option<RunningCommand> {
     let id = running.id;
     let command = match Command::of_process(id) {
@@ -60,6 +66,7 @@ fn command_of(running: &access::Process, links: &Links) -> Option<RunningCommand
         return None;
     }
 
+    // Messages name the script by its path below the linked directory.
     let script = place_of_script
         .as_ref()
         .map_or(&command.script, |place| &place.rest);
@@ -74,7 +81,8 @@ fn command_of(running: &access::Process, links: &Links) -> Option<RunningCommand
     })
 }
 
-/// A host with several versions of PHP has names such as `ea-php82`, as symbolic links or as copies.
+/// Returns whether the process runs a command-line PHP under a name such as `ea-php82`. A host with several versions of
+/// PHP has such names, as symbolic links or as copies.
 fn is_php_by_another_name(process: &access::Process) -> bool {
     let name = process.program_name().unwrap_or_default();
     let words = Vec::from_iter(name.split(|letter: char| !letter.is_ascii_alphabetic()));

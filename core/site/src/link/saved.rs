@@ -11,7 +11,8 @@ use super::finding::Finding;
 use crate::access::host_files;
 use crate::host_server::StoreAccess;
 
-/// Returns a finding for each copy that remains.
+/// Deletes the saved copy of each environment that has a link among the `earlier` ones, and none among the `present`
+/// ones. Returns a warning for each copy that could not be deleted.
 pub(super) fn remove_unused(store: &StoreAccess, earlier: &Links, present: &Links) -> Vec<Finding> {
     let Some(paths) = store.host_paths() else {
         return Vec::new();
@@ -25,10 +26,8 @@ pub(super) fn remove_unused(store: &StoreAccess, earlier: &Links, present: &Link
         let removed = host_files::as_server(&paths, move || {
             folders.iter().try_for_each(|folder| folder.remove(&name))
         });
-        Some(Finding::SavedCopyRemains {
-            environment,
-            error: removed.err()?.to_string(),
-        })
+        let error = removed.err()?.to_string();
+        Some(Finding::SavedCopyRemains { environment, error })
     };
     earlier
         .lines()

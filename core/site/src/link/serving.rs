@@ -3,6 +3,9 @@
 //! A PHP without the extension ignores links, and would run the site on its dotenv files. But a host often has such a
 //! PHP for other purposes, which should cause no alarm. So this goes by the users and pools that the administrator has
 //! chosen, and by the *notes* that the extension leaves about the requests that it has served.
+//!
+//! A *link* gives an environment's variables to the PHP scripts in a directory. An [`Obstacle`] is the reason why one
+//! PHP ignores links. The notes lie beside the *mirrors*, which are this host's copies of the store in shared memory.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -43,7 +46,7 @@ pub struct SeenRequest {
     boot_ms: u64,
 }
 
-/// What runs the site of one link.
+/// The host's PHP programs, sorted by whether they may run the site of one link.
 #[derive(Default)]
 pub struct Serving<'a> {
     /// The programs that may run it, of the kinds whose settings we read.
@@ -58,11 +61,12 @@ pub struct Serving<'a> {
     /// The obstacles of other users' servers. They are listed only while nothing shows which server runs the site.
     pub of_other_users: BTreeSet<&'a Obstacle>,
     pub last_request: Option<SeenRequest>,
-    /// A cache that requests load, although the link does not keep it.
+    /// Laravel's own configuration cache, if requests load it although the link is not meant to keep it.
     pub own_cache: Option<PathBuf>,
 }
 
 impl HostServers {
+    /// Examines the host's PHP. Without a `store`, it reads no notes, and so knows of no requests.
     pub fn find(store: Option<&Options>, timeout: Duration) -> HostServers {
         HostServers {
             programs: Php::all(timeout),
@@ -84,7 +88,8 @@ impl HostServers {
         // A pool that the link names must also have one of its users, because any user can give a pool of its own that
         // name.
         let is_chosen = |php: &Php| has_user(php) && link.pools().any(|wanted| php.is_pool(wanted));
-        let has_choice = self.programs.iter().any(is_chosen);
+        let has_chosen_pool = self.programs.iter().any(is_chosen);
+        // A pool's `open_basedir` or `chroot` may keep it out of the site's folders.
         let folders = real_folders(link);
         let is_within_reach = |php: &Php| php.pool.as_ref().is_none_or(|pool| pool.pool.can_reach(&folders));
         let has_pool_within_reach =
@@ -102,15 +107,20 @@ impl HostServers {
         let known = self.programs.iter().map(|php| (php, true));
         for (php, is_of_known_kind) in known.chain(self.of_other_kinds.iter().map(|php| (php, false))) {
             let is_server = php.started_ms.is_some();
+            // Unless the link names this very pool, a server is ruled out if the link names others, or if another
+            // server has just answered a request for the site.
+            let is_ruled_out = || {
+                !is_chosen(php)
+                    && ((is_server && has_chosen_pool) || (is_still_served && serving.was_passed_over(php)))
+            };
+
             if !has_user(php) {
-                if serving.last_request.is_none() && !has_choice {
+                if serving.last_request.is_none() && !has_chosen_pool {
                     serving.of_other_users.extend(&php.obstacle);
                 }
             } else if has_pool_within_reach && !is_within_reach(php) {
                 // This pool is confined to other folders, so PHP itself would refuse the site's scripts.
-            } else if !is_chosen(php)
-                && ((is_server && has_choice) || (is_still_served && serving.was_passed_over(php)))
-            {
+            } else if is_ruled_out() {
                 serving.ruled_out.extend(&php.obstacle);
             } else if is_of_known_kind {
                 serving.programs.push(php);
@@ -129,6 +139,7 @@ impl HostServers {
         serving
     }
 
+    /// Returns the latest request that has got this link's variables, according to the notes.
     fn last_request(&self, link: &Link) -> Option<SeenRequest> {
         let seen = |note: &Note| match &note.event {
             // Somebody may try a site with `artisan serve`, whatever serves its visitors.
@@ -156,6 +167,7 @@ impl HostServers {
 }
 
 impl Serving<'_> {
+    /// Returns whether the server had already started when the last request was answered.
     fn ran_at_last_request(&self, php: &Php) -> bool {
         let times = self.last_request.as_ref().zip(php.started_ms);
         times.is_some_and(|(request, started_ms)| started_ms < request.boot_ms)
@@ -166,6 +178,7 @@ impl Serving<'_> {
         let (Some(request), Some(obstacle)) = (&self.last_request, &php.obstacle) else {
             return false;
         };
+        // A server without the extension cannot have written the note, even if it has the same name.
         let is_another = matches!(obstacle, Obstacle::NotLoaded { .. }) || php.name != request.server;
         is_another && request.age < MAX_REQUEST_AGE && self.ran_at_last_request(php)
     }
@@ -185,7 +198,7 @@ fn notes_of_host(store: &Options) -> Vec<Note> {
     mirrors.filter_map(notes_of).flatten().collect()
 }
 
-/// What stands between a change and the sites of this host.
+/// A reason why a change of an environment does not reach a site of this host.
 pub enum Hindrance {
     /// The link in this directory keeps Laravel's own cache.
     KeptCache(PathBuf),
@@ -193,7 +206,7 @@ pub enum Hindrance {
     BrokenFile(PathBuf),
 }
 
-/// Finds what keeps a change of the environment from this host's sites. It starts no program.
+/// Finds the reasons why a change of the environment would not reach this host's sites. It starts no program.
 pub fn hindrances(store: &Options, environment: &Name) -> Vec<Hindrance> {
     let mut links = readable_links();
     links.retain(|link| link.environment().trim_matches('/') == environment.as_str());
@@ -204,6 +217,7 @@ pub fn hindrances(store: &Options, environment: &Name) -> Vec<Hindrance> {
     let kept = links.iter().filter(|link| link.has(KEEP_CONFIG_CACHE));
     let mut found = Vec::from_iter(kept.map(|link| Hindrance::KeptCache(link.directory.clone())));
     for note in notes_of_host(store) {
+        // A note about a broken file counts only while that file is unchanged.
         if let Event::Broken { file, version } = &note.event
             && links.iter().any(|link| note.is_of(link))
             && version_of(file).is_ok_and(|present| present == *version)

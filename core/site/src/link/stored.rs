@@ -19,6 +19,7 @@ pub fn read(options: Options, name: &Name) -> Result<Resolved> {
 
 /// Like [`read`], with the results of [`notes_of`].
 pub(super) fn read_with_notes(mut options: Options, name: &Name) -> Result<(Resolved, Vec<ValueNote>)> {
+    // PHP never talks to the cluster's members directly, but through a local agent that keeps the copy.
     if let Address::Members(members) = options.address {
         options.address = Address::Agent(members);
     }
@@ -28,6 +29,7 @@ pub(super) fn read_with_notes(mut options: Options, name: &Name) -> Result<(Reso
 }
 
 fn read_source(source: &mut Source, name: &Name) -> Result<(Resolved, Vec<ValueNote>)> {
+    // The basis is the copy from which the variables are read: the live one, or one that was saved on disk.
     let basis = source.basis_of(name)?;
     check_version(source)?;
 
@@ -35,11 +37,12 @@ fn read_source(source: &mut Source, name: &Name) -> Result<(Resolved, Vec<ValueN
         Err(error) if error.kind == ErrorKind::Denied => return Err(not_granted(name)),
         // Without a key, either the grant is missing, or the members have lost the key and so offer none.
         Ok(variables) if variables.keyring.is_none() => {
-            return Err(locked(source, name)?.unwrap_or_else(|| not_granted(name)));
+            return Err(locked_secrets_error(source, name)?.unwrap_or_else(|| not_granted(name)));
         }
         variables => variables?.overridden_by(&source.overrides(name)?)?,
     };
     let notes = notes_of(name, &basis, &variables);
+    // No variable of this process replaces a stored one.
     Ok((variables.resolve(|_, _| None)?, notes))
 }
 
@@ -61,8 +64,9 @@ fn check_version(source: &mut Source) -> Result<()> {
     Ok(())
 }
 
-/// Returns the member's warning as an error, if the secrets of this very environment are locked.
-fn locked(source: &mut Source, name: &Name) -> Result<Option<Error>> {
+/// Asks the store whether the secrets of this environment are locked, and returns its warning as an error if so.
+/// Returns `Ok(None)` if they are not, or if the store does not answer.
+fn locked_secrets_error(source: &mut Source, name: &Name) -> Result<Option<Error>> {
     let client = source.client(source.options().call_timeout)?;
     let Ok(status) = client.run(async |client| client.status().await) else {
         return Ok(None);
@@ -88,6 +92,7 @@ pub(crate) fn notes_of(name: &Name, basis: &Basis, variables: &Variables) -> Vec
     let mut notes = Vec::new();
     if let Basis::Saved(saved) = basis {
         let environment = environment.clone();
+        // `stands_in` says what the store lacks, if that is the reason for using the saved copy.
         notes.push(match saved.stands_in {
             Some(Lack::MasterKey) => ValueNote::SavedWhileLocked { environment },
             Some(Lack::Environment) => ValueNote::FromEarlierStore { environment },
@@ -104,7 +109,8 @@ pub(crate) fn notes_of(name: &Name, basis: &Basis, variables: &Variables) -> Vec
     notes
 }
 
-/// Says whether this host overrides an environment. The overrides may be left from an earlier one of the same name.
+/// Returns a note if this host has its own values for variables of an environment. These overrides may be left from an
+/// earlier environment of the same name.
 pub fn overrides_of(options: &Options, name: &Name) -> Option<ValueNote> {
     let read = |source: &mut Source| {
         if source.overrides(name).ok()?.is_empty() {

@@ -1,6 +1,9 @@
 //! Tries links inside a *probe*: a second `cfgctl` process, which has taken the user and the settings of one PHP
 //! program. The probe gets a [`ProbeRequest`], meets the same refusals as that program would, and answers with a
 //! [`TriedLink`] for each link.
+//!
+//! A *link* is a line in this host's file of links that gives an environment's variables to the PHP scripts in a
+//! directory.
 
 use std::path::Path;
 
@@ -20,7 +23,7 @@ use crate::access::SiteReader;
 use crate::host_server::is_outage;
 use crate::php::{HIDDEN_PASSWORD, StoreProgram};
 
-/// What a probe gets on its standard input.
+/// The input of a probe, which it reads as JSON from its standard input.
 #[derive(Serialize, Deserialize)]
 pub struct ProbeRequest {
     #[serde(flatten)]
@@ -30,6 +33,7 @@ pub struct ProbeRequest {
     pub(super) trials: Vec<Trial>,
 }
 
+/// One link that a probe is to try.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Trial {
     /// The link, as a line of the file.
@@ -40,7 +44,7 @@ pub(super) struct Trial {
     pub is_new: bool,
 }
 
-/// What one program makes of one link.
+/// The result of trying one link as one program.
 #[derive(Serialize, Deserialize)]
 pub struct TriedLink {
     pub(super) outcome: TrialOutcome,
@@ -48,6 +52,7 @@ pub struct TriedLink {
     pub(super) unreadable: Vec<String>,
 }
 
+/// Whether the program gets the link's variables, and if not, why.
 #[derive(Serialize, Deserialize)]
 pub(super) enum TrialOutcome {
     /// It cannot enter the directory, so it does not run the site.
@@ -70,13 +75,13 @@ pub(super) enum TrialOutcome {
     Works(ReceivedVariables),
 }
 
-/// What a program gets from a link that works.
+/// A summary of the variables that a program gets from a link. It has no values but that of `APP_ENV`.
 #[derive(Serialize, Deserialize)]
 pub(super) struct ReceivedVariables {
     pub names: Vec<String>,
     pub app_env: Option<String>,
     pub notes: Vec<ValueNote>,
-    /// The sentences of [`dotenv::describe_ignored`].
+    /// Sentences about the lines of dotenv files that the link outranks, from [`dotenv::describe_ignored`].
     pub ignored: Vec<String>,
 }
 
@@ -91,7 +96,8 @@ impl ProbeRequest {
         !self.trials.is_empty()
     }
 
-    /// Tries each link with the rights of this process. `options` are those of the program's client.
+    /// Tries each link with the rights of this process. `options` are those of the program's client. A result is `None`
+    /// if the link's line cannot be parsed.
     pub fn try_links(&self, options: &Result<Options>) -> Vec<Option<TriedLink>> {
         let try_one =
             |trial: &Trial| Some(trial.run(&self.program, &Link::parse(&trial.line)?, options.clone()));
@@ -153,6 +159,7 @@ impl Trial {
     }
 }
 
+/// Returns whether the kernel denies this process the access. A missing file does not count as closed.
 fn is_closed(path: &Path, mode: Access) -> bool {
     access(path, mode) == Err(Errno::ACCESS)
 }
@@ -171,13 +178,15 @@ fn ignored_lines(link: &Link, variables: &Resolved) -> Vec<String> {
     )
 }
 
-/// Reads what a program gets from an environment. It never starts an embedded store, which would be empty.
+/// Reads the variables that a program gets from an environment. It fails if the program's `cfgstore.env_allow` refuses
+/// one of them. With `may_start`, it may start an agent.
 pub fn variables_of(
     program: &StoreProgram,
     mut options: Options,
     environment: &str,
     may_start: bool,
 ) -> Result<(Resolved, Vec<ValueNote>)> {
+    // An embedded store without credentials is never started, because a new one would be empty.
     options.autostart &= may_start && (options.address != Address::Embedded || options.credentials.is_some());
     let (mut variables, notes) = read_with_notes(options, &environment.parse()?)?;
 

@@ -2,6 +2,9 @@
 //!
 //! The site then returns to its dotenv files, so this first checks that they have the same values. Afterwards it takes
 //! the access from the site's unix users, and deletes the caches and saved copies that hold its secrets.
+//!
+//! A *link* gives an environment's variables to the PHP scripts in a directory. A site's *record* is what `env setup`
+//! has noted about it, including the directories of all its links.
 
 use std::path::Path;
 
@@ -21,6 +24,7 @@ use crate::access::SiteReader;
 use crate::application::{NamedDirectory, SiteRecord};
 use crate::host_server::{StoreAccess, expected_place, is_outage};
 
+/// The result of removing a site's links.
 pub struct Unlinked {
     /// The first of the removed links.
     pub link: Link,
@@ -62,7 +66,9 @@ pub async fn unlink(
         }
     }
 
-    let admissions = Admissions::of(store, std::slice::from_ref(&link), true).await;
+    // A failure to reach the server must not prevent the unlinking, so its error becomes a warning below.
+    let removes_users = true;
+    let admissions = Admissions::of(store, std::slice::from_ref(&link), removes_users).await;
     let remaining = file.replace(&removed, &[])?;
     if let Some(record) = &record {
         // A failure does not matter, because the record of a site without links has no effect.
@@ -120,7 +126,8 @@ fn links_meant(named: &NamedDirectory, record: Option<&SiteRecord>, all: &[Link]
     all.iter().filter(is_meant).cloned().collect()
 }
 
-/// Returns warnings, or fails if the application would get other values.
+/// Checks that the application would get the same `variables` from its dotenv files. Returns warnings, or fails if it
+/// would get other values.
 fn check_files(
     store: &StoreAccess,
     variables: &Resolved,
@@ -136,6 +143,7 @@ fn check_files(
             .cloned()
             .collect(),
     );
+    // Trying one link as each PHP program shows which dotenv files those programs cannot read.
     let tried = try_as_programs(&removed[..1], all, &[], store.timeout);
 
     let mut verdict = LinkVerdict::default();
@@ -161,8 +169,8 @@ fn check_files(
     })
 }
 
-/// Reads what the link gives now. Returns `None` if it gives nothing, because the application's requests then fail
-/// already.
+/// Reads the variables that the link gives now. Returns `Ok(None)` if they cannot be read: the application's requests
+/// then fail already, so unlinking can do no harm.
 async fn present_variables(store: &StoreAccess, link: &Link) -> Result<Option<Resolved>, Error> {
     let Some((options, name)) = store.options.clone().zip(environment_of(link)) else {
         return Ok(None);
@@ -173,7 +181,7 @@ async fn present_variables(store: &StoreAccess, link: &Link) -> Result<Option<Re
     };
 
     match variables {
-        // An outage is different: the application still runs, on the host's copy.
+        // An outage is different: the application still runs on the host's copy, so unlinking could break it.
         Err(error) if is_outage(&error) => {
             Err(error.with_hint("--force unlinks without comparing the application's files, and --restore-files takes this host's last values"))
         }
@@ -181,7 +189,7 @@ async fn present_variables(store: &StoreAccess, link: &Link) -> Result<Option<Re
     }
 }
 
-/// Returns the error if this host's server does not answer. The host's copy may then be old.
+/// Returns `Ok(Some(error))` if this host's server does not answer. The host's copy may then be old.
 async fn server_outage(options: &Options) -> Result<Option<Error>, Error> {
     if expected_place(options).is_none() {
         return Ok(None);
@@ -194,7 +202,8 @@ async fn server_outage(options: &Options) -> Result<Option<Error>, Error> {
 }
 
 /// Finds the processes that keep the values of an environment which has lost its last link. Nothing reports them later,
-/// and Swoole keeps its values even through a reload.
+/// and Swoole keeps its values even through a reload. Returns `None` if the environment still has a link, or if the
+/// host keeps no records of processes.
 fn lasting_holders(store: &StoreAccess, removed: &Link, remaining: &Links) -> Option<Vec<Finding>> {
     if remaining
         .lines()

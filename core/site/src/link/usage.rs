@@ -3,6 +3,9 @@
 //! A linked command keeps a *record* of the values with which it started. The server reads those records for `cfgctl
 //! env status`, and so does this file. Only this file, however, also finds the commands without a record, such as those
 //! that began before their link.
+//!
+//! A *link* gives an environment's variables to the PHP scripts in a directory. A record identifies the environment by
+//! a [`Tag`], and its values by a [`Fingerprint`].
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -28,6 +31,7 @@ use crate::php::LoadedExtension;
 /// A PHP process of this age has loaded its extensions.
 const START_TIME: Duration = Duration::from_secs(1);
 
+/// A snapshot of which processes on this host use which values.
 pub struct HostUsage {
     options: Options,
     /// The folder with the records.
@@ -45,6 +49,7 @@ impl HostUsage {
         let records_age = age_of(&folder.join(LINKED_PROCESSES))?;
         let files_age = records_age.min(age_of(&file::path()).unwrap_or(Duration::MAX));
 
+        // Add the commands that have no record, and that the server's list of such commands still lacks.
         let mut survey = Survey::of(&folder);
         let mut unlisted = Vec::from_iter(
             commands
@@ -67,7 +72,8 @@ impl HostUsage {
         earlier::add(&self.folder, self.unlisted)
     }
 
-    /// Compares the commands and caches of an environment with this host's copy.
+    /// Returns a finding for each command or cache whose values differ from those in this host's copy of the
+    /// environment.
     pub fn findings(&self, name: &Name, links: &[Link]) -> Vec<UsageFinding> {
         describe_all(name, &self.laggards(name, links))
     }
@@ -79,6 +85,7 @@ impl HostUsage {
         describe_all(name, &laggards)
     }
 
+    /// Returns the laggards of an environment, or none if this host's copy of it cannot be read.
     fn laggards(&self, name: &Name, links: &[Link]) -> Vec<Laggard> {
         let read = |source: &mut Source| {
             let (variables, _basis) = source.environment(name).ok()?;
@@ -102,7 +109,8 @@ impl HostUsage {
         describe_all(name, &holders)
     }
 
-    /// Returns those of the findings that the host's report lacks.
+    /// Returns the findings that the server cannot report: those about the commands without a record of which it has
+    /// not been told.
     pub fn unreported(self, name: &Name) -> Vec<UsageFinding> {
         let survey = Survey {
             earlier: self.unlisted,
@@ -151,10 +159,12 @@ fn unrecorded(command: &RunningCommand, survey: &Survey, files_age: Duration) ->
         };
         let is_recorded = children(&process.entry("fd")).any(is_record)
             || lineage(command.id).any(|id| survey.has_record(id, tag));
-        let is_own = Process::with_id(command.id)?.run?.environment == command.link.environment();
-        is_own && !is_recorded
+        let runs_with_this_environment =
+            Process::with_id(command.id)?.run?.environment == command.link.environment();
+        runs_with_this_environment && !is_recorded
     } else {
-        // A command that has the extension and is younger than the files has decided for itself, as for another APP_ENV.
+        // A command that began after the last change of both files, and has the extension, lacks a record on purpose,
+        // for example because it asks for another APP_ENV. Only an older one counts, or one that cannot write records.
         let age = Duration::from_millis(cfgstore_mirror::boot_ms().saturating_sub(process.started_ms()));
         age > files_age || (age > START_TIME && cannot_keep_records(&process))
     };
@@ -165,7 +175,8 @@ fn unrecorded(command: &RunningCommand, survey: &Survey, files_age: Duration) ->
     }
 }
 
-/// Returns whether a process is in a container, where the same path has another file of links.
+/// Returns whether a process is in a container, where the same path has another file of links. Returns `None` if this
+/// host's file of links cannot be found.
 fn sees_other_links(process: &access::Process) -> Option<bool> {
     let identity = |path: &Path| {
         path.metadata()
@@ -177,6 +188,8 @@ fn sees_other_links(process: &access::Process) -> Option<bool> {
     Some(root.exists() && identity(&root.join(links.strip_prefix("/").ok()?)) != identity(&links))
 }
 
+/// Returns whether the process lacks the extension, or runs one that is not known to write records. A version that
+/// writes them has the name of their file in its binary.
 fn cannot_keep_records(process: &access::Process) -> bool {
     match LoadedExtension::of(process) {
         LoadedExtension::Hidden => false,

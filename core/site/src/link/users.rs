@@ -1,5 +1,8 @@
 //! The unix users of a site, and which of them can read its dotenv files. Whoever can read those has the site's secrets
 //! already, so a link may give that user the same from the store.
+//!
+//! A *link* gives an environment's variables to the PHP scripts in a directory, and may name the unix users that run
+//! them.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -23,15 +26,16 @@ pub(super) fn owner(link: &Link) -> Option<u32> {
     owner_of(&fixed_part(&link.directory))
 }
 
-/// The files from which an application has its values without a link.
+/// The files from which an application gets its values if it has no link.
 pub(crate) struct ValueFiles {
+    /// The folder with the application's code.
     pub application: PathBuf,
     /// The real paths of its dotenv files.
     pub dotenv: Vec<PathBuf>,
 }
 
 impl ValueFiles {
-    /// Returns the files of a link's live copy.
+    /// Returns the files of the live copy of a link's application, such as the current release, if there is one.
     pub fn of_link(link: &Link) -> Option<ValueFiles> {
         let application = live_first(&link.directory).next()?;
         let files = dotenv::files(&SiteReader::of_link(link), &application, None);
@@ -41,7 +45,8 @@ impl ValueFiles {
         })
     }
 
-    /// Asks the kernel whether a user can get the values from them. Without root there is no answer, which counts as yes.
+    /// Returns whether a user can get the values, from the dotenv files or from a cache of them. Only root can ask the
+    /// kernel about another user, and no answer counts as yes.
     pub fn are_open_to(&self, account: &Account) -> bool {
         (self.can_be_entered_by(account) && self.closed_to(account).is_empty()) || self.has_cache_for(account)
     }
@@ -55,6 +60,8 @@ impl ValueFiles {
         closed.cloned().collect()
     }
 
+    /// Returns whether the user owns the application's folder, or can read anything in it. This keeps out a stranger
+    /// even if the application has no dotenv file.
     fn can_be_entered_by(&self, account: &Account) -> bool {
         let entries = children(&self.application).take(MAX_EXAMINED_FILES);
         owner_of(&self.application) == Some(account.uid)
