@@ -2,6 +2,10 @@
 //!
 //! [`Cleaning::plan`] decides which lines and caches can go. [`Cleaning::dependants`] looks for programs that would
 //! miss them, [`Cleaning::leftovers`] for files in which secrets remain, and [`Cleaning::apply`] writes.
+//!
+//! A site is *linked* if a line in this host's file of links gives it the variables of a stored environment. That works
+//! only for a PHP with cfgstore's extension, so containers, other programs and any PHP without it still need the files.
+//! A *copy* of the application is a folder with its code, such as one release.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -63,11 +67,12 @@ pub enum CleanFinding {
     },
 }
 
-/// What still reads the files.
+/// The programs that may still read the files.
 #[derive(Default)]
 pub struct Dependants {
     /// These would fail without the lines.
     pub obstacles: Vec<CleanFinding>,
+    /// These might need the lines, but do not prevent the cleaning.
     pub warnings: Vec<CleanFinding>,
 }
 
@@ -80,7 +85,9 @@ pub struct Cleaning<'a> {
     has_engine: bool,
     /// The real paths of the dotenv files from which the Compose projects of those containers fill in `${NAME}`.
     dotenv_of_projects: Vec<PathBuf>,
+    /// The values that the store has or had.
     known: KnownValues,
+    /// The copies of the application, the live one first.
     copies: Vec<PathBuf>,
     pub files: Vec<DotenvFile>,
     /// The new content of the files that change, by their index in `files`.
@@ -90,6 +97,7 @@ pub struct Cleaning<'a> {
 }
 
 impl<'a> Cleaning<'a> {
+    /// Reads the store and the site's files, and decides which lines and caches can go. It changes nothing.
     pub async fn plan(
         site: &'a MovedSite,
         client: &Client,
@@ -97,6 +105,7 @@ impl<'a> Cleaning<'a> {
     ) -> Result<Cleaning<'a>, Error> {
         let link = &site.links[0];
         let servers = HostServers::find(Some(client.options()), timeout);
+        // Each PHP that runs the site may limit the variables that it takes, with `cfgstore.env_allow`.
         let own_programs = servers.serving(link).programs.into_iter();
         let allowed = Vec::from_iter(own_programs.filter_map(|php| php.settings.get("env_allow").cloned()));
         let known = KnownValues::read(client, &site.environment, &allowed).await?;
@@ -108,6 +117,8 @@ impl<'a> Cleaning<'a> {
             users: named_users(link),
             links: &site.all,
         };
+        // A site has no copies if a symbolic link such as `current` leads out of it. That is an error, and not a clean
+        // site.
         let copies = site.copies();
         if copies.is_empty()
             && let Some(exit) = exit_of(link)
@@ -137,7 +148,9 @@ impl<'a> Cleaning<'a> {
             reader,
             servers,
             has_engine: containers.is_some(),
-            dotenv_of_projects: (containers.into_iter().flatten())
+            dotenv_of_projects: containers
+                .unwrap_or_default()
+                .into_iter()
                 .filter_map(|container| container.project)
                 .flat_map(|project| project.dotenv)
                 .collect(),
@@ -152,6 +165,7 @@ impl<'a> Cleaning<'a> {
         self.caches.keys().map(PathBuf::as_path).collect()
     }
 
+    /// Returns whether there is nothing to remove.
     pub fn is_done(&self) -> bool {
         self.contents.is_empty() && self.caches.is_empty()
     }
@@ -165,26 +179,29 @@ impl<'a> Cleaning<'a> {
 
     /// Finds the files that stay and have a present secret, such as an editor's backup.
     pub fn leftovers(&self) -> Vec<CleanFinding> {
+        // Search the copies, and the folders in which the dotenv files really lie.
         let own_files = self.files.iter().map(DotenvFile::real);
         let folders_of_files = own_files
             .filter_map(Path::parent)
             .filter(|folder| self.may_search(folder));
         let folders = self.copies.iter().map(PathBuf::as_path).chain(folders_of_files);
 
+        // The candidates are all dotenv files there that are not cleaned, and the site's files that stay whole for
+        // others.
         let is_cleaned = |other: &Path| {
             self.files
                 .iter()
                 .any(|file| file.real() == other && file.spared.is_none())
         };
-        let mut others = BTreeSet::from_iter(folders.flat_map(children));
-        others.retain(|other| dotenv::is_dotenv(other) && !other.is_symlink() && !is_cleaned(other));
+        let mut candidates = BTreeSet::from_iter(folders.flat_map(children));
+        candidates.retain(|other| dotenv::is_dotenv(other) && !other.is_symlink() && !is_cleaned(other));
         let shared = self.files.iter().filter(|file| {
             matches!(
                 file.spared,
                 Some(SparedBecause::NotOwn | SparedBecause::ForContainer(_))
             )
         });
-        others.extend(shared.map(|file| file.real().to_owned()));
+        candidates.extend(shared.map(|file| file.real().to_owned()));
 
         let examine = |file: PathBuf| {
             Some(CleanFinding::Leftover {
@@ -192,11 +209,12 @@ impl<'a> Cleaning<'a> {
                 file,
             })
         };
-        let mut found = Vec::from_iter(others.into_iter().filter_map(examine));
+        let mut found = Vec::from_iter(candidates.into_iter().filter_map(examine));
         found.extend(self.cache_in_use());
         found
     }
 
+    /// Returns a finding if the site runs on Laravel's own cache, which then stays with its secrets.
     fn cache_in_use(&self) -> Option<CleanFinding> {
         let links = &self.site.links;
         if let Some(cache) = links.iter().find_map(|link| self.servers.serving(link).own_cache) {
@@ -249,7 +267,7 @@ impl<'a> Cleaning<'a> {
         self.known.secrets.iter().filter(is_in_file).cloned().collect()
     }
 
-    /// Finds what would miss the lines.
+    /// Finds the commands, servers, containers and jobs that would miss the removed lines.
     pub fn dependants(&self, store: &Options, timeout: Duration) -> Dependants {
         let MovedSite {
             links,
@@ -259,6 +277,7 @@ impl<'a> Cleaning<'a> {
         } = self.site;
         let mut found = Dependants::default();
 
+        // A command that gets its variables from the link leaves a record. One without it may run on the files.
         if let Some(usage) = HostUsage::find(store, &running(all)) {
             let unrecorded = usage.findings(environment, all.lines()).into_iter();
             let unrecorded = unrecorded.filter(|finding| finding.cause == "unrecorded");
@@ -267,6 +286,7 @@ impl<'a> Cleaning<'a> {
         self.add_servers(&mut found);
         let only_targets = links.iter().filter_map(|link| covers_only_target(link, all));
         found.warnings.extend(only_targets.map(CleanFinding::Link));
+        // Try each link as the host's PHP programs. Failures are obstacles only if the link works for none of them.
         for verdict in try_as_programs(links, all, &[], timeout) {
             if verdict.working.is_empty() {
                 found
@@ -317,6 +337,7 @@ impl<'a> Cleaning<'a> {
 
         for dotenv in self.contents.keys().map(|position| &self.files[*position]) {
             let file = dotenv.real();
+            // If an existing container's project fills in from this file, the plan has kept those lines already.
             if !self.dotenv_of_projects.iter().any(|used| used == file) {
                 found.warnings.extend(self.compose_references(dotenv));
             }
@@ -354,11 +375,13 @@ impl<'a> Cleaning<'a> {
         })
     }
 
-    /// Finds the tools of the live copy that the link leaves on the files.
+    /// Finds the live copy's command-line tools, such as `wp`, that the link does not name, and that so still read the
+    /// files.
     pub fn unlisted_tools(&self) -> Option<Finding> {
         describe_unlisted_tools(self.copies.first()?, &self.site.links[0]).map(Finding::UnlistedTools)
     }
 
+    /// Rewrites the dotenv files, and deletes the unused caches.
     pub fn apply(self) -> Result<(), Error> {
         for (position, content) in &self.contents {
             let file = &self.files[*position];
@@ -367,8 +390,8 @@ impl<'a> Cleaning<'a> {
 
         for (cache, copy) in &self.caches {
             let failed = |error| not_cleaned(cache, &error);
-            // The old cache was this release's way to ask for `cache-config`. A stamp takes its place, which a rollback
-            // to the release needs too.
+            // The link's `cache-config` applies only to a release that asks for a cache, which this one did by having
+            // the old cache. An empty stamp file takes over that role, also for a rollback to the release.
             if self.site.links[0].caches_config() {
                 self.site.record.stamp(copy).map_err(failed)?;
             }
@@ -381,6 +404,7 @@ impl<'a> Cleaning<'a> {
 /// Returns the cleaned content of each file that loses a line, by its index.
 fn new_contents(files: &[DotenvFile], environment: &Name) -> Result<BTreeMap<usize, Vec<u8>>, Error> {
     let comment = format!("{WHERE_VALUES_ARE} See them with: cfgctl env list {environment}");
+    // The files that stay whole, such as those in git, keep their lines as defaults.
     let spared = files.iter().filter(|file| file.spared.is_some());
     let defaults = spared
         .flat_map(|file| file.names.keys().map(String::as_str))

@@ -1,5 +1,5 @@
-//! Finds what the containers of this machine take from a site's dotenv files. No link reaches a container, so `cfgctl
-//! env clean` must leave those files or lines.
+//! Finds what the containers of this machine take from a site's dotenv files. The host's PHP gets the stored variables,
+//! but a container does not, so `cfgctl env clean` must leave those files or lines.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,7 +9,7 @@ use crate::application::SiteRecord;
 use crate::application::compose::{self, DotenvUse};
 use crate::application::containers::{Container, HostMount, Project};
 
-/// What containers take from one dotenv file.
+/// The parts of one dotenv file that containers need.
 #[derive(Default)]
 pub(super) struct ContainerNeeds {
     /// The name of a container that reads the whole file, through a mount or as an `env_file`.
@@ -19,7 +19,7 @@ pub(super) struct ContainerNeeds {
 }
 
 impl ContainerNeeds {
-    /// `file` is a real path.
+    /// Finds what the `containers` need of the dotenv file with the real path `file`.
     pub fn of(
         file: &Path,
         containers: &[Container],
@@ -27,6 +27,8 @@ impl ContainerNeeds {
         reader: &SiteReader,
     ) -> ContainerNeeds {
         let mut needs = ContainerNeeds::default();
+        // First look for mounts of the file. A container that gets its variables from the store itself does not need
+        // it.
         for container in containers.iter().filter(|container| !container.has_environment) {
             // A container that mounts the whole disk, or a folder around the site just to read it, does not run the
             // site. It monitors it or backs it up.
@@ -40,6 +42,7 @@ impl ContainerNeeds {
             }
         }
 
+        // Then look at the files of each Compose project, once.
         let mut seen = BTreeSet::<&Project>::new();
         for container in containers {
             let Some(project) = &container.project else {
@@ -59,7 +62,8 @@ impl ContainerNeeds {
         needs
     }
 
-    /// Guesses from the Compose files in a copy of the site, if no container belongs to them.
+    /// Guesses the needs from the Compose files in one `copy` of the site, such as a release, for a project that has no
+    /// container now.
     pub fn guessed(file: &Path, copy: &Path, reader: &SiteReader) -> ContainerNeeds {
         let mut needs = ContainerNeeds::default();
         if target_of(&copy.join(".env")).is_some_and(|dotenv| dotenv == file) {
@@ -68,7 +72,8 @@ impl ContainerNeeds {
         needs
     }
 
-    /// Returns whether Compose takes a variable from the file.
+    /// Returns whether Compose takes a variable from the file. If any project fills in from the file, that includes
+    /// Compose's own settings, such as `COMPOSE_PROJECT_NAME`.
     pub fn has(&self, name: &str) -> bool {
         self.words.contains(name) || (!self.words.is_empty() && name.starts_with(compose::OWN_PREFIX))
     }

@@ -3,6 +3,9 @@
 //! A line goes only if the store has or had its value, and nothing but the linked PHP needs it. A whole file stays if
 //! git tracks it, or if it may belong to somebody else. Symfony's *dump* is `.env.local.php`, into which the other
 //! files are compiled. It is cleaned too.
+//!
+//! The site has a *link*, which gives the stored variables to its PHP, where they outrank the files. A *copy* of the
+//! application is a folder with its code, such as one release. A line is *kept*, and a whole file is *spared*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -49,7 +52,8 @@ pub enum KeptBecause {
 }
 
 impl KeptBecause {
-    /// Returns whether such a line is more than an outranked default.
+    /// Returns whether the value of such a line is still used although the site is linked. For the other reasons, the
+    /// line is only a fallback that the link outranks.
     fn has_effect(self) -> bool {
         matches!(
             self,
@@ -77,11 +81,13 @@ pub enum SparedBecause {
 pub struct DotenvFile {
     /// Its bytes are empty if it cannot be read.
     pub(super) content: SiteFile,
+    /// Why the whole file stays as it is. `None` if it may be changed.
     pub spared: Option<SparedBecause>,
     /// Each variable in it, with the reason why its lines stay. With `None`, they go.
     pub names: BTreeMap<String, Option<KeptBecause>>,
     /// `None` for Symfony's dump.
     dialect: Option<Dialect>,
+    /// The name and the parsed value of each assignment.
     lines: Vec<(String, Vec<ValuePiece>)>,
     /// For the dump: the values of the committed files, which Symfony does not read beside it.
     pub(super) defaults: BTreeMap<String, String>,
@@ -98,7 +104,8 @@ pub(super) struct SiteFiles<'a> {
 }
 
 impl SiteFiles<'_> {
-    /// Returns the files of all copies, each once.
+    /// Reads the dotenv files of all copies, and decides for each line whether it stays. A file that several copies
+    /// share is returned once.
     pub fn examine(
         &self,
         copies: &[PathBuf],
@@ -128,7 +135,7 @@ impl SiteFiles<'_> {
                 if file.spared.is_none() && site.reader() != Some(Reader::Compose) {
                     file.spared = needs.reader.clone().map(SparedBecause::ForContainer);
                 }
-                file.judge(known, &needs, |variable| {
+                file.decide_lines(known, &needs, |variable| {
                     let seen = values
                         .get(variable)
                         .filter(|seen| path.ends_with(&seen.line.source));
@@ -138,7 +145,7 @@ impl SiteFiles<'_> {
             }
         }
 
-        keep_targets(&mut all);
+        keep_referred_lines(&mut all);
         all
     }
 
@@ -154,10 +161,11 @@ impl SiteFiles<'_> {
 
         let real = target_of(&path).unwrap_or_else(|| path.clone());
         let mut file = DotenvFile::unread(real, (name != DUMP).then(|| dialect_of(self.site)));
-        let is_default =
+        let has_committed_name =
             self.site.framework == Framework::Symfony && symfony::is_committed(name) && !path.is_symlink();
+        // A file that cannot be read or parsed is spared too.
         file.spared = self
-            .read(&mut file, &path, is_default)
+            .read(&mut file, &path, has_committed_name)
             .unwrap_or_else(|error| Some(SparedBecause::Unreadable(error)));
         if name == DUMP {
             let dumped = BTreeMap::from_iter(file.dumped().unwrap_or_default());
@@ -197,15 +205,18 @@ impl SiteFiles<'_> {
         caches
     }
 
-    /// Fills in a file's content, and says whether it must stay.
+    /// Fills in a file's content and lines. Returns the reason to spare it, or `None` if it may be changed.
+    /// `has_committed_name` says that Symfony projects usually commit such a file, which decides if git cannot be
+    /// asked.
     fn read(
         &self,
         file: &mut DotenvFile,
         path: &Path,
-        is_default: bool,
+        has_committed_name: bool,
     ) -> io::Result<Option<SparedBecause>> {
         let route = self.site.route_to(path)?;
         let content = self.reader.read(path, MAX_FILE_BYTES)?;
+        // The path was resolved twice, and the site could have switched a symbolic link in between.
         if content.real != route.real {
             return Err(io::Error::other("it was changed meanwhile"));
         }
@@ -216,7 +227,7 @@ impl SiteFiles<'_> {
             return Ok(Some(SparedBecause::NotOwn));
         }
         Ok(match tracking(self.reader, &route.real) {
-            Tracking::NoRepository if is_default => Some(SparedBecause::Committed),
+            Tracking::NoRepository if has_committed_name => Some(SparedBecause::Committed),
             Tracking::NoRepository | Tracking::Untracked => None,
             Tracking::Tracked => Some(SparedBecause::Tracked),
             Tracking::Unknown => Some(SparedBecause::MayBeTracked),
@@ -277,9 +288,9 @@ pub(super) fn dump_of(
     )
 }
 
-/// Keeps the lines to which a line that still has an effect refers, in any of the files, and those to which these
-/// refer.
-fn keep_targets(files: &mut [DotenvFile]) {
+/// Marks the lines that remaining lines refer to as kept, across all files. A newly kept line may refer to further
+/// ones, so this repeats until nothing changes. The dump has no references, and is left out.
+fn keep_referred_lines(files: &mut [DotenvFile]) {
     loop {
         let targets = BTreeSet::from_iter(files.iter().flat_map(DotenvFile::needed_names));
 
@@ -364,6 +375,7 @@ impl DotenvFile {
             .collect())
     }
 
+    /// Parses the file as Symfony's dump. Returns `None` unless it is an array of names and strings.
     pub(super) fn dumped(&self) -> Option<Vec<(String, String)>> {
         let Value::Object(members) = Format::Php.parse(&self.content.bytes).ok()? else {
             return None;
@@ -377,7 +389,12 @@ impl DotenvFile {
 
     /// Decides for each variable whether its lines stay. `seen` returns a variable's resolved value, if the application
     /// has it from this file.
-    fn judge(&mut self, known: &KnownValues, needs: &ContainerNeeds, seen: impl Fn(&str) -> Option<String>) {
+    fn decide_lines(
+        &mut self,
+        known: &KnownValues,
+        needs: &ContainerNeeds,
+        seen: impl Fn(&str) -> Option<String>,
+    ) {
         for (name, pieces) in &self.lines {
             let has_references = pieces
                 .iter()
@@ -417,7 +434,8 @@ impl DotenvFile {
         self.defaults.get(name).is_some_and(|default| default == text)
     }
 
-    /// Returns the names to which its remaining lines refer.
+    /// Returns the names to which its remaining lines refer. In a spared file, only the lines that still have an effect
+    /// count.
     fn needed_names(&self) -> Vec<String> {
         let remains =
             |name: &String| self.names[name].is_some_and(|kept| self.spared.is_none() || kept.has_effect());
@@ -435,13 +453,14 @@ impl DotenvFile {
 
     /// Returns the new content. `defaults` are the names that also have a line in a file from git.
     pub(super) fn cleaned(&self, comment: &str, defaults: &BTreeSet<&str>) -> io::Result<Vec<u8>> {
+        // A name goes if it is in the file, and has no reason to stay.
         let is_removed = |name: &str| self.names.get(name) == Some(&None);
         let Some(dialect) = self.dialect else {
             return Ok(self.cleaned_dump(comment, is_removed).into());
         };
 
-        // A comment lists the removed names that also have a line in a committed file. The search for ignored edits
-        // reads it, and so does not take those defaults for edits.
+        // A comment lists the removed names that also have a line in a committed file. `cfgctl env status` warns of
+        // lines that differ from the store. It reads this comment, and so does not warn of those defaults.
         let moved = Vec::from_iter(defaults.iter().copied().filter(|name| is_removed(name)));
         let second_comment = if moved.is_empty() {
             comment.to_owned()
@@ -455,7 +474,7 @@ impl DotenvFile {
             .map_err(|error| io::Error::other(error.to_string()))
     }
 
-    /// In the dump, a removed variable returns to its committed default, if it has one.
+    /// Returns the new content of the dump. A removed variable returns to its committed default there, if it has one.
     fn cleaned_dump(&self, comment: &str, is_removed: impl Fn(&str) -> bool) -> String {
         let mut remaining = Vec::new();
         for (name, value) in self.dumped().into_iter().flatten() {

@@ -22,14 +22,16 @@ const SHARED_INDEX: &str = "sharedindex.";
 const MAX_SHARED_INDEXES: usize = 4;
 const SHA256_CONFIG: &str = "[core]\nrepositoryformatversion = 1\n[extensions]\nobjectformat = sha256\n";
 
+/// Whether git tracks a file.
 pub(super) enum Tracking {
     NoRepository,
     Tracked,
     Untracked,
+    /// The file lies in a repository, but the index could not be read, or git gave no answer.
     Unknown,
 }
 
-/// `real` is the real path of a site's file.
+/// Finds out whether git tracks a site's file. `real` is its path, with symbolic links resolved.
 pub(super) fn tracking(site: &SiteReader, real: &Path) -> Tracking {
     let Some(top) = real
         .ancestors()
@@ -59,6 +61,7 @@ pub(super) fn tracking(site: &SiteReader, real: &Path) -> Tracking {
     }
 }
 
+/// A site's `.git` folder.
 struct Repository<'a> {
     site: &'a SiteReader,
     folder: PathBuf,
@@ -113,6 +116,7 @@ impl<'a> Repository<'a> {
 
 /// Runs `git ls-files` in a temporary repository with these index files. Returns `None` if git gives no answer.
 fn is_in_index(index_files: &[(String, Vec<u8>)], uses_sha256: bool, file: &Path) -> Option<bool> {
+    // This is the least that git accepts as a repository. A name that ends in `/` becomes a folder.
     let mut files: Vec<(&str, &[u8])> = vec![
         ("HEAD", b"ref: refs/heads/main\n"),
         ("objects/", b""),

@@ -1,5 +1,7 @@
-//! The values that the store has or had for each variable. `cfgctl env clean` removes only a line with such a value, so
-//! that no value is lost. An override on this host does not count, because the store has never had it.
+//! Collects the values that the store has or had for each variable. `cfgctl env clean` removes a line from a dotenv
+//! file only if it has such a value, so that no value is lost.
+//!
+//! A host can override a variable for itself. Such a value does not count, because the store has never had it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,16 +13,20 @@ use cfgstore_local::Source;
 use crate::host_server::{no_copy, with_source};
 
 pub(super) struct KnownValues {
-    /// What all of the site's PHP gets from the store now.
+    /// The resolved values that every PHP of the site gets from the store now.
     pub present: BTreeMap<String, String>,
+    /// The names of the secrets among the variables.
     pub secrets: BTreeSet<String>,
-    /// The name and the text of every present or earlier value, both with its references and resolved.
+    /// The name and the template of every present or earlier value, both with its references and resolved. In a
+    /// template, `${NAME}` is a reference, and a literal `${` is escaped.
     texts: BTreeSet<(String, String)>,
 }
 
 impl KnownValues {
-    /// `allowed` are the values of `cfgstore.env_allow` on this host.
+    /// Reads the environment and its history. `allowed` has the value of `cfgstore.env_allow` of each PHP that runs the
+    /// site.
     pub async fn read(client: &Client, environment: &Name, allowed: &[String]) -> Result<KnownValues, Error> {
+        // The site's PHP reads this host's copy of the store, so that copy must be up to date before any line goes.
         let stored = client.variables(environment, 0).await?;
         let read = |source: &mut Source| {
             source
@@ -36,7 +42,8 @@ impl KnownValues {
             ));
         }
 
-        // Collect the texts in the history and the present ones.
+        // Collect the texts in the history and the present ones. One that cannot be decrypted is skipped, so a line
+        // with that value stays.
         let history = client
             .history(&HistoryQuery::of(Range::prefix(environment.folder())))
             .await?;
@@ -76,8 +83,8 @@ impl KnownValues {
         })
     }
 
-    /// Returns whether the store has had what a line says, or the line is empty. `seen` is the line's resolved value, if
-    /// the application would use that line.
+    /// Returns whether the store has or had the value of a line, or the line is empty. `pieces` are the value as it is
+    /// written. `seen` is its resolved value, if the application would use that line.
     pub fn has(&self, name: &str, pieces: &[ValuePiece], seen: Option<String>) -> bool {
         let template_of = |piece: &ValuePiece| match piece {
             ValuePiece::Text(text) => Some(Text::literal(text).template()),

@@ -3,6 +3,9 @@
 //! The link still outranks those files, so the site notices nothing yet. After each attempt, the files are read as the
 //! application would read them, until they give every value. Symfony's *dump* is `.env.local.php`, into which the other
 //! files are compiled.
+//!
+//! A *link* gives the stored variables to a site's PHP, and `env clean` has removed their lines from its files. A
+//! *copy* of the application is a folder with its code, such as one release, and the *live* copy serves the requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -31,7 +34,7 @@ use crate::php::opcache;
 /// A command does not wait longer than this for opcache.
 const MAX_REVALIDATION_TIME: Duration = Duration::from_secs(10);
 
-/// What has been written into one file.
+/// A summary of the changes to one file.
 #[derive(Default)]
 pub struct RestoredFile {
     /// The names whose lines had other values.
@@ -58,11 +61,12 @@ enum Attempt {
     InLastFile,
 }
 
+/// The restoring of one site's files.
 pub struct Restoring<'a> {
     site: &'a MovedSite,
     /// The decrypted variables, with their references.
     texts: BTreeMap<String, Text>,
-    /// What the files must give.
+    /// The resolved values, which the files must give in the end.
     pub variables: Resolved,
     dialect: Dialect,
     servers: HostServers,
@@ -71,7 +75,7 @@ pub struct Restoring<'a> {
 }
 
 impl<'a> Restoring<'a> {
-    /// Reads what the site has now, with this host's overrides.
+    /// Reads the variables that the site has now, including this host's overrides.
     pub fn new(site: &'a MovedSite, store: &Options, timeout: Duration) -> Result<Restoring<'a>, Error> {
         let name: &Name = &site.environment;
         let read = |source: &mut Source| source.environment(name).map(|(variables, _basis)| variables);
@@ -92,7 +96,8 @@ impl<'a> Restoring<'a> {
         })
     }
 
-    /// Fails unless the live copy has all values afterwards. An earlier release gets as many as it can take.
+    /// Restores the files of all copies, and deletes Laravel's unused caches. Fails unless the live copy has all values
+    /// afterwards. An earlier release gets as many as it can take.
     pub fn write(&mut self) -> Result<(), Error> {
         let copies = self.site.copies();
         let mut with_application = copies.iter().filter(|copy| self.site.has_application_in(copy));
@@ -100,7 +105,7 @@ impl<'a> Restoring<'a> {
             self.restore(live)?;
         }
         for earlier in with_application {
-            // `unlink` names the releases that lack values.
+            // An error is ignored, because `unlink` goes on to warn of the releases that lack values.
             let _ = self.restore(earlier);
         }
 
@@ -115,7 +120,8 @@ impl<'a> Restoring<'a> {
         Ok(())
     }
 
-    /// Returns once no pool can still have the cleaned content of Symfony's dump.
+    /// Returns once no pool can still have the cleaned content of Symfony's dump. It fails if that would take too long,
+    /// or would need a reload.
     pub fn wait_for_opcache(&self) -> Result<(), Error> {
         if !self.restored.keys().any(|file| file.ends_with(DUMP)) {
             return Ok(());
@@ -123,6 +129,7 @@ impl<'a> Restoring<'a> {
 
         let launcher = Launcher::new(self.timeout);
         let mut longest = None;
+        // Only a running server has a start time. The command line keeps no cache.
         for server in self
             .servers
             .serving(self.link())
@@ -180,29 +187,31 @@ impl<'a> Restoring<'a> {
         }
 
         for attempt in [Attempt::AsStored, Attempt::Resolved, Attempt::InLastFile] {
-            let differing = self.differing(copy, &names);
-            if attempt != Attempt::AsStored && differing.is_empty() {
+            let differing_names = self.differing_names(copy, &names);
+            // The first attempt runs even if no value differs, because it also merges repeated lines and removes the
+            // comments of `env clean`.
+            if attempt != Attempt::AsStored && differing_names.is_empty() {
                 return Ok(());
             }
-            self.write_lines(copy, &names, &differing, attempt)?;
+            self.write_lines(copy, &names, &differing_names, attempt)?;
         }
 
-        let differing = self.differing(copy, &names);
-        if differing.is_empty() {
+        let differing_names = self.differing_names(copy, &names);
+        if differing_names.is_empty() {
             return Ok(());
         }
         let message = cause!(
             "nothing was unlinked, because no file in {} that may be changed can give {}",
             copy.display(),
-            listed(differing)
+            listed(differing_names)
         );
         Err(Error::new(
             ErrorKind::InvalidArgument,
-            message.hint(self.way_out()),
+            message.hint(self.manual_restore_hint()),
         ))
     }
 
-    fn way_out(&self) -> String {
+    fn manual_restore_hint(&self) -> String {
         let environment = &self.site.environment;
         format!(
             "put the values of `sudo cfgctl env export {environment} --host-copy` where the application had them, and unlink it with --force"
@@ -232,7 +241,7 @@ impl<'a> Restoring<'a> {
     }
 
     /// Returns the variables for which the files give another value or none.
-    fn differing(&self, copy: &Path, names: &[String]) -> BTreeSet<String> {
+    fn differing_names(&self, copy: &Path, names: &[String]) -> BTreeSet<String> {
         let sources = Sources {
             reader: self.site.record.reader(),
             files: names.to_vec(),
@@ -246,11 +255,13 @@ impl<'a> Restoring<'a> {
         variables.filter(differs).map(|(name, _)| name.clone()).collect()
     }
 
+    /// Makes one attempt: writes the lines of the `differing_names` into those of the copy's files that may be changed.
+    /// `names` are the names of all its files.
     fn write_lines(
         &mut self,
         copy: &Path,
         names: &[String],
-        differing: &BTreeSet<String>,
+        differing_names: &BTreeSet<String>,
         attempt: Attempt,
     ) -> Result<(), Error> {
         let mut files = self.changeable_files(copy, names)?;
@@ -265,7 +276,7 @@ impl<'a> Restoring<'a> {
             None
         };
         if let Some(name) = to_create
-            && !differing.is_empty()
+            && !differing_names.is_empty()
             && copy.join(name).symlink_metadata().is_err()
         {
             self.create(copy, name)?;
@@ -277,8 +288,9 @@ impl<'a> Restoring<'a> {
             // one.
             let belongs_here = |name: &String| {
                 let is_repeated = file.count_lines_of(name) > 1;
-                let is_target = || position == self.position_for(name, &files, attempt);
-                is_repeated || (differing.contains(name) && (file.count_lines_of(name) > 0 || is_target()))
+                let is_target = || position == self.target_file_index(name, &files, attempt);
+                is_repeated
+                    || (differing_names.contains(name) && (file.count_lines_of(name) > 0 || is_target()))
             };
             let mut names = targets_first(&self.texts);
             names.retain(|name| self.variables.values.contains_key(*name) && belongs_here(name));
@@ -313,8 +325,8 @@ impl<'a> Restoring<'a> {
         Ok(files)
     }
 
-    /// Chooses the file that must have a variable.
-    fn position_for(&self, name: &str, files: &[DotenvFile], attempt: Attempt) -> usize {
+    /// Returns the index of the file that gets a variable's line. `files` is not empty.
+    fn target_file_index(&self, name: &str, files: &[DotenvFile], attempt: Attempt) -> usize {
         let last = files.len() - 1;
         // APP_ENV chooses the later files, so it must be in the first.
         if name == APP_ENV {
@@ -333,6 +345,8 @@ impl<'a> Restoring<'a> {
         with_line.unwrap_or(last)
     }
 
+    /// Returns a variable's line. It keeps its references only in the first attempt, and only if the site's library can
+    /// read them.
     fn line_of(&self, name: &str, attempt: Attempt) -> Result<String, Error> {
         let values = &self.variables.values;
         let stored = &self.texts[name];
@@ -369,6 +383,7 @@ impl<'a> Restoring<'a> {
         Ok(())
     }
 
+    /// Writes the values into Symfony's dump, unless that file must stay as it is.
     fn restore_dump(&mut self, copy: &Path) -> Result<(), Error> {
         let reader = self.reader();
         let Some(file) = self.site_files(&reader).open(copy, DUMP) else {
@@ -383,6 +398,7 @@ impl<'a> Restoring<'a> {
         let mut dumped = BTreeMap::from_iter(file.dumped().unwrap_or_default());
         let mut changed = self.variables.values.clone();
         changed.retain(|name, value| dumped.get(name) != Some(value));
+        // Symfony reads no other file beside a dump, so it must also have the committed defaults.
         for (name, default) in &file.defaults {
             if !dumped.contains_key(name) {
                 changed.entry(name.clone()).or_insert_with(|| default.clone());
@@ -395,6 +411,8 @@ impl<'a> Restoring<'a> {
         self.replace(&file, dump_of(None, dumped).as_bytes(), changed.into_keys())
     }
 
+    /// Writes a file's new `content`, and notes in [`Restoring::restored`] that the lines of these `names` were
+    /// written.
     fn replace(
         &mut self,
         file: &DotenvFile,

@@ -1,5 +1,8 @@
 //! Finds the linked site that `cfgctl env clean` or `env unlink --restore-files` names: its record from `env setup`,
 //! its links, and the copies of its application, such as releases.
+//!
+//! A *link* is a line in this host's file of links, which gives an environment's variables to the PHP scripts in a
+//! directory. One site may have several.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -14,6 +17,7 @@ use crate::access::SiteReader;
 use crate::application::{Framework, Layout, SiteRecord, Sources, find_files, name_of_reader};
 use crate::link::{any_of, links_named};
 
+/// A site whose variables have been moved from its dotenv files into the store.
 pub struct MovedSite {
     pub record: SiteRecord,
     pub environment: Name,
@@ -51,7 +55,8 @@ impl MovedSite {
         })
     }
 
-    /// Finds the site that `env unlink` means. One from `env link` has no record, so its files are found anew.
+    /// Like [`MovedSite::find`], but also finds a site that `env link` has linked. Such a site has no record, so one is
+    /// worked out from its files.
     pub fn find_any(directory: &Path) -> Result<MovedSite, Error> {
         let all = Links::new(readable_links());
         let (record, links) = links_named(directory, &all)?;
@@ -69,6 +74,7 @@ impl MovedSite {
 
     /// Returns the copies that get their variables from the site's links, the live one first.
     pub(super) fn copies(&self) -> Vec<PathBuf> {
+        // Links cover scripts, so ask about one in the copy. It need not exist.
         let is_covered = |copy: &PathBuf| {
             let place = self.all.covering(&copy.join("index.php"));
             place.is_some_and(|place| self.links.contains(&place.link))
