@@ -1,5 +1,8 @@
 //! The answer of `cfgctl env explain`: whether a program gets an environment's variables, why, and from where it has
 //! each value. `docs/links.md` describes the fields, which are also those of the JSON.
+//!
+//! A *link* is a line in this host's file of links, by which PHP's extension gives an environment's variables to the
+//! scripts in a directory. `wording/explain.rs` has the sentences for [`Because`], [`Remedy`] and [`Remark`].
 
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -10,7 +13,7 @@ use crate::access::LaunchError;
 use crate::link::ValueNote;
 use crate::php::Obstacle;
 
-/// What the program gets.
+/// The variables that the program gets from the store.
 #[derive(Clone, Copy, Default, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Gets {
@@ -60,6 +63,7 @@ pub struct Source {
     pub source: String,
     /// Only the store knows which values are secrets, so no other source shows one.
     pub value: Option<String>,
+    /// `None` if either value is unknown, and for the store itself.
     pub equals_stored: Option<bool>,
 }
 
@@ -85,6 +89,7 @@ impl Default for Because {
 
 /// How to change what the program gets.
 pub enum Remedy {
+    /// Advice that `cfgstore_links` has worded.
     Decided(String),
     /// `name` is `None` for any variable. For a secret, the command prompts.
     Set {
@@ -99,41 +104,55 @@ pub enum Remedy {
     },
 }
 
-/// What could not be found out, or may still happen.
+/// A note on the answer: something that could not be found out, or that may still happen.
 pub enum Remark {
+    /// This host's values may differ from the store's.
     Stored(ValueNote),
     /// The answer does not hold for this server.
     Exception(Obstacle),
+    /// One of several servers sets `what`, which would change the answer.
     ServerSets {
         server: String,
         what: String,
     },
+    /// Asking PHP for its settings has failed.
     PhpNotAsked(LaunchError),
+    /// This PHP was not asked, because it is the project's own wrapper or FrankenPHP.
     PhpNotRun(PathBuf),
     /// These options could make PHP load a site's code, so root has left them out.
     OptionsLeftOut(Vec<String>),
+    /// This user cannot reach the file of links.
     LinksOutOfReach(PathBuf),
+    /// The extension is too old for the tools, such as `wp`, that a link names.
     IgnoresTools {
         program: String,
         version: String,
     },
+    /// The extension is too old for a link's `cache-config`.
     IgnoresCacheConfig {
         program: String,
     },
+    /// Reading the environment has failed with this error.
     NotAllCompared(String),
+    /// This user cannot read this host's copy of the store.
     NoCopy,
+    /// The command is a tool that may go on to work on another site.
     MayChangeSite {
         environment: String,
     },
+    /// The command would write the variables to a file, so it gets empty secrets.
     SecretsAreEmpty,
     UnreadableFile(PathBuf),
     UsesConfigCache(PathBuf),
+    /// With `cache-config`, only Laravel's `config/` sees the variables that are only in dotenv files.
     CachedRequestReadsNoFile,
+    /// PHP leaves out these stored names, because they are reserved or not allowed.
     LeftOut(Vec<String>),
     /// A sentence of `cfgstore_links` about the application.
     Application(String),
 }
 
+/// The whole answer, which is also the command's JSON.
 #[derive(Default, Serialize)]
 pub struct Answer {
     pub program: String,
@@ -141,6 +160,7 @@ pub struct Answer {
     pub outcome: Gets,
     /// The environment whose variables the program gets.
     pub environment: Option<String>,
+    /// The value of `cfgstore.env`, if the outcome is [`Gets::Documents`].
     pub documents: Option<String>,
     /// A fixed word for `because`, for programs.
     pub reason: &'static str,
@@ -170,7 +190,7 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// Notes that the program gets this environment.
+    /// Records that the program gets the variables of this environment.
     pub(super) fn grant(&mut self, environment: &str) {
         self.outcome = Gets::Variables;
         self.environment = Some(environment.into());
@@ -182,7 +202,8 @@ impl Answer {
         });
     }
 
-    /// Replaces the decision's reason with one that lies outside of it.
+    /// Replaces the reason that `cfgstore_links` has given with one that it cannot know. Its remedy no longer applies
+    /// then.
     pub(super) fn restate(&mut self, because: Because) {
         self.reason = match because {
             Because::Decided(_) => self.reason,

@@ -22,11 +22,12 @@ use crate::php::Php;
 
 /// Linux reads no more of a script's first line.
 const MAX_SHEBANG_BYTES: u64 = 256;
-/// These start another program in a way that only they know.
+/// Programs that start another program, with a user or variables that cannot be told from here.
 const WRAPPERS: [&str; 12] = [
     "bash", "doas", "env", "flock", "nice", "nohup", "runuser", "setpriv", "sh", "su", "sudo", "timeout",
 ];
-/// These choose PHP's links, store and settings, which cfgctl looks up with its own variables.
+/// Variables that choose PHP's store, settings and file of links. cfgctl looks those up with its own variables, so the
+/// command must not give them other values.
 const READ_BY_CFGCTL: [&str; 5] = [
     "CFGSTORE_CONFIG",
     "CFGSTORE_DATA_DIR",
@@ -42,7 +43,7 @@ impl Question {
             .map_err(|error| invalid(cause!("cannot use the working directory: {error}")))?;
         let mut variables = Variables::from_iter(env::vars_os());
         let typed = Vec::from_iter(line.iter().map(String::as_str));
-        let [program, arguments @ ..] = after_variables(&typed, &mut variables) else {
+        let [program, arguments @ ..] = strip_variable_prefixes(&typed, &mut variables) else {
             return Err(invalid(
                 cause!("the command names no program").hint("add one, as in `-- php artisan migrate`"),
             ));
@@ -50,7 +51,7 @@ impl Question {
         let path = find_started(program, &variables)?;
         let mut question = Question::of_other_program(&path, &directory, &variables);
 
-        // Put a script's interpreter before it, as the kernel would.
+        // Put a script's interpreter before it, as the kernel would. `/usr/bin/env -S php` counts as `php`.
         let interpreter = interpreter(&path);
         let path_text = path.to_string_lossy();
         let before_script = interpreter
@@ -62,7 +63,8 @@ impl Question {
                 .chain(arguments.iter().copied()),
         );
 
-        // A host's PHP may have any name, such as cPanel's `ea-php82`.
+        // A host's PHP may have any name, such as cPanel's `ea-php82`, but the parser expects `php`. For a program that
+        // is not PHP, the question is complete.
         let php_name = words[0];
         let is_plain_php = has_php_in_name(php_name);
         if is_plain_php {
@@ -77,11 +79,13 @@ impl Question {
         // Only an installed PHP is asked for its settings. A project's own wrapper, such as `bin/php`, is code of the
         // application, and FrankenPHP cannot be asked.
         let php = find(php_name, &variables)?;
+        // A PHP counts as installed if it is a binary, or the usual `php` of $PATH.
         let is_installed =
             start_of(&php).starts_with("\x7fELF") || find("php", &variables).is_ok_and(|usual| usual == php);
         if is_installed && is_plain_php {
+            // The options may come from the first line of a script that another user can change.
             let are_of_site = !interpreter.is_empty() && !is_safe_to_use(&path);
-            question.ask(
+            question.read_php_settings(
                 &php,
                 PhpOptions::choose(&invocation.options, are_of_site, &directory),
                 timeout,
@@ -111,8 +115,8 @@ impl Question {
         }
     }
 
-    /// Asks PHP for its settings.
-    fn ask(&mut self, php: &Path, options: PhpOptions, timeout: Duration) {
+    /// Runs PHP to learn its settings, and stores them in the question. A failure becomes a note.
+    fn read_php_settings(&mut self, php: &Path, options: PhpOptions, timeout: Duration) {
         let words = Vec::from_iter(options.words.iter().map(String::as_str));
         match Php::command_line(php, &words, timeout) {
             Ok(php) => self.php = php,
@@ -125,7 +129,7 @@ impl Question {
 }
 
 /// Applies the `NAME=value`, `env` and `cfgctl env run` before a program, and returns the remaining words.
-fn after_variables<'a>(mut words: &'a [&'a str], variables: &mut Variables) -> &'a [&'a str] {
+fn strip_variable_prefixes<'a>(mut words: &'a [&'a str], variables: &mut Variables) -> &'a [&'a str] {
     let is = |word: &str, program: &str| Path::new(word).ends_with(program);
     loop {
         words = match words {
@@ -142,6 +146,8 @@ fn after_variables<'a>(mut words: &'a [&'a str], variables: &mut Variables) -> &
             | [program, "env", "run", environment, "--watch", "--", rest @ ..]
                 if is(program, "cfgctl") =>
             {
+                // `env run` drops the variables inherited from a linked parent, turns links off for its program, and
+                // tells it the environment.
                 let inherited = mark::inherited(variables);
                 variables.retain(|name, _| !inherited.contains_key(name));
                 variables.insert(SWITCH.into(), "off".into());
@@ -160,7 +166,8 @@ fn after_variables<'a>(mut words: &'a [&'a str], variables: &mut Variables) -> &
     }
 }
 
-/// Finds the program of a command. It fails if the answer would depend on what cfgctl cannot follow.
+/// Finds the program of a command. It fails if that is one of the [`WRAPPERS`], or if the command changes a variable of
+/// [`READ_BY_CFGCTL`].
 fn find_started(program: &str, variables: &Variables) -> Result<PathBuf, Error> {
     let is_new = |name: &&&str| {
         let value = variables.get(OsStr::new(name));
@@ -217,7 +224,7 @@ fn start_of(file: &Path) -> String {
     String::from_utf8_lossy(&SiteReader::default().start_of(file, MAX_SHEBANG_BYTES)).into()
 }
 
-/// Returns the words that come before a script when it is run by its name, or nothing unless that is PHP.
+/// Returns the PHP command that runs a script, such as `/usr/bin/env php`. It is empty if the file is no PHP script.
 fn interpreter(script: &Path) -> String {
     let start = start_of(script);
     let command = Command {

@@ -7,10 +7,12 @@ use std::path::Path;
 
 use crate::access::is_safe_to_use;
 
-/// These decide who gets which variables, and can do nothing else.
+/// The settings that a site may choose. They decide who gets which variables, and can do nothing else.
 const HARMLESS_SETTINGS: [&str; 3] = ["cfgstore.env", "cfgstore.env_allow", "cfgstore.environment"];
+/// The settings that make PHP load a library.
 const LOADING_SETTINGS: [&str; 3] = ["extension", "zend_extension", "extension_dir"];
 
+/// The options with which PHP is asked.
 #[derive(Default)]
 pub(super) struct PhpOptions {
     /// The arguments for PHP.
@@ -20,6 +22,8 @@ pub(super) struct PhpOptions {
 }
 
 impl PhpOptions {
+    /// Keeps those of the `options` that affect PHP's settings and are safe. Each has its name and its value.
+    ///
     /// `are_of_site` says that the options are in the first line of a script that root does not trust. Relative paths
     /// are resolved against the command's `directory`, because PHP is asked in another one.
     pub fn choose(options: &[(String, String)], are_of_site: bool, directory: &Path) -> PhpOptions {
@@ -44,6 +48,8 @@ impl PhpOptions {
             .iter()
             .any(|known| known.eq_ignore_ascii_case(name.trim()));
 
+        // A site may only give plain values to harmless settings. The caller may set anything, except the path of a
+        // library that another user can change. PHP is asked in `/`, so a relative path begins there.
         let is_safe = if is_of_site {
             let is_plain =
                 |character: char| character.is_ascii_alphanumeric() || "/_-.,:*".contains(character);
@@ -53,6 +59,7 @@ impl PhpOptions {
             !is_loading || !value.contains('/') || is_safe_to_use(&path)
         };
 
+        // A dropped setting is reported only if it could have changed the answer.
         if is_safe {
             self.words.extend(["-d".into(), setting.into()]);
         } else if is_loading || name.starts_with("cfgstore.") {

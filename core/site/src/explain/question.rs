@@ -1,5 +1,5 @@
-//! What `cfgctl env explain` is asked about: a web request or a command, with the PHP and the variables that it would
-//! have.
+//! The input of `cfgctl env explain`: a web request or a command, with the PHP and the variables that it would have.
+//! The command then says whether that program would get an environment's variables from the store, and why.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,14 +9,20 @@ use cfgstore_links::{Command, Process};
 use super::answer::Remark;
 use crate::php::Php;
 
+/// The program that the question is about.
 pub enum Subject {
+    /// A web request.
     Request {
         script: PathBuf,
+        /// The `APP_ENV` that the web server passes with it.
         app_env: Option<String>,
+        /// Whether `php -S` serves it.
         is_built_in_server: bool,
     },
+    /// A PHP command.
     Command(Command),
-    /// A command that is not PHP. Its `script` is the working directory, whose link the answer names.
+    /// A command that is not PHP. Its `script` is the working directory, so that the answer can name the environment
+    /// that is linked to that directory.
     OtherProgram(Command),
 }
 
@@ -24,10 +30,11 @@ pub struct Question {
     pub subject: Subject,
     /// The variables with which the program would start.
     pub process: Process,
+    /// The PHP that would run it. Only its name is set for a program that is not PHP.
     pub php: Php,
     /// The variables that the web server sets, by the place that sets them.
     pub of_server: Vec<(String, BTreeMap<String, String>)>,
-    /// What could not be found out.
+    /// Notes on the facts that could not be found out.
     pub notes: Vec<Remark>,
 }
 
@@ -37,7 +44,8 @@ impl Question {
         self.php.setting(name)
     }
 
-    /// Returns whether it runs with the caller's user and variables.
+    /// Returns whether it runs with the caller's user and variables. That holds for every command and for PHP's
+    /// built-in server, but not for a real web server.
     pub fn has_shell(&self) -> bool {
         !matches!(
             self.subject,

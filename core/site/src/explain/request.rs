@@ -16,9 +16,11 @@ use crate::access::SiteReader;
 use crate::link::set_by_apache;
 use crate::php::Php;
 
+/// The options of `cfgctl env explain DIR`.
 pub struct RequestOptions<'a> {
     /// A site's directory, or one of its scripts.
     pub path: &'a Path,
+    /// The name or address of the pool of php-fpm that serves the site.
     pub pool: Option<&'a str>,
     /// The `APP_ENV` that the web server passes with each request.
     pub app_env: Option<&'a String>,
@@ -36,7 +38,8 @@ impl Question {
                 message.hint("`sudo cfgctl doctor` lists the pools"),
             ));
         }
-        // Of several servers, any may serve the site. Only the user knows which.
+        // Of several servers, any may serve the site, and only the user knows which. The question then assumes a PHP
+        // with default settings, and `servers` keeps them all, so that each one that differs gets a note below.
         let php = if servers.len() == 1 {
             servers.remove(0)
         } else {
@@ -71,7 +74,8 @@ impl Question {
     }
 }
 
-/// Says why the answer would not hold for one of several servers.
+/// Returns a note if the answer would not hold for one of several servers, because it lacks the extension, or sets its
+/// own environment or `APP_ENV`.
 fn exception(server: &Php) -> Option<Remark> {
     if let Some(obstacle) = &server.obstacle {
         return Some(Remark::Exception(obstacle.clone()));

@@ -1,6 +1,9 @@
 //! Completes the answer of `cfgctl env explain` with the places from which a program has its values. Besides the
 //! environment, these are the shell, the web server, the application's dotenv files, and Laravel's cached
 //! configuration.
+//!
+//! A *link* gives a stored environment's variables to the PHP scripts in a directory. For a linked program, the shell's
+//! value wins over the stored one, and that wins over the web server's and the files'.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,14 +22,16 @@ use super::stored::StoredEnvironment;
 use crate::access::SiteReader;
 use crate::link::named_users;
 
+/// Compares the stored environment with the other sources of a program's values.
 pub(super) struct Comparison<'a> {
     question: &'a Question,
+    /// Whether PHP's extension would give the program the variables, and through which link.
     decision: &'a Decision,
     stored: &'a StoredEnvironment,
     site: SiteReader,
 }
 
-/// Where an application has its values without a link.
+/// The files from which an application gets values by itself.
 #[derive(Default)]
 struct OwnSources {
     files: Vec<PathBuf>,
@@ -63,6 +68,7 @@ impl<'a> Comparison<'a> {
         answer.notes.extend(cache.clone().map(Remark::UsesConfigCache));
         answer.files = files.iter().map(|file| file.display().to_string()).collect();
 
+        // A reference in a file may use the stored values, but only if the program gets those.
         let existing = if has_variables {
             &self.stored.values
         } else {
@@ -95,6 +101,8 @@ impl<'a> Comparison<'a> {
             _ => self.question.script(),
         };
 
+        // For a script in `vendor/`, begin at that folder. Search upwards from the real path first, and then from the
+        // path as it was given.
         let start = path
             .ancestors()
             .find(|folder| folder.ends_with(VENDOR))
@@ -188,6 +196,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
+    /// Returns the value that the caller's shell would give the program.
     fn of_shell(&self, name: &str) -> Option<String> {
         if self.question.has_shell() {
             self.question.process.of_shell(name)
@@ -196,7 +205,8 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// For a program with the variables, says which names come from where.
+    /// For a program that gets the stored variables, sorts the names by whether they come from the store, the shell or
+    /// the files.
     fn add_names(&self, answer: &mut Answer, lines: &BTreeMap<String, DotenvLine>) {
         let stored = self.stored;
         if stored.names.is_empty() {
@@ -223,7 +233,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// For a program without the variables, says how its files differ from them.
+    /// For a program that does not get the stored variables, sorts their names by how its own values differ.
     fn add_differences(&self, answer: &mut Answer, lines: &BTreeMap<String, DotenvLine>) {
         for name in &self.stored.names {
             let list = if self.of_shell(name).is_some() {
@@ -243,6 +253,7 @@ impl<'a> Comparison<'a> {
 
     /// Returns a name's line in each file that has one, from the last file to the first.
     fn lines_of(&self, name: &str, files: &[PathBuf], existing: &Values) -> Vec<DotenvLine> {
+        // Loading only the first `count` files gives the line that wins among those.
         let last_of = |count: usize| dotenv::lines(&self.site, &files[..count], existing).remove(name);
         let mut lines = Vec::from_iter((1..=files.len()).rev().filter_map(last_of));
         lines.dedup_by(|one, other| one.file == other.file);
@@ -258,6 +269,7 @@ impl<'a> Comparison<'a> {
         in_files: Vec<DotenvLine>,
     ) {
         let stored = self.stored;
+        // Describes a source by whether its value equals the stored one. The value itself is not shown.
         let source = |place: String, value: Option<&String>| Source {
             source: place,
             value: None,
@@ -267,7 +279,7 @@ impl<'a> Comparison<'a> {
         };
         let mut sources = Vec::from_iter(cache.map(|cache| source(cache.display().to_string(), None)));
 
-        // An environment that the caller cannot read may have any name.
+        // `names` is empty if the caller cannot read the environment, which may then have any variable.
         let is_from_store =
             answer.environment.is_some() && (stored.names.contains(&name) || stored.names.is_empty());
         let shell_wins = answer.from_shell.contains(&name);

@@ -14,8 +14,10 @@ use cfgstore_write_warnings::is_secret_variable;
 use crate::host_server::with_source;
 use crate::link::{ValueNote, notes_of};
 
+/// As much of an environment as the caller can read.
 #[derive(Default)]
 pub(super) struct StoredEnvironment {
+    /// The names of its variables. This is empty if it could not be read at all.
     pub names: BTreeSet<String>,
     pub secrets: BTreeSet<String>,
     /// The variables that this host overrides.
@@ -26,13 +28,15 @@ pub(super) struct StoredEnvironment {
     pub printable: BTreeMap<String, String>,
     /// The stored names that PHP leaves out, because they are reserved or not allowed.
     pub left_out: Vec<String>,
-    /// Says if the values are not simply those of the store.
+    /// The ways in which the values may differ from the store's, such as this host's overrides.
     pub notes: Vec<ValueNote>,
+    /// Why the reading has failed or is incomplete. `None` if it has succeeded.
     pub obstacle: Option<ReadFailure>,
 }
 
 /// Why PHP would not get the variables as the caller.
 pub(super) enum ReadFailure {
+    /// This host has no copy of the store that the caller can open.
     NoCopy,
     /// The caller is refused, but another user may have the permission or the key.
     Refused(Error),
@@ -41,7 +45,8 @@ pub(super) enum ReadFailure {
 }
 
 impl StoredEnvironment {
-    /// `allowed` is the value of PHP's setting `cfgstore.env_allow`, which limits the names.
+    /// Reads an environment. A failure is recorded in `obstacle`. `allowed` is the value of PHP's setting
+    /// `cfgstore.env_allow`, which limits the names.
     pub fn read(store: Option<Options>, environment: &str, allowed: &str) -> StoredEnvironment {
         let read = move |source: &mut Source| StoredEnvironment::read_source(source, environment, allowed);
         match store.and_then(|options| with_source(options, read)?) {
@@ -53,9 +58,11 @@ impl StoredEnvironment {
         }
     }
 
-    /// Returns `None` if the host has no copy for the caller. After any other error, the result has what was read so far.
+    /// Returns `None` if the host has no copy for the caller. After any other error, the result has what was read so
+    /// far.
     fn read_source(source: &mut Source, environment: &str, allowed: &str) -> Option<StoredEnvironment> {
         let mut stored = StoredEnvironment::default();
+        // The basis is the copy to read from: the live one, or one that was saved on disk.
         let filled = match environment.parse::<Name>() {
             Ok(name) => match source.basis_of(&name) {
                 Ok(basis) => stored.fill(source, &basis, &name, allowed),
@@ -72,6 +79,7 @@ impl StoredEnvironment {
         Some(stored)
     }
 
+    /// Fills in the fields step by step, so that the earlier ones stay if a later step fails.
     fn fill(
         &mut self,
         source: &Source,
@@ -99,6 +107,7 @@ impl StoredEnvironment {
             self.names.insert(name);
         }
 
+        // Then decrypt and resolve everything, and keep only the names that PHP would take.
         let mut resolved = variables.resolve(|_, _| None)?;
         resolved.keep_allowed(allowed);
         self.values = resolved.values;

@@ -2,6 +2,9 @@
 //!
 //! `cfgstore_links` decides as it would inside PHP's extension. This file then adds what that decision cannot know: the
 //! program may not be PHP, may lack the extension, or may be unable to read the environment.
+//!
+//! A *link* is a line in this host's file of links, by which the extension gives an environment's variables to the
+//! scripts in a directory. PHP's setting `cfgstore.environment` acts as one link for all scripts.
 
 use cfgstore_client::{Error, Options};
 use cfgstore_links::frameworks::symfony;
@@ -19,7 +22,8 @@ use crate::access::host_files;
 use crate::php::knows_new_options;
 
 impl Question {
-    /// With a `name`, the answer lists the sources of that variable. `store` is asked only if a link applies.
+    /// Works out the answer. With a `name`, it lists the sources of that variable. `store` returns the client's
+    /// options, and is called only if an environment must be read.
     pub fn answer(mut self, name: Option<String>, store: impl FnOnce() -> Option<Options>) -> Answer {
         let links = self.links();
         let mut decision = self.decide(&links);
@@ -68,7 +72,7 @@ impl Question {
             self.notes.push(Remark::LinksOutOfReach(file::path()));
         }
 
-        // An older extension ignores the tools that a link names.
+        // An older extension ignores the tools, such as `wp`, that a link names. So they are removed here too.
         let mut setting = self.setting("environment").unwrap_or_default().to_owned();
         let has_tools =
             setting.contains(TOOL_PREFIX) || links.lines().iter().any(|link| link.tools().next().is_some());
@@ -151,7 +155,8 @@ impl Question {
         answer
     }
 
-    /// Returns `false` if the extension leaves the program alone.
+    /// Sets the answer's outcome from the decision. Returns `false`, and sets nothing, if the extension leaves the
+    /// program alone.
     fn apply_decision(&self, answer: &mut Answer, decision: &Decision) -> bool {
         if let Some(place) = decision.granted() {
             answer.grant(place.link.environment());
@@ -168,12 +173,12 @@ impl Question {
         true
     }
 
-    /// Changes the answer because the caller could not read the environment. Only if the program has no more rights
-    /// than the caller does that show that it fails.
+    /// Changes the answer because the caller could not read the environment. A refusal shows that the program fails too
+    /// only if the program has no more rights than the caller.
     fn apply_obstacle(&self, answer: &mut Answer, obstacle: &ReadFailure) {
         let is_linked = answer.outcome == Gets::Variables && answer.reason != "env_run";
         // A command runs as the caller. A web server has a user of its own, but never more rights than root.
-        let is_caller = self.has_shell() || cfgstore_os::effective_user_id() == 0;
+        let has_no_more_rights = self.has_shell() || cfgstore_os::effective_user_id() == 0;
         let mut fail = |error: &Error| {
             answer.restate(Because::Unreadable(error.message.clone()));
             answer.outcome = Gets::Fails;
@@ -182,7 +187,7 @@ impl Question {
 
         match obstacle {
             ReadFailure::Broken(error) if is_linked => fail(error),
-            ReadFailure::Refused(error) if is_linked && is_caller => fail(error),
+            ReadFailure::Refused(error) if is_linked && has_no_more_rights => fail(error),
             ReadFailure::Broken(error) | ReadFailure::Refused(error) => {
                 answer.notes.push(Remark::NotAllCompared(error.message.clone()));
             }
@@ -195,7 +200,7 @@ impl Question {
         }
     }
 
-    /// Returns what may still happen once a linked command runs.
+    /// Returns notes on what may still happen once a linked command runs.
     fn remarks(&self, decision: &Decision, links: &Links) -> Vec<Remark> {
         let mut remarks = Vec::new();
         let (Subject::Command(command), Some(place)) = (&self.subject, decision.granted()) else {
@@ -213,6 +218,7 @@ impl Question {
     }
 }
 
+/// Removes the words that name tools from a link's `target`, which is its environment followed by its options.
 fn without_tools(target: &str) -> String {
     let words = target
         .split_ascii_whitespace()
