@@ -3,6 +3,9 @@
 //! An application may keep an old value in a cache or a file of its own, and would then fail after the rotation of a
 //! password. So the check loads its configuration with some values changed, and looks for them in the settings. Only
 //! the process of the check gets the changed values.
+//!
+//! The *link* that the command makes gives the stored variables to the site's PHP. Laravel's own configuration cache
+//! freezes them, so a link normally bypasses it. With the option `keep-config-cache`, it does not.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,50 +21,54 @@ use super::runner::{LoadFailure, Runner, answer_of};
 use crate::link::LinkOptions;
 
 const CODE: &str = include_str!("change.php");
+/// This and the next are the *loaders*: the code with which [`CODE`] starts each framework.
 const LARAVEL: &str = include_str!("change_in_laravel.php");
 const SYMFONY: &str = include_str!("change_in_symfony.php");
 /// These values are not changed. The check appends some letters, which would give them another type.
 const KEYWORDS: [&str; 5] = ["", "empty", "false", "null", "true"];
 
-/// What becomes of a change.
+/// Whether a change of a variable reaches the application.
 #[derive(Default)]
 pub enum Arrival {
     /// The application's code was not run.
     #[default]
     NotTried,
     /// The changed value of this variable was among the settings.
-    Seen {
-        name: String,
-    },
+    Seen { name: String },
     /// Laravel has a cache of its own, which the link must keep.
     AfterCaching {
         /// Its path, below the application if it lies there.
         file: PathBuf,
-        /// Whether the application has left no choice.
+        /// Whether the application loads that cache in any case. Otherwise the link's options have asked for it.
         is_forced: bool,
     },
     /// The application has kept the old values of these variables.
     Hidden {
         names: Vec<String>,
+        /// The file that has the old value of one of them, if one was found.
         file: Option<PathBuf>,
     },
     /// None of the changed variables is among the settings.
     Unused,
+    /// The configuration could not be loaded with the changed values.
     Unknown(LoadFailure),
 }
 
-/// What `change.php` prints.
+/// The output of `change.php`.
 #[derive(Deserialize)]
 struct Answer {
+    /// The variables whose changed values were among the settings.
     arrived: Vec<String>,
+    /// The variables whose old values were among the settings.
     hidden: Vec<String>,
     /// The file that has the old value of a hidden variable.
     holder: Option<PathBuf>,
-    /// Where Laravel looks for its cache, whatever it is told.
+    /// The cache file that Laravel uses, if the application ignores the variable that should move it.
     own_cache: Option<PathBuf>,
 }
 
 impl Arrival {
+    /// Runs the application's code as the `runner`, with some of the `stored` values changed.
     pub(super) fn find(plan: &MovePlan, runner: Runner<'_>, stored: &Resolved) -> Arrival {
         let loader = if plan.site.framework == Framework::Laravel {
             LARAVEL
@@ -105,7 +112,8 @@ impl Arrival {
         matches!(self, Arrival::AfterCaching { .. })
     }
 
-    /// Returns the variables whose changes do not arrive, unless nothing was found out.
+    /// Returns the variables whose changes do not arrive. The list is empty if there are none, and `None` means that
+    /// the check has not run or has failed.
     pub fn hidden_names(&self) -> Option<Vec<String>> {
         match self {
             Arrival::Hidden { names, .. } => Some(names.clone()),
@@ -119,6 +127,7 @@ impl Arrival {
         let Arrival::AfterCaching { file, .. } = self else {
             return None;
         };
+        // The path becomes a word in the link's line. One that does not fit there is recorded as unknown.
         let word = file.to_str().filter(|word| Link::can_hold(word));
         Some(LinkOptions {
             keep_config_cache: true,

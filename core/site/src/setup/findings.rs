@@ -1,5 +1,8 @@
 //! Finds the warnings and the next steps that `cfgctl env setup` prints when it moves a site's variables into the
 //! store. None of them prevents the move. `wording/setup.rs` has their sentences.
+//!
+//! A *move* imports the site's dotenv files, and then makes a *link*, which gives the stored variables to the site's
+//! PHP. These outrank both the files and the variables of the web server.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -52,6 +55,7 @@ pub enum MoveWarning {
     OtherServer(Obstacle),
 }
 
+/// A step that the administrator should take after a move.
 pub enum NextStep {
     /// Restart a process that has old values.
     Process(UsageFinding),
@@ -63,8 +67,11 @@ pub enum NextStep {
     ImportDefaults,
     /// The directory has no application yet.
     RepeatAfterDeployment,
+    /// The environment has secrets, so keep the key that can decrypt them elsewhere.
     SaveRecoveryKey,
+    /// Keep a backup elsewhere too.
     SaveBackup,
+    /// Remove the imported lines from the dotenv files with `env clean`.
     Clean {
         directory: PathBuf,
         is_codeigniter: bool,
@@ -86,9 +93,12 @@ impl MovePlan {
         })
     }
 
-    /// Compares the site with the `stored` variables that it is about to get.
+    /// Returns the warnings from comparing the site's files, servers and workers with the `stored` variables that it is
+    /// about to get.
     pub fn gaps(&self, stored: &Resolved) -> Vec<MoveWarning> {
         let mut gaps = Vec::new();
+        // Without an import, the environment comes from elsewhere, and may lack some of this site's values. Reserved
+        // names, and those that Symfony's loader sets for itself, do not count.
         if !self.site.is_importing {
             let is_unstored = |name: &String| {
                 !stored.values.contains_key(name)
@@ -116,6 +126,7 @@ impl MovePlan {
             gaps.extend(any_of(stored.secrets.clone()).map(MoveWarning::SecretsInServerArray));
         }
 
+        // Only a first link newly outranks the web server's variables.
         if self.present.is_none() {
             gaps.extend(self.variables_of_servers(stored));
         }
@@ -183,7 +194,7 @@ impl MovePlan {
         gaps
     }
 
-    /// Returns what an import of these `names` would store, for a dry run.
+    /// Returns the variables that an import of these `names` would store. A dry run uses them in place of stored ones.
     pub fn imported_values(&self, names: &BTreeSet<String>, secrets: BTreeSet<String>) -> Resolved {
         let own = self.own_values().unwrap_or_default().into_iter();
         let imported = own.filter(|(name, _)| names.contains(name));
@@ -195,7 +206,8 @@ impl MovePlan {
         }
     }
 
-    /// Asks for the cache of the live copy, if the new `link` has that option.
+    /// Creates the empty file that turns on the configuration cache of the live copy, if the new `link` has
+    /// `cache-config`. Returns a warning if that fails.
     pub fn turn_on_cache(&self, link: &Link) -> Option<MoveWarning> {
         if !link.caches_config() {
             return None;
@@ -206,7 +218,7 @@ impl MovePlan {
             .map(MoveWarning::CacheIsOff)
     }
 
-    /// Returns what the administrator should do now. `all` are the links after the move.
+    /// Returns the steps that the administrator should take now. `all` are the links after the move.
     pub fn next_steps(
         &self,
         options: &SetupOptions,
@@ -230,6 +242,7 @@ impl MovePlan {
             if self.lacks_prefix() {
                 steps.push(NextStep::SetPrefix(name.prefix()));
             }
+            // Suggest the cache only if nobody has decided for or against it yet.
             let has_cache =
                 |link: &Link| site.has(link) && (link.has(CACHE_CONFIG) || link.has(KEEP_CONFIG_CACHE));
             let has_chosen = all.lines().iter().any(has_cache) || site.declined.contains(CACHE_CONFIG);

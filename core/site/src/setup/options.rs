@@ -12,14 +12,20 @@ use crate::link::LinkOptions;
 pub struct SetupOptions {
     /// The application's directory, or the one with its releases.
     pub directory: PathBuf,
-    /// What the administrator has said about the link. The plan adds the rest, and finds missing directories.
+    /// The options for the link, which gives the variables to the site's PHP. The plan adds what the administrator has
+    /// not said, including the directories.
     pub link: LinkOptions,
+    /// `None` to detect it.
     pub framework: Option<Framework>,
+    /// The dotenv files, below the application. If there are none, they are detected.
     pub files: Vec<String>,
+    /// The dotenv library whose syntax applies. `None` to detect it.
     pub reader: Option<Reader>,
+    /// The `APP_ENV` that chooses the files.
     pub app_env: Option<String>,
     /// Whether an option such as --secret says how to import.
     pub chooses_variables: bool,
+    /// Whether --descriptions was given, with which an import stores the files' comments.
     pub takes_descriptions: bool,
     /// Whether a link to another environment may be replaced.
     pub replace: bool,
@@ -29,7 +35,7 @@ pub struct SetupOptions {
     pub allow_changes: bool,
 }
 
-/// What a plan needs to know of the store.
+/// The facts about the store that a plan needs.
 pub struct StoreState {
     /// The user of this host's server.
     pub user: Option<u32>,

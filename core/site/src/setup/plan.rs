@@ -1,6 +1,10 @@
 //! Decides how `cfgctl env setup` moves a site's variables into the store: which dotenv files to import, which
 //! directories to link, and with which users, tools and options. Planning changes nothing, and runs no code of the
 //! application.
+//!
+//! This is called a *move*. It ends with a *link*, a line in this host's file of links that gives the environment's
+//! variables to the PHP scripts in a directory. The *live copy* is the folder with the code that serves the requests,
+//! such as the current release.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -23,6 +27,7 @@ use crate::application::{Layout, NoDotenv, SiteRecord, values_from};
 use crate::link::{LinkOptions, LinksFile, named_users};
 use crate::php::{Php, jobs, nginx};
 
+/// The plan for moving one site.
 pub struct MovePlan {
     /// The record that later commands use.
     pub site: SiteRecord,
@@ -37,13 +42,16 @@ pub struct MovePlan {
     pub servers: Servers,
     /// The variables that nginx passes to the site.
     pub(super) nginx: Vec<nginx::Parameter>,
+    /// The site's queue workers that nothing would start again after they have exited for a change.
     pub(super) unrestarted: Vec<jobs::UnrestartedWorker>,
+    /// The unix users that run the site, with the tasks of each.
     pub users: Users,
     /// The options of the new link.
     pub link: LinkOptions,
 }
 
 impl MovePlan {
+    /// Examines the site, and decides on its files, servers, users and link.
     pub fn new(options: &SetupOptions, store: &StoreState, timeout: Duration) -> Result<MovePlan, Error> {
         let layout = Layout::of(&options.directory)?;
         let earlier = SiteRecord::find(&options.directory)?;
@@ -107,6 +115,7 @@ impl MovePlan {
             link.users.extend(new.map(|user| User::name_of(*user)));
         }
 
+        // An empty environment needs an import. The flag may be set already, if an earlier run was interrupted.
         site.is_importing |= store.is_empty;
         Ok(MovePlan {
             site,
@@ -143,7 +152,7 @@ impl MovePlan {
             .collect()
     }
 
-    /// Returns what the application gets from its files.
+    /// Returns the values that the application gets from its dotenv files, or `None` if it has no readable ones.
     pub(super) fn own_values(&self) -> Option<Values> {
         values_from(
             &self.reader,
@@ -218,7 +227,8 @@ impl MovePlan {
         self.site.save()
     }
 
-    /// Records the finished move. The caller has locked the links.
+    /// Records the finished move. The caller has locked the links. `hidden` are the variables whose changes do not
+    /// reach the application. `None` means that this was not checked, and keeps the earlier list.
     pub fn record_move(&self, hidden: Option<Vec<String>>) -> Result<(), Error> {
         let site = SiteRecord {
             is_importing: false,
@@ -285,25 +295,31 @@ fn find_servers(
     }
 }
 
-/// Completes what the administrator has `asked` with what the site has, and with the options of a `repeated` link.
+/// Returns the options of the new link. They combine three sources: what the administrator has `asked`, the site's
+/// `repeated` link to the same environment, and what is installed in the application.
 fn link_options(
     asked: &LinkOptions,
     site: &SiteRecord,
     application: &Path,
     repeated: Option<&Link>,
 ) -> LinkOptions {
+    // Choose between Laravel's own cache and that of `cache-config`. The command outranks the earlier link. An
+    // application that has asked for a cache gets `cache-config`, unless somebody has declined that.
     let had = |option| repeated.is_some_and(|link| link.has(option));
     let chooses_cache = asked.cache_config || asked.no_cache_config;
     let keep_config_cache = asked.keep_config_cache || (had(KEEP_CONFIG_CACHE) && !chooses_cache);
     let has_cache = Inputs::of(application, None).versions().is_some();
     let is_cached = had(CACHE_CONFIG) || (has_cache && !site.declined.contains(CACHE_CONFIG));
 
+    // The tools, such as `wp`, are the installed and the named ones that nobody has declined, and those of the earlier
+    // link. `Link::of_everything` names no tools, so `unlisted` returns all that are installed.
     let installed = tools::unlisted(application, &Link::of_everything(&site.environment));
     let mut tools = BTreeSet::from_iter(installed.into_iter().map(String::from).chain(asked.tools.clone()));
     tools.retain(|name| !site.declined.contains(&format!("{TOOL_PREFIX}{name}")));
     let linked_tools = repeated.iter().flat_map(|link| link.tools()).map(String::from);
     tools.extend(linked_tools.filter(|name| !asked.removed_tools.contains(name)));
 
+    // `--no-unix-user` may also decline a user that the link never had. There is nothing to remove then.
     let mut removed_users = asked.removed_users.clone();
     removed_users
         .retain(|removed| repeated.is_some_and(|link| link.users().any(|(name, _)| name == removed)));

@@ -2,6 +2,10 @@
 //!
 //! For Laravel and Symfony, the proof runs the application's own code as its users, once as it is today and once with
 //! the link, and compares a hash of each setting. For other applications, it compares the dotenv files with the store.
+//!
+//! A *link* gives the stored variables to a site's PHP, where they outrank its dotenv files. It also bypasses Laravel's
+//! own configuration cache, unless it has the option `keep-config-cache`. A [`Runner`] is a user, with its web server
+//! if it has one, as whom the code is run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,6 +26,7 @@ use super::options::SetupOptions;
 use super::plan::MovePlan;
 use super::runner::{Runner, answer_of, runners_of};
 
+/// The script that prints the hashes. It evaluates one of the three *loaders* below, which returns the configuration.
 const CODE: &str = include_str!("configuration.php");
 const LARAVEL: &str = include_str!("laravel.php");
 const SYMFONY: &str = include_str!("symfony.php");
@@ -30,13 +35,13 @@ const CACHE: &str = "return require './bootstrap/cache/config.php';";
 /// A hash of each setting, by its key.
 type Settings = BTreeMap<String, String>;
 
-/// What `configuration.php` prints.
+/// The output of `configuration.php`.
 #[derive(Deserialize)]
 struct Answer {
     settings: Settings,
 }
 
-/// What a proof has shown.
+/// The result of comparing the configuration with and without the link.
 #[derive(Default)]
 pub enum ProofResult {
     /// The application's code was not run.
@@ -50,16 +55,20 @@ pub enum ProofResult {
     Loads,
 }
 
+/// The results of a proof that has allowed the link.
 #[derive(Default)]
 pub struct Proven {
     pub checked: ProofResult,
+    /// Whether a later change of a variable would reach the application.
     pub arrival: Arrival,
 }
 
+/// A proof that is ready to run.
 #[derive(Clone)]
 pub struct ConfigProof<'a> {
     plan: &'a MovePlan,
     allows_changes: bool,
+    /// This is empty if no code is to be run.
     runners: Vec<Runner<'a>>,
     /// Whether the site has Laravel's own cache with the link too.
     keeps_cache: bool,
@@ -88,23 +97,24 @@ impl<'a> ConfigProof<'a> {
             .collect()
     }
 
-    /// Fails if the site must not be linked.
+    /// Runs the proof with the `stored` variables. Fails if the site must not be linked.
     pub fn run(&self, stored: &Resolved) -> Result<Proven, Error> {
         let arrival = match self.runners.first() {
             Some(runner) => Arrival::find(self.plan, *runner, stored),
             None => Arrival::NotTried,
         };
-        let knowing_cache = ConfigProof {
+        // That check may have found that the link must keep Laravel's own cache, which changes what is compared.
+        let amended = ConfigProof {
             keeps_cache: self.keeps_cache || arrival.keeps_cache(),
             ..self.clone()
         };
         Ok(Proven {
-            checked: knowing_cache.compare_all(stored, &self.runners)?,
+            checked: amended.compare_all(stored, &self.runners)?,
             arrival,
         })
     }
 
-    /// Returns why [`ConfigProof::run`] would fail, as far as files show that.
+    /// Returns the error with which [`ConfigProof::run`] would fail, as far as files show that. It runs no code.
     pub fn foresee(&self, stored: &Resolved) -> Option<Error> {
         self.compare_all(stored, &[]).err()
     }
@@ -141,6 +151,7 @@ impl<'a> ConfigProof<'a> {
         }
 
         if !changed.is_empty() {
+            // A link that replaces one to another environment is meant to change the values, so it is not refused.
             if !self.allows_changes && (is_first_link || plan.is_repeated()) {
                 return Err(self.refusal(changed, !of_nginx.is_empty()));
             }
@@ -188,6 +199,8 @@ impl<'a> ConfigProof<'a> {
             let value = seen.value();
             let is_default =
                 self.plan.site.framework == Framework::Symfony && symfony::is_committed(&seen.line.source);
+            // A value shows that the site was configured here if it is a secret, or if it differs from the stored one.
+            // If the environment has no secrets, any stored name but APP_ENV takes their place.
             let is_telling = if stored.secrets.is_empty() {
                 name != APP_ENV && stored.values.contains_key(name)
             } else {
@@ -226,7 +239,9 @@ impl<'a> ConfigProof<'a> {
             .collect()
     }
 
-    /// Adds the settings that would change, and returns the number of the compared ones.
+    /// Loads the configuration as one `runner`, with the link and as it is today. Adds the keys of the settings that
+    /// differ to `changed`, and returns the number of the compared ones. Unless the application `is_configured`, it
+    /// only checks that the configuration loads with the link.
     fn compare(
         &self,
         runner: Runner<'_>,
@@ -259,7 +274,9 @@ impl<'a> ConfigProof<'a> {
             return Ok(linked.len());
         }
 
-        // A setting may have a random number, or the time in seconds. It then differs between two equal runs.
+        // A setting may have a random number, or the time in seconds. It then differs between two equal runs. So one of
+        // the runs is repeated a second later, and only the settings that stay the same are compared. The cache never
+        // changes, so for a site that runs on it, the run with the link is the one to repeat.
         std::thread::sleep(Duration::from_secs(1));
         let (first, environment) = if runs_on_cache {
             (&linked, new_environment)
@@ -280,7 +297,7 @@ impl<'a> ConfigProof<'a> {
         Ok(steady.len())
     }
 
-    /// An empty `environment` loads the configuration without a link.
+    /// Runs a `loader`, and returns the hashes of the settings. With an empty `environment`, it runs without a link.
     fn load(&self, runner: Runner<'_>, loader: &str, environment: &str) -> Result<Settings, Error> {
         let script = runner.script(self.plan, (CODE, loader), environment, BTreeMap::new());
         answer_of(&script).map(|answer: Answer| answer.settings).map_err(|failure| {
@@ -313,6 +330,7 @@ fn check_cakephp(own: &Values, stored: &Resolved) -> Result<(), Error> {
     if !own.is_empty() {
         needed.insert(cakephp::SKIPPING);
     }
+    // Keep the names that the store lacks. The variable that makes CakePHP skip its file must also be true for PHP.
     needed.retain(|name| match stored.values.get(*name) {
         Some(value) => *name == cakephp::SKIPPING && ["", "0"].contains(&value.as_str()),
         None => true,

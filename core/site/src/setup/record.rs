@@ -1,5 +1,8 @@
 //! Fills the record that `cfgctl env setup` keeps of a site: the directories to link, the dotenv files, and what the
 //! administrator has declined. A repeated command starts from the earlier record.
+//!
+//! A *link* gives an environment's variables to the PHP scripts in a directory. A *copy* of the application is a folder
+//! with its code, such as one release, and the *live* copy serves the requests.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -24,6 +27,7 @@ pub(super) fn new_site(
     present: Option<&Link>,
 ) -> Result<SiteRecord, Error> {
     let environment = options.link.environment.to_string();
+    // A record without files may be from before the first deployment, so its framework is detected anew.
     let recorded_framework = earlier
         .filter(|site| !site.files.is_empty())
         .map(|site| site.framework);
@@ -75,6 +79,7 @@ fn directories(
         directories.extend(layout.directory.clone());
     }
 
+    // A first link must cover the live copy. It does not if the layout has suggested no directory, and none was named.
     if present.is_none()
         && links_of(&directories)
             .covering(&layout.application.join("index.php"))
@@ -115,7 +120,7 @@ fn declined(options: &SetupOptions, earlier: Option<&SiteRecord>) -> BTreeSet<St
     declined
 }
 
-/// The dotenv files of the live copy.
+/// Finds the dotenv files of the application's live copy.
 pub(super) struct FileSearch<'a> {
     pub reader: &'a SiteReader,
     pub application: &'a Path,
@@ -146,17 +151,19 @@ impl FileSearch<'_> {
             sources.files.clone_from(&options.files);
         }
 
+        // If the files reach the application only as Compose's `env_file`, Compose's syntax applies.
         if recorded.is_none()
             && options.reader.is_none()
-            && self.are_env_files(options.app_env.as_deref(), &sources.files)
+            && self.are_all_compose_env_files(options.app_env.as_deref(), &sources.files)
         {
             sources.reader = Some(Reader::Compose);
         }
         Ok(sources)
     }
 
-    /// Returns whether Compose gives the application all its files.
-    fn are_env_files(&self, app_env: Option<&str>, chosen: &[String]) -> bool {
+    /// Returns whether all of the application's dotenv files are an `env_file` of Compose. `chosen` are those files, or
+    /// empty if `app_env` chooses them.
+    fn are_all_compose_env_files(&self, app_env: Option<&str>, chosen: &[String]) -> bool {
         let mut files = Vec::from_iter(chosen.iter().map(|file| self.application.join(file)));
         files.retain(|file| file.exists());
         if chosen.is_empty() {
@@ -172,7 +179,7 @@ impl FileSearch<'_> {
         !files.is_empty() && files.iter().all(is_of_compose)
     }
 
-    /// Records the files that an import would read.
+    /// Finds the files that an import would read, and writes them and their library into the `site`'s record.
     pub fn add_to(
         &self,
         site: &mut SiteRecord,

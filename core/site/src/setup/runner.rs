@@ -1,5 +1,8 @@
 //! Runs an application's code for the checks of `cfgctl env setup`, and chooses as which users. Root never runs a
 //! site's code, and a site must not get its code run as a neighbour's user.
+//!
+//! A script gets its variables from a stored environment, as it would through the *link* that the command is about to
+//! make, or else from the application's own files.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,10 +32,11 @@ pub enum LoadFailure {
     NotLinked,
 }
 
-/// Who runs the application's code.
+/// A user as whom the application's code runs.
 #[derive(Clone, Copy)]
 pub(super) struct Runner<'a> {
     pub user: u32,
+    /// The web server whose settings the code gets. `None` for the plain command line.
     server: Option<&'a Php>,
 }
 
@@ -54,6 +58,7 @@ impl<'a> Runner<'a> {
         environment: &'a str,
         mut variables: BTreeMap<String, String>,
     ) -> Script<'a> {
+        // Both `eval` and `php -r` take code without the opening tag.
         variables.insert(
             "CFGSTORE_LOADER".into(),
             loader.trim_start_matches("<?php").into(),
@@ -71,14 +76,16 @@ impl<'a> Runner<'a> {
     }
 }
 
-/// What every script prints.
+/// The fields that the answer of every script has.
 #[derive(Deserialize)]
 struct ScriptStatus {
+    /// Whether PHP has given the script the environment's variables.
     is_linked: bool,
     error: Option<String>,
 }
 
-/// Runs a script, which prints its answer as JSON on its last line.
+/// Runs a script, and parses its answer. That is JSON after `cfgstore: `, on the last such line, because the
+/// application may print lines of its own.
 pub(super) fn answer_of<Answer: DeserializeOwned>(script: &Script<'_>) -> Result<Answer, LoadFailure> {
     let output = script.run().map_err(LoadFailure::Script)?;
     let mut lines = output
@@ -97,11 +104,14 @@ pub(super) fn answer_of<Answer: DeserializeOwned>(script: &Script<'_>) -> Result
     serde_json::from_str(json).map_err(|_| LoadFailure::EndsScript)
 }
 
-/// Returns the site's web servers as whose users this command can run code, or else one other user of the site.
+/// Chooses who runs the application's code: the site's web servers whose users this command can become, or else one
+/// other user of the site.
 pub(super) fn runners_of(plan: &MovePlan) -> Result<Vec<Runner<'_>>, Error> {
     let caller = effective_user_id();
     let can_become = |user: &u32| *user != 0 && (caller == 0 || *user == caller);
 
+    // `own` are the servers that seem to run the site, and `runners` those among them for which the evidence is strong
+    // enough to run code. If none is, the site's owner could have faked the evidence.
     if plan.servers.runners.is_empty() && !plan.servers.own.is_empty() {
         let names = listed(plan.servers.own.iter().map(|server| server.name.clone()));
         return Err(invalid(
@@ -128,6 +138,7 @@ pub(super) fn runners_of(plan: &MovePlan) -> Result<Vec<Runner<'_>>, Error> {
 
     // Prefer the application's owner, then its other users, and last the caller.
     let owner = owner_of(&plan.application).filter(|owner| plan.users.contains_key(owner));
+    // A user whose only task is a web server counts only if that server is one of the `runners`.
     let runs_the_site = |user: &u32| {
         let mut tasks = plan.users[user].iter();
         tasks.any(|task| !matches!(task, UserTask::Server(_)))

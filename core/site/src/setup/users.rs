@@ -1,7 +1,8 @@
 //! Finds the web servers and unix users that run a site, whom `cfgctl env setup` then proposes for its link.
 //!
-//! The link gives these users the site's secrets, so only one whom the kernel lets read its dotenv files today is
-//! proposed. The bar is higher still for the users as whom the site's code is run in a check.
+//! A *link* gives an environment's variables to the PHP scripts in a directory, and lets the users that it names read
+//! them. These users get the site's secrets, so only one whom the kernel lets read its dotenv files today is proposed.
+//! The bar is higher still for the users as whom the site's code is run in a check.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
@@ -20,7 +21,7 @@ use crate::php::{Php, jobs};
 
 const MAX_EXAMINED_FILES: usize = 200;
 
-/// What a user does for the site.
+/// A task that a user has in running the site.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum UserTask {
     Cron,
@@ -33,6 +34,7 @@ pub enum UserTask {
     Workers,
 }
 
+/// The tasks of each user, by its id.
 pub type Users = BTreeMap<u32, BTreeSet<UserTask>>;
 
 /// The web servers and pools that can read a site's values today.
@@ -42,18 +44,20 @@ pub struct Servers {
     pub own: Vec<Php>,
     /// Those of `own` as whose user the site's code may be run.
     pub(super) runners: Vec<Php>,
-    /// A file's group or access list admits these. They keep their access, but the site's code is not run as their user.
+    /// A file's group or access list admits these. They keep their access, but the site's code is not run as their
+    /// user.
     pub admitted: Vec<Php>,
     /// These can read the files too, but nothing shows that they run the site.
     pub left_out: Vec<Php>,
 }
 
+/// The search for the servers and users of one site.
 pub(super) struct UserSearch<'a> {
     site: &'a SiteRecord,
     files: ValueFiles,
     /// The path that was typed, which cron jobs may use too.
     typed: PathBuf,
-    /// The users that somebody has named.
+    /// The users that the command or the site's present link names.
     named: &'a BTreeSet<u32>,
 }
 
@@ -80,15 +84,15 @@ impl<'a> UserSearch<'a> {
         jobs::paths_in(text).any(|path| path.starts_with(&self.site.root) || path.starts_with(&self.typed))
     }
 
-    /// Like [`UserSearch::is_mentioned_in`], but also through a symbolic link. Any user may have made that link, so this
-    /// must not be used to trust a user.
+    /// Like [`UserSearch::is_mentioned_in`], but also through a symbolic link. Any user may have made that link, so
+    /// this must not be used to trust a user.
     pub fn is_reached_from(&self, text: &str) -> bool {
         let leads_here = |path: &Path| real_path(path).is_ok_and(|real| real.starts_with(&self.site.root));
         self.is_mentioned_in(text) || jobs::paths_in(text).any(leads_here)
     }
 
     /// Returns whether the server's user can read the site's values today, or has been named.
-    fn has_values(&self, server: &Php) -> bool {
+    fn can_read_values(&self, server: &Php) -> bool {
         let account = server.account();
         account.is_some_and(|account| self.named.contains(&account.uid) || self.files.are_open_to(&account))
     }
@@ -97,7 +101,7 @@ impl<'a> UserSearch<'a> {
     /// only if root runs its master, or if it can read the site's values already.
     pub fn named_servers(&self, mut pools: Vec<Php>) -> Servers {
         let has_root_master = |php: &Php| php.pool.as_ref().is_some_and(|pool| pool.pool.has_root_master);
-        pools.retain(|php| has_root_master(php) || self.has_values(php));
+        pools.retain(|php| has_root_master(php) || self.can_read_values(php));
         Servers {
             runners: pools.clone(),
             own: pools,
@@ -105,12 +109,13 @@ impl<'a> UserSearch<'a> {
         }
     }
 
-    /// Sorts this host's web servers and pools by what they have to do with the site.
+    /// Guesses which of this host's web servers and pools run the site. Only those that can read its values today are
+    /// considered. It fails if several users remain, and nothing speaks for one of them.
     pub fn own_servers(&self, mut all: Vec<Php>) -> Result<Servers, Error> {
-        let users_of_host = BTreeSet::from_iter(all.iter().filter_map(|server| server.user));
-        all.retain(|server| self.has_values(server));
+        let all_server_users = BTreeSet::from_iter(all.iter().filter_map(|server| server.user));
+        all.retain(|server| self.can_read_values(server));
         let file_owners = self.owners_of_files();
-        let has_left_traces = |server: &Php| {
+        let is_vouched_for_or_owner = |server: &Php| {
             self.is_vouched_for(server) || server.user.is_some_and(|user| file_owners.contains(&user))
         };
         let is_admitted = |server: &Php| self.is_admitted_by_files(server);
@@ -118,9 +123,9 @@ impl<'a> UserSearch<'a> {
         // Go by the strongest sign that any server shows: the administrator's word or files that it owns, then a file's
         // group or access list, and last that only one user remains.
         let mut servers = Servers::default();
-        if all.iter().any(has_left_traces) {
+        if all.iter().any(is_vouched_for_or_owner) {
             let others: Vec<Php>;
-            (servers.own, others) = all.into_iter().partition(has_left_traces);
+            (servers.own, others) = all.into_iter().partition(is_vouched_for_or_owner);
             (servers.admitted, servers.left_out) = others.into_iter().partition(is_admitted);
         } else if all.iter().any(is_admitted) {
             (servers.own, servers.left_out) = all.into_iter().partition(is_admitted);
@@ -157,7 +162,7 @@ impl<'a> UserSearch<'a> {
             .own
             .retain(|server| can_reach(server) || !users_within_reach.contains(&server.user));
 
-        servers.runners = self.runners_among(&servers.own, &users_of_host, &file_owners);
+        servers.runners = self.runners_among(&servers.own, &all_server_users, &file_owners);
         Ok(servers)
     }
 
@@ -166,22 +171,26 @@ impl<'a> UserSearch<'a> {
     fn runners_among(
         &self,
         own: &[Php],
-        users_of_host: &BTreeSet<u32>,
+        all_server_users: &BTreeSet<u32>,
         file_owners: &BTreeSet<u32>,
     ) -> Vec<Php> {
+        // A server is certain if its user owns the application, or if the administrator vouches for it. If the owner
+        // runs any server on this host, no other user is accepted on weaker grounds.
         let owner = owner_of(&self.files.application);
         let is_certain = |server: &&Php| server.user == owner || self.is_vouched_for(server);
         let certain = Vec::from_iter(own.iter().filter(is_certain).cloned());
-        let owner_has_pool = owner.is_some_and(|owner| owner != 0 && users_of_host.contains(&owner));
+        let owner_has_pool = owner.is_some_and(|owner| owner != 0 && all_server_users.contains(&owner));
         if !certain.is_empty() || owner_has_pool {
             return certain;
         }
 
-        // The directory belongs to root or to a deployment's user, which can give a file only to a group of its own.
+        // The directory belongs to root or to a user who only deploys. Such a user can give a file only to a group of
+        // its own, so the files' owners and groups are evidence. None is needed if all servers have one user, or if
+        // root owns all files.
         let folders = [&self.site.root, &self.files.application];
         let paths = folders.into_iter().chain(&self.site.real_files);
         let groups = BTreeSet::from_iter(paths.filter_map(|path| Some(path.metadata().ok()?.gid())));
-        let has_no_choice = users_of_host.len() == 1 || file_owners.is_empty();
+        let has_no_choice = all_server_users.len() == 1 || file_owners.is_empty();
         let is_likely = |server: &&Php| {
             let has_files =
                 |account: Account| file_owners.contains(&account.uid) || groups.contains(&account.gid);
@@ -201,7 +210,8 @@ impl<'a> UserSearch<'a> {
             || pool.is_some_and(|pool| pool.directives.values().any(|value| self.is_mentioned_in(value)))
     }
 
-    /// Returns the users other than root who own the site's directory, its dotenv files, or what its requests write.
+    /// Returns the users other than root who own the site's directory, its dotenv files, or the files that its requests
+    /// write, such as logs.
     fn owners_of_files(&self) -> BTreeSet<u32> {
         let application = &self.files.application;
         let mut paths = vec![application.clone()];
@@ -217,7 +227,8 @@ impl<'a> UserSearch<'a> {
             paths.push(folder);
         }
 
-        // Through a symbolic link, a site could make its code run as the user of another.
+        // Only files inside the site count. With a symbolic link to a neighbour's file, a site could otherwise get its
+        // code run as that neighbour.
         let own = paths
             .iter()
             .filter_map(|path| target_of(path))
@@ -283,11 +294,11 @@ impl<'a> UserSearch<'a> {
         add(jobs::users_of_system_cron(is_meant), UserTask::Cron);
         add(jobs::users_of_workers(is_meant), UserTask::Workers);
 
-        // Any user can start a command or have a crontab. Such a user counts only if the site has a file of its own,
-        // and not just committed defaults, whose permissions can vouch for it.
-        let is_of_server =
+        // Any user can start a command or have a crontab. The only evidence for such a user is that it can read the
+        // site's dotenv files. That proves nothing if these are just Symfony's committed defaults.
+        let is_uncommitted =
             |file: &String| self.site.framework != Framework::Symfony || !symfony::is_committed(file);
-        if self.site.files.iter().any(is_of_server) {
+        if self.site.files.iter().any(is_uncommitted) {
             add(jobs::users_of_own_cron(is_meant), UserTask::Cron);
             let commands = running(&links_of(&self.site.directories));
             add(
