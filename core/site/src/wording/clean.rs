@@ -10,7 +10,7 @@ use super::{list, list_paths};
 use crate::clean::{CleanFinding, Cleaning, KeptBecause, SparedBecause};
 use crate::php::jobs;
 
-/// Says what the checks of `clean` have seen, and where they have looked.
+/// Returns the summary of which checks `clean` has made, and where it has looked for other readers of the files.
 pub fn searched_by_clean(cleaning: &Cleaning<'_>) -> String {
     let request = match cleaning.last_request() {
         Some(request) => format!("Checked: {request}."),

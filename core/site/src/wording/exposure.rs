@@ -10,6 +10,7 @@ use cfgstore_os::group_name;
 use crate::link::{Ability, Exposure, ExposureStep, WayIn};
 
 impl Exposure {
+    /// Returns the first half of the warning: what the user can do, and why.
     pub fn cause(&self) -> String {
         let ability = match &self.ability {
             Ability::ReadsSecrets(environments) => {
@@ -28,7 +29,8 @@ impl Exposure {
         format!("the user {} runs PHP and {ability}, because {reason}", self.user)
     }
 
-    /// Returns what to do. The text may announce the [`Exposure::commands`], which must then follow it.
+    /// Returns the second half of the warning, which says how to end the exposure. The text may announce the
+    /// [`Exposure::commands`], which must then follow it.
     pub fn remedy(&self) -> String {
         match &self.way_in {
             WayIn::RunsServer => {
@@ -53,6 +55,7 @@ impl Exposure {
         }
     }
 
+    /// Returns the shell commands that take the user out of the server's group. There are none for other causes.
     pub fn commands(&self) -> Vec<String> {
         let WayIn::Group { gid, steps, .. } = &self.way_in else {
             return Vec::new();

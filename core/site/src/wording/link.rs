@@ -1,5 +1,7 @@
 //! The sentences for the findings about links, which `cfgctl env link`, `unlink`, `status` and `doctor` print. Most
 //! name a problem, and after a semicolon what to do about it.
+//!
+//! A *link* gives an environment's variables to the PHP scripts in a directory. `link/finding.rs` defines the findings.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::PathBuf;
@@ -29,7 +31,7 @@ fn sentence(finding: &Finding) -> String {
     use Finding::*;
 
     match finding {
-        // What a program gets.
+        // The result of trying the link as one PHP program.
         Works { program, environment } =>
             format!("{program} gets the variables of {environment}"),
         OutrankedBySetting { program, source } =>
@@ -177,6 +179,7 @@ fn sentence(finding: &Finding) -> String {
     }
 }
 
+/// `other` is a directory whose files differ, or `None` if only the directories' earlier links do.
 fn different_sites(other: Option<&PathBuf>) -> String {
     let sign = match other {
         Some(other) => format!(
@@ -207,6 +210,8 @@ fn advice_on(deletion: Deletion) -> &'static str {
     }
 }
 
+/// Words the warning about Laravel's own cache `files`. `is_kept` says that the link keeps using them, and
+/// `caches_config` that it has a cache of its own instead.
 fn cache_holds_credentials(files: &[PathBuf], is_kept: bool, caches_config: bool) -> String {
     let advice = if is_kept {
         "run `php artisan config:cache` now and after each change, and then `queue:restart` or `horizon:terminate`"

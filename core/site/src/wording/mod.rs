@@ -1,7 +1,8 @@
-//! Puts the findings into sentences. Nothing here reads a file, or decides anything.
+//! Turns the findings that the other modules return into the sentences that `cfgctl` prints. Nothing here reads a file,
+//! or decides anything.
 //!
-//! An administrator pastes the commands in them into root's shell. So each path is quoted, and no command follows a path
-//! that a site can change, unless it runs as that site's user.
+//! An administrator pastes the commands in them into root's shell. So each path is quoted, and no command follows a
+//! path that a site can change, unless it runs as that site's user.
 
 mod application;
 mod clean;

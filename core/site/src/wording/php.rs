@@ -1,5 +1,5 @@
-//! The sentences about this host's PHP: what `cfgctl doctor` has found, why a program ignores links, and why one could
-//! not be run or examined.
+//! The sentences about this host's PHP: the findings of `cfgctl doctor`, why a program ignores links, and why one could
+//! not be run or examined. A *link* gives an environment's variables to the PHP scripts in a directory.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
@@ -18,8 +18,9 @@ use crate::php::{Obstacle, PhpFinding, PoolObstacle, PoolsError, ScriptError};
 pub const ENABLE: &str =
     "install the extension, and run `phpenmod cfgstore` or add `extension=cfgstore.so` to php.ini";
 pub const AS_ROOT: &str = "run `sudo cfgctl doctor`";
-/// What to do if a program could not be asked.
+/// The remedy if a program could not be asked.
 pub const NOT_ASKED: &str = "check that it runs, or run `cfgctl doctor` as its owner";
+/// The remedy if a pool's settings cannot be read from outside.
 const BY_SCRIPT: &str = "read the section cfgstore of phpinfo() in a page of that pool";
 
 #[derive(Clone, Copy)]
@@ -30,6 +31,7 @@ pub enum Severity {
     Problem,
 }
 
+/// The section of `doctor`'s report in which a line appears.
 #[derive(Clone, Copy)]
 pub enum Topic {
     Php,
@@ -42,11 +44,12 @@ pub struct DoctorLine {
     pub severity: Severity,
     pub topic: Topic,
     pub message: String,
-    /// It is empty if all is well.
+    /// The step to take. It is empty if all is well.
     pub remedy: String,
 }
 
 impl Severity {
+    /// Builds a line of this severity, under the topic PHP.
     fn says(self, message: impl Into<String>, remedy: impl Display) -> DoctorLine {
         DoctorLine {
             severity: self,
@@ -58,12 +61,14 @@ impl Severity {
 }
 
 impl DoctorLine {
+    /// Moves the line to another topic.
     fn about(self, topic: Topic) -> DoctorLine {
         DoctorLine { topic, ..self }
     }
 }
 
 impl PhpFinding {
+    /// Returns the line that `doctor` prints for the finding.
     pub fn advice(&self) -> DoctorLine {
         use Severity::{Problem, Unexamined, Warning};
 

@@ -1,4 +1,5 @@
-//! The sentences of `cfgctl env setup`: what its checks have shown, its warnings, and the next steps.
+//! The sentences of `cfgctl env setup`, which imports a site's dotenv files and *links* the site, so that its PHP gets
+//! the variables from the store. They give the results of its checks, its warnings, and the next steps.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
@@ -44,7 +45,7 @@ impl Display for ProofResult {
 }
 
 impl Arrival {
-    /// Returns a fixed word for programs.
+    /// Returns a stable word for the result, for programs that read the output.
     pub fn key(&self) -> &'static str {
         match self {
             Arrival::Seen { .. } => "arrives",
