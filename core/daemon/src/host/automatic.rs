@@ -1,8 +1,13 @@
-//! What a host does without a command: it joins with the token in its environment, and renews its certificate.
+//! Joins a cluster with the token in the server's environment, and renews an agent's certificate. Neither needs a
+//! command.
 //!
 //! Containers and machines from an image get a join token as an environment variable. The server acts on each such
 //! token once, at its start or while it runs, and records the token's id. It must also start during an outage of the
-//! cluster, so it tells a failure that may pass from a *refusal*, which ends it.
+//! cluster, so it retries a transient failure, and exits only on a *refusal*, which is a permanent one.
+//!
+//! A [`Node`] is the host's own record of its identity in a cluster. An *ephemeral* host is one that the cluster may
+//! forget when it is gone. A *mirror* is the copy of the data in shared memory from which local programs read. The
+//! *entrypoint* is `cfgctl entrypoint`, which starts this server in a container.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -24,6 +29,7 @@ use super::wording::{JoinWarning, StartRefusal, refused, token_rejected};
 use super::{Host, LOG, ServeResult};
 use crate::readiness;
 
+/// The interval of polling, and the first delay of a retry.
 pub(super) const TICK: Duration = Duration::from_secs(1);
 /// How often a healthy host asks for new members and CAs, and thereby shows that it still exists.
 const REPORT_PERIOD: Duration = Duration::from_secs(20);
@@ -46,6 +52,8 @@ fn token_text() -> Option<Result<Secret>> {
     PIPED_TOKEN.clone().map(Ok).or_else(join_token::read)
 }
 
+/// Parses the token that this server was given. `Ok(None)` means that there is none, and an error that it is unreadable
+/// or malformed.
 pub(super) fn token_of_environment() -> Result<Option<Token>> {
     let Some(text) = token_text().transpose()? else {
         return Ok(None);
@@ -55,7 +63,7 @@ pub(super) fn token_of_environment() -> Result<Option<Token>> {
         .map_err(|error| refused(format!("{TOKEN_VARIABLE}: {}", error.message)))
 }
 
-/// Returns `None` if the environment has no usable token.
+/// Returns the id of the environment's token, or `None` if there is no usable token.
 pub(super) fn id_of_environment_token() -> Option<String> {
     Some(token_of_environment().ok()??.id())
 }
@@ -66,7 +74,7 @@ fn new_token(node: &Node) -> Option<Token> {
     token.filter(|token| token.id() != node.environment_token)
 }
 
-/// Follows a token and commits the change. The caller must have the host's `turn`.
+/// Joins the token's cluster, and commits the change at once. The caller must hold the host's `join_lock`.
 async fn join_by_itself(host: &Host, token: &Token) -> Result<()> {
     // An administrator has chosen the rights of a host that joined by a command.
     let keep_rights = host.node()?.is_some_and(|node| !node.is_ephemeral);
@@ -76,7 +84,8 @@ async fn join_by_itself(host: &Host, token: &Token) -> Result<()> {
         ..Default::default()
     };
     let mut changed = local::Changed::default();
-    if let Some(commit) = join::prepare(host, request, None, &mut changed).await? {
+    let no_server = None;
+    if let Some(commit) = join::prepare(host, request, no_server, &mut changed).await? {
         commit()?;
     }
 
@@ -89,8 +98,8 @@ async fn join_by_itself(host: &Host, token: &Token) -> Result<()> {
     Ok(())
 }
 
-async fn join_in_turn(host: &Host, token: &Token) -> Result<()> {
-    let _turn = host.turn.lock().await;
+async fn lock_and_join(host: &Host, token: &Token) -> Result<()> {
+    let _join_guard = host.join_lock.lock().await;
     join_by_itself(host, token).await
 }
 
@@ -118,6 +127,7 @@ async fn is_foreign(host: &Host, node: &Node, token: &Token) -> bool {
     if shares_ca {
         return false;
     }
+    // The token's CA is unknown here, but the host's own cluster may have rotated its CA. So ask that cluster.
     match enroll::authorities(&folder, &own_endpoints).await {
         Ok(authorities) => !authorities.iter().any(|pem| token.names_authority(pem)),
         Err(_) => !shares_address,
@@ -169,6 +179,7 @@ pub(super) async fn check_at_start(host: &Host) -> ServeResult<()> {
     .into())
 }
 
+/// Locks the data directory and removes the mirrors, so that programs stop reading their data.
 fn withdraw_mirrors(host: &Host) -> ServeResult<()> {
     host.lock()?;
     Ok(remove_mirrors(
@@ -180,8 +191,10 @@ fn withdraw_mirrors(host: &Host) -> ServeResult<()> {
 /// Joins with the token in the environment, if there is one, on a host that is in no cluster.
 ///
 /// Until the host has joined, it serves no store of its own, which would give wrong answers. It may only serve a
-/// *seed*, a file with a copy of the cluster's data. Returns whether the host has not joined yet, and is to serve that
-/// for now.
+/// *seed*, a file with a copy of the cluster's data.
+///
+/// Returns `true` if the join is not complete, and the caller must serve the seed meanwhile. `false` means that the
+/// host has joined, or has no token.
 pub(super) async fn join_at_start(host: &Host) -> ServeResult<bool> {
     let Some(token) = token_of_environment()? else {
         return Ok(false);
@@ -197,7 +210,7 @@ pub(super) async fn join_at_start(host: &Host) -> ServeResult<bool> {
         withdraw_mirrors(host)?;
     }
 
-    // An entrypoint lends the copy of another container with this token, which serves like a seed.
+    // An entrypoint may have supplied the saved data of another container with this token, which serves like a seed.
     let lent_copy = has_entrypoint().then(|| host.data_dir.join(data_dir::LAST_COPY));
     let has_seed = host
         .flags
@@ -206,7 +219,9 @@ pub(super) async fn join_at_start(host: &Host) -> ServeResult<bool> {
         .chain(lent_copy)
         .any(|file| file.exists());
     if has_seed && token.kind == Kind::Host && !data_dir::role(&host.data_dir).has_store {
-        let Ok(joined) = tokio::time::timeout(TICK, keep_joining(host, true)).await else {
+        // With a seed to serve, the start waits only briefly for the cluster. The join then goes on beside the agent.
+        let may_retry = true;
+        let Ok(joined) = tokio::time::timeout(TICK, keep_joining(host, may_retry)).await else {
             return Ok(true);
         };
         joined?;
@@ -233,8 +248,9 @@ async fn check_store_is_empty(host: &Host) -> ServeResult<()> {
     }
 }
 
-/// Returns the cluster ids of the copies on which a container can run without its cluster.
-fn stores_of_copies(host: &Host) -> Vec<u64> {
+/// Returns the ids of the clusters whose data a container has without reaching them: as a copy in its volume, or as
+/// exported values. Outside a container, the list is empty.
+fn cluster_ids_of_copies(host: &Host) -> Vec<u64> {
     let last_copy = host.data_dir.join(data_dir::LAST_COPY);
     let in_volume = Snapshot::open_file(&last_copy).map(|copy| copy.cluster_id());
     let exported = std::env::var(EXPORTED_FROM_VARIABLE)
@@ -246,37 +262,40 @@ fn stores_of_copies(host: &Host) -> Vec<u64> {
     in_volume.into_iter().chain(exported).collect()
 }
 
-/// Decides whether a failed join ends the server, and with it a container.
+/// Returns whether a failed join is permanent, which ends the server and with it a container.
 async fn is_refusal(host: &Host, error: &Error) -> bool {
     if enroll::is_transient(error) {
         return false;
     }
 
-    // A container can run on a copy of the data, and only the store from which that copy comes can take it away.
-    let stores = stores_of_copies(host);
+    // A container with a copy of the data keeps running on it, unless the very cluster of that copy refuses it.
+    let copied_clusters = cluster_ids_of_copies(host);
     match (error.kind, token_of_environment()) {
-        _ if stores.is_empty() => true,
-        // A stranger at the members' addresses fails in TLS.
+        _ if copied_clusters.is_empty() => true,
+        // A failure in TLS may come from an unrelated server at the members' addresses.
         (ErrorKind::Tls, _) => false,
         // A restored store has another id, and does not know the tokens that are younger than its backup.
         (ErrorKind::Denied, Ok(Some(token))) if error.message.contains(enroll::UNKNOWN_TOKEN) => {
             let answering = enroll::discover(&token).await;
-            answering.is_ok_and(|cluster| cluster.id == 0 || stores.contains(&cluster.id))
+            // An older member sends the id 0, and is taken for the original cluster.
+            answering.is_ok_and(|cluster| cluster.id == 0 || copied_clusters.contains(&cluster.id))
         }
         _ => true,
     }
 }
 
-/// Tries to join until that succeeds or is refused. It is safe to cancel this, and to call it again.
+/// Tries to join until that succeeds or is refused, or only once unless `may_retry` is set. It is safe to cancel this,
+/// and to call it again.
 pub(super) async fn keep_joining(host: &Host, may_retry: bool) -> ServeResult<()> {
     let mut delay = TICK;
     while let Some(token) = token_of_environment()?
-        && let Err(error) = join_in_turn(host, &token).await
+        && let Err(error) = lock_and_join(host, &token).await
     {
         if !may_retry || is_refusal(host, &error).await {
             return Err(token_rejected(&error).into());
         }
         tracing::warn!(target: LOG, reason = error.message, "cannot join the cluster yet; retrying");
+        // `systemctl start` must not wait for the end of the outage.
         readiness::report();
         sleep(delay).await;
         delay = MAX_RETRY_DELAY.min(2 * delay);
@@ -293,7 +312,9 @@ pub(super) fn is_denied<T>(result: &Result<T>) -> bool {
 /// Keeps an agent's certificate current. Returns when the agent must restart with other members or another identity.
 pub(super) async fn renew(host: &Host, agent: &Agent) -> ServeResult<()> {
     let folder = host.folder();
+    // The error of the previous round, so that it is logged only once. It is empty at first and after a success.
     let mut logged_reason = String::new();
+    // The id of the last token that was refused, or empty.
     let mut refused_token = String::new();
     let mut delay = TICK;
     loop {
@@ -313,7 +334,7 @@ pub(super) async fn renew(host: &Host, agent: &Agent) -> ServeResult<()> {
             (Ok(node), _) if has_lost_members(agent, &node) => return Ok(()),
             // A host that the cluster has forgotten joins again with its token.
             (Err(error), Ok(Some(token))) if token.kind == Kind::Host && may_return(&error) => {
-                join_in_turn(host, &token).await
+                lock_and_join(host, &token).await
             }
             (renewed, _) => renewed.map(drop),
         };
@@ -321,12 +342,14 @@ pub(super) async fn renew(host: &Host, agent: &Agent) -> ServeResult<()> {
         if is_unregistered && let Err(error) = &result {
             withdraw_if_removed(&folder, agent, error).await;
         }
+        // Joining again has committed a new identity, which takes effect at the restart.
         if data_dir::is_pending(&host.data_dir) {
             return Ok(());
         }
         // A copy in a volume is for an outage, and must not start a container that the cluster refuses.
+        let is_first_failure = logged_reason.is_empty();
         if is_unregistered
-            && logged_reason.is_empty()
+            && is_first_failure
             && host.is_new_container.get()
             && let Err(error) = &result
             && is_refusal(host, error).await
@@ -361,7 +384,7 @@ async fn follow_new_token(host: &Host, refused_token: &mut String) -> bool {
         return false;
     }
 
-    let _turn = host.turn.lock().await;
+    let _join_guard = host.join_lock.lock().await;
     match join_by_itself(host, &token).await {
         Ok(()) => true,
         Err(error) if enroll::is_transient(&error) => false,
@@ -381,11 +404,13 @@ fn has_lost_members(agent: &Agent, renewed: &Node) -> bool {
     !agent.is_following() && !renewed.urls().split(',').any(is_known)
 }
 
-/// Takes the cluster's data from a host that the cluster has removed. A restored cluster has not removed a host that it
-/// never knew, so that host keeps its values.
+/// Empties the mirrors if the cluster has removed this host. A restored cluster has not removed a host that it never
+/// knew, so that host keeps its values.
 async fn withdraw_if_removed(folder: &IdentityFolder, agent: &Agent, error: &Error) {
+    // Without a time of its last write, a host is denied only by the cluster whose id it has recorded.
+    let no_last_write = 0;
     if let Ok(node) = folder.node()
-        && is_denied(&enroll::check_as_of(folder, &node.endpoints(), node.cluster_id, 0).await)
+        && is_denied(&enroll::check_as_of(folder, &node.endpoints(), node.cluster_id, no_last_write).await)
     {
         agent.withdraw(error.message.clone());
     }

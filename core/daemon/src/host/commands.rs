@@ -2,6 +2,9 @@
 //!
 //! They are the calls of [`cfgstore_join::local`], and run one at a time. A call goes on if `cfgctl` is interrupted.
 //! One that changes the host's role only prepares the *switch*, which is committed once the running server has stopped.
+//!
+//! The roles are those of a *single host* with a store of its own, a *member* that replicates a cluster's store, and an
+//! *agent* that has no store.
 
 use std::time::Duration;
 
@@ -18,10 +21,13 @@ use super::wording::refused;
 use super::{Host, Running, StopReason, join, leave};
 use crate::backups::{Backups, overview};
 
+/// The allowed lifetimes of a new cluster's certificates.
 const CERTIFICATE_SECS: std::ops::RangeInclusive<u64> = 10..=3_650 * 24 * 3_600;
+/// How long the call `role` waits for a member to become ready.
 const READY_WAIT: Duration = Duration::from_millis(500);
 
-/// Checks the store once more and commits a switch. It runs when the server has stopped, so no write comes between.
+/// The last step of a switch, which checks the store once more and commits the new files. It runs when the server has
+/// stopped, so no write comes between.
 pub(super) type Commit = Box<dyn FnOnce() -> Result<()>>;
 
 fn parse<T: DeserializeOwned>(call: &LocalCall) -> Result<T> {
@@ -39,13 +45,14 @@ pub(super) async fn serve(
 ) -> StopReason {
     let mut commit = None;
     while let Some(call) = calls.recv().await {
-        let _turn = match call.name.as_str() {
-            "join" | "leave" => Some(host.turn.lock().await),
+        let _join_guard = match call.name.as_str() {
+            "join" | "leave" => Some(host.join_lock.lock().await),
             _ => None,
         };
         let answer = answer(host, running, backups, &call, &mut commit).await;
         // The caller may have been interrupted, so nobody may get this reply.
         let _ = call.reply.send(answer.map_err(status_of));
+        // A restore has committed its switch already, so it needs only a restart.
         if commit.is_some() || data_dir::is_pending(running.data_dir()) {
             break;
         }
@@ -53,7 +60,7 @@ pub(super) async fn serve(
     commit.map_or(StopReason::Restart, StopReason::Switch)
 }
 
-/// Carries out one call. If that prepares a switch, `commit` gets its last step.
+/// Carries out one call, and returns its response. If the call prepares a switch, its last step is stored in `commit`.
 async fn answer(
     host: &Host,
     running: &Running,
@@ -87,11 +94,11 @@ async fn answer(
     }
 
     // The failure of an earlier switch no longer matters.
-    host.refusal.take();
+    host.switch_failure.take();
     Ok(json!(changed))
 }
 
-/// Describes what this host is at present.
+/// Describes the host's present role and state.
 async fn role(host: &Host, running: &Running) -> Result<local::Role> {
     let is_ready = match running {
         Running::Member(server) => tokio::time::timeout(READY_WAIT, server.ready()).await.is_ok(),
@@ -103,12 +110,13 @@ async fn role(host: &Host, running: &Running) -> Result<local::Role> {
         is_autostarted: is_autostarted(),
         can_rejoin: true,
         ignored_variables: host.flags.ignored_variables.clone(),
-        refusal: host.refusal.borrow().clone(),
+        refusal: host.switch_failure.borrow().clone(),
         node,
     })
 }
 
-/// Prepares turning a single host into the first member of a new cluster, with the store that it has.
+/// Prepares turning a single host into the first member of a new cluster, with the store that it has. Returns `None` if
+/// the host is a member at that address already.
 async fn create(host: &Host, running: &Running, request: local::Create) -> Result<Option<Commit>> {
     if let Some(node) = host.node()? {
         // The command may be repeated.
@@ -128,13 +136,13 @@ async fn create(host: &Host, running: &Running, request: local::Create) -> Resul
 
     // The store's users would gain access to the cluster, which the administrator must confirm. They are checked now,
     // and again when the server has stopped.
-    let unconfirmed = if request.keep_users {
+    let store_to_check = if request.keep_users {
         None
     } else {
         running.context().cloned()
     };
     let check_users = move || {
-        let Some(ctx) = &unconfirmed else { return Ok(()) };
+        let Some(ctx) = &store_to_check else { return Ok(()) };
         let state = ctx.member.state();
         let users = state.auth().users();
         local::check_users(users.map(|(name, user)| (name, user.password_hash.is_some())))
@@ -150,6 +158,7 @@ async fn create(host: &Host, running: &Running, request: local::Create) -> Resul
         request.address.clone(),
         &Keychain::new(request.certificate_secs)?,
     )?;
+    // The settings and the bound ports are dropped at once. Only their errors matter.
     host.settings(Some(&folder.node()?)).map_err(refused)?;
     enroll::bind(&request.address).await?;
 
@@ -172,9 +181,9 @@ async fn restore(host: &Host, running: &Running) -> Result<()> {
     host.settings(restored.as_ref()).map_err(refused)?;
 
     // The wanted ports can be tried only if the running member does not hold them itself.
-    let held = present.and_then(|node| node.address);
+    let present_address = present.and_then(|node| node.address);
     if let Some(wanted) = restored.and_then(|node| node.address)
-        && held.is_none_or(|held| held.ports() != wanted.ports())
+        && present_address.is_none_or(|address| address.ports() != wanted.ports())
     {
         enroll::bind(&wanted).await?;
     }
@@ -198,11 +207,12 @@ fn check_single_host(running: &Running) -> Result<()> {
     if !state.alarms().is_empty() {
         return Err(refused("the store accepts no writes; see `cfgctl alarm list`"));
     }
-    check_clients(running)
+    check_other_protocols(running)
 }
 
-/// A cluster enables authentication. This fails if that would lock out the present clients of other protocols.
-pub(super) fn check_clients(running: &Running) -> Result<()> {
+/// Fails if a cluster would lock out the present clients of Consul's API, DNS or ZooKeeper's protocol. A cluster
+/// enables authentication, so those clients need a role or a user from a flag.
+pub(super) fn check_other_protocols(running: &Running) -> Result<()> {
     let Some(ctx) = running.context() else {
         return Ok(());
     };

@@ -2,8 +2,8 @@
 //!
 //! It runs beside the member, which neither restarts for it nor depends on it. Its folder in the data directory has
 //! `settings.json`, and copies of the certificate and the key. Those are read again every few seconds, and a problem
-//! with them becomes a finding of the status. A console at `--listen-console-urls` is another listener, which this file
-//! does not manage.
+//! with them is reported in the server's status. A console at `--listen-console-urls` is another listener, which this
+//! file does not manage.
 
 use std::convert::Infallible;
 use std::fs;
@@ -38,13 +38,16 @@ const CHECK_PERIOD: Duration = Duration::from_secs(3);
 type Result<T> = std::result::Result<T, Message>;
 pub(super) type Console = tokio::sync::Mutex<Serving>;
 
+/// The state of the console's listener.
 #[derive(Default)]
 pub(super) struct Serving {
+    /// The task that serves the port. The set has at most one, and aborts it when dropped.
     task: JoinSet<()>,
-    /// What the task serves, if it runs.
+    /// The settings with which the task runs, or `None` while the console is closed.
     open: Option<OpenConsole>,
 }
 
+/// The settings whose change makes the console reopen.
 #[derive(PartialEq)]
 struct OpenConsole {
     site: Website,
@@ -56,8 +59,10 @@ struct OpenConsole {
 struct Website {
     /// The host name in the console's URL.
     name: String,
+    /// The scheme, host and port of that URL.
     origin: String,
     listen: SocketAddr,
+    /// Whether the console itself provides TLS, and not a proxy in front of it.
     has_tls: bool,
 }
 
@@ -93,7 +98,8 @@ fn website_of(settings: &Settings, folder: &Path) -> Result<Website> {
         return Err(cause!("the console needs a fixed port, and a URL without a path")
             .hint("give it a host name or a port of its own"));
     }
-    if !(has_tls || listen.ip().is_loopback() || settings.allows_plain_text) {
+    let protects_passwords = has_tls || listen.ip().is_loopback();
+    if !protects_passwords && !settings.allows_plain_text {
         let hint = "use 127.0.0.1, or add --allow-plain-text if that network is private";
         return Err(cause!("{listen} would receive passwords in plain text").hint(hint));
     }
@@ -115,7 +121,7 @@ async fn bind(address: SocketAddr) -> Result<TcpListener> {
     })
 }
 
-/// Returns the running member, or fails unless people can log in there.
+/// Returns the running member's handles, or fails unless people can log in there.
 fn member_with_logins(running: &Running) -> Result<(&cfgstore_server::Host, &Context)> {
     let Running::Member(server) = running else {
         return Err(cause!("an application host cannot serve the console").hint("enable it on a member"));
@@ -144,7 +150,7 @@ fn member_with_logins(running: &Running) -> Result<(&cfgstore_server::Host, &Con
 
 struct SavedConsole {
     settings: Settings,
-    /// What is wrong with the certificate. The console is served nevertheless.
+    /// A problem with the certificate, if there is one. The console is served nevertheless.
     certificate_flaw: Option<String>,
 }
 
@@ -158,8 +164,8 @@ fn load(folder: &Path) -> Result<Option<SavedConsole>> {
     };
     let site = website_of(&settings, folder)?;
 
-    // Record that this machine has the address, so that the console never moves to all interfaces if it is late at a
-    // boot.
+    // `track_absence` records in the folder that this machine has the IP address. If the address is missing early in a
+    // later boot, `website_of` then keeps to it, and does not fall back to all interfaces.
     if !site.listen.ip().is_unspecified() {
         let address = Address {
             host: site.listen.ip().to_string(),
@@ -191,6 +197,7 @@ fn save(folder: &Path, request: Option<Enable>) -> std::io::Result<()> {
     let files = KeyFiles::named(folder, "tls");
     let json = json!(settings).to_string();
     let paths = [files.cert_file, files.key_file, folder.join(SETTINGS)];
+    // `pem` has the certificate and the key, in the order of `paths`.
     let contents = paths.iter().zip(pem.iter().chain([&json]));
     cfgstore_os::create_dirs(folder, 0o700)?;
     cfgstore_os::write_files(contents.map(|(path, text)| (&**path, text.as_bytes(), 0o600)))
@@ -203,7 +210,7 @@ impl Serving {
         self.task.shutdown().await;
     }
 
-    /// Serves as much as the saved settings allow, and reports the rest in the log and the status.
+    /// Applies the saved settings as far as possible, and reports any problem in the log and the status.
     async fn refresh(&mut self, host: &Host, running: &Running) -> Result<()> {
         let mut command = "sudo cfgctl console enable URL …".to_owned();
         let result = self.follow_settings(host, running, &mut command).await;
@@ -228,7 +235,8 @@ impl Serving {
         result
     }
 
-    /// Opens, reopens or closes the console as its folder says. `command` gets the command line that enabled it.
+    /// Opens, reopens or closes the console as its folder says. It may return an error although the console is open.
+    /// `command` is set to the command line that enabled the console, for use in a remedy.
     async fn follow_settings(&mut self, host: &Host, running: &Running, command: &mut String) -> Result<()> {
         let folder = host.data_dir.join(CONSOLE);
         let loaded_folder = folder.clone();
@@ -249,7 +257,9 @@ impl Serving {
             has_sso: host.flags.oidc.is_set(),
         };
 
-        // Passwords work even if single sign-on does not, so the console then opens without it.
+        // Passwords work even if single sign-on does not, so the console then opens without it. It still differs from
+        // `wanted` at the next refresh, which therefore tries single sign-on again. An unchanged console skips reading
+        // the flags' files.
         let is_open = self.open.as_ref() == Some(&wanted);
         let mut sso = if is_open { Ok(None) } else { host.flags.oidc.read() };
         wanted.has_sso &= sso.is_ok();
@@ -310,7 +320,7 @@ impl Serving {
         let (_, ctx) = member_with_logins(running)?;
         let state = ctx.member.state();
 
-        // If the console has this port itself, only the IP address can be tried.
+        // If the console has this port itself, only the IP address can be tried, with any free port.
         let holds_port =
             (self.open.as_ref()).is_some_and(|open| open.site.listen.port() == site.listen.port());
         let trial_address = if holds_port {
@@ -342,7 +352,7 @@ impl Serving {
     }
 }
 
-/// Opens the console, also when a port or a file becomes usable later.
+/// Refreshes the console periodically, so that it also opens when a port or a file becomes usable later.
 pub(super) async fn maintain(host: &Host, running: &Running) -> Infallible {
     let Running::Member(server) = running else {
         return std::future::pending().await;
@@ -352,6 +362,7 @@ pub(super) async fn maintain(host: &Host, running: &Running) -> Infallible {
     let mut refreshes = host.supervisor.console.subscribe();
     loop {
         let is_well = host.console.lock().await.refresh(host, running).await.is_ok();
+        // Every refresh signals this channel. Ignore the signal of the one above.
         refreshes.mark_unchanged();
         // A console that is off needs no checks until a command has refreshed it.
         if is_well && host.console.lock().await.open.is_none() {
@@ -361,13 +372,13 @@ pub(super) async fn maintain(host: &Host, running: &Running) -> Infallible {
     }
 }
 
-/// Ends the connections that have outlived their server.
+/// Closes the console after the server has stopped, which ends the remaining connections.
 pub(super) async fn close(host: &Host) {
     host.console.lock().await.close().await;
 }
 
-/// Enables the console as requested, or disables it if there is no request. The answer then names any console that
-/// flags keep open.
+/// Enables the console as requested, or disables it if `request` is `None`. The answer to disabling names any console
+/// that `--listen-console-urls` keeps open.
 pub(super) async fn change(
     host: &Host,
     running: &Running,
@@ -388,6 +399,7 @@ pub(super) async fn change(
     let saved = async { spawn_blocking(move || save(&folder, request)).await? }.await;
     saved.map_err(|error| invalid(cause!("cannot save the console's settings: {error}")))?;
 
+    // A problem fails the command only if the console should be open and is not.
     match serving.refresh(host, running).await {
         Err(problem) if enables && serving.open.is_none() => return Err(invalid(problem)),
         Err(problem) if enables => answer["warning"] = problem.to_string().into(),

@@ -7,6 +7,10 @@
 //! A machine that the token's cluster does not know *enrolls* with a new identity, and one that it knows *updates* its
 //! identity. Both are prepared while the old server still runs, and return the [`Commit`] that switches to the new
 //! files.
+//!
+//! A join token fixes the role and the rights. To *set aside* a store is to move its files to a folder `set-aside/`. An
+//! *ephemeral* identity is one that the cluster may forget when its machine is gone. A *site* is a directory of PHP
+//! scripts that is *linked* to an environment, from which it gets its variables.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,7 +26,7 @@ use cfgstore_server::{Context, host_name, needs_of_programs};
 use cfgstore_store::{Range, Record, State};
 
 use super::automatic::id_of_environment_token;
-use super::commands::{Commit, check_clients};
+use super::commands::{Commit, check_other_protocols};
 use super::settings::Settings;
 use super::wording::{JoinRefusal, JoinWarning, invalid, refused};
 use super::{Host, Running};
@@ -32,6 +36,7 @@ use super::{Host, Running};
 /// Its services do not count, because the host registers them again. Nor do roles, because its local access rules get
 /// theirs through the token.
 pub(super) fn own_content(state: &State) -> Option<String> {
+    // As in etcd, a range from and to a zero byte covers all keys.
     let all_keys = Range {
         key: "\0".into(),
         range_end: "\0".into(),
@@ -67,7 +72,8 @@ pub(super) fn own_content(state: &State) -> Option<String> {
 
 /// How the cluster of a token relates to a machine that has joined some cluster before.
 pub(super) struct ClusterRelation {
-    /// Whether it is another cluster than the machine's own. A restored copy is, as long as the original still works.
+    /// Whether it is another cluster than the machine's own. A restored copy counts as another cluster for as long as
+    /// the original still works.
     pub is_foreign: bool,
     /// The cluster's record of the machine, or why it has none.
     record: Result<pb::Enrolled>,
@@ -80,6 +86,7 @@ impl ClusterRelation {
     }
 }
 
+/// Asks the token's cluster whether it has issued this machine's certificate and still knows the machine.
 pub(super) async fn relation(
     folder: &IdentityFolder,
     node: &Node,
@@ -96,6 +103,8 @@ pub(super) async fn relation(
         record => record,
     };
 
+    // A restore changes a cluster's id. If the id differs, or is unknown (0) because the machine has no record, the
+    // cluster is foreign only if the machine's former members still work under another id.
     let cluster_id = record.as_ref().map_or(0, |record| record.cluster_id);
     let is_foreign = cluster_id != node.cluster_id
         && enroll::working_cluster(folder, &node.endpoints())
@@ -113,12 +122,13 @@ struct Joining<'a> {
     token: Token,
     /// The token's cluster.
     cluster: Cluster,
-    /// The id of the token that the server was started with. It is recorded as handled, so that a command overrules it.
+    /// The id of the token that the server was started with, or empty. It is recorded as handled, so that a command
+    /// overrules it.
     environment_token: String,
 }
 
-/// Returns the step that completes the change, if the server must restart for it. A host that joins by itself passes no
-/// server.
+/// Carries out a join up to the switch of files. Returns the step that completes it, or `None` if the server need not
+/// restart. `running` is `None` if the host joins by itself. `changed` collects the warnings and the changed roles.
 pub(super) async fn prepare(
     host: &Host,
     request: Join,
@@ -151,7 +161,8 @@ impl Joining<'_> {
         self.running.and_then(Running::context)
     }
 
-    /// Follows the token on a machine that has an identity already.
+    /// Follows the token on a machine that has an identity already. It updates that identity if the cluster knows it
+    /// and the name stays, and otherwise enrolls with a new one.
     async fn join_again(&self, node: Node, changed: &mut Changed) -> Result<Option<Commit>> {
         let relation = self.relation(&node).await?;
         let is_related = relation.is_related();
@@ -178,7 +189,10 @@ impl Joining<'_> {
             changed.warnings.push(JoinWarning::MemberKeepsName.to_string());
             is_renamed = false;
         }
-        if (is_foreign && !node.is_superseded) || (is_renamed && record.is_ok()) {
+        // The old identity stays registered, unless a restore has stopped its cluster.
+        let stays_in_old_cluster = is_foreign && !node.is_superseded;
+        let stays_under_old_name = is_renamed && record.is_ok();
+        if stays_in_old_cluster || stays_under_old_name {
             changed
                 .warnings
                 .push(JoinWarning::StillListed { node: &node }.to_string());
@@ -186,6 +200,7 @@ impl Joining<'_> {
 
         match record {
             Ok(record) if !is_renamed => return self.update_or_enroll(&node, record, changed).await,
+            // Without a command, a machine that the cluster has removed must not come back under a new identity.
             Err(error) if self.joins_by_itself() && !self.host.may_return(&node, error.kind) => {
                 return Err(error);
             }
@@ -199,6 +214,8 @@ impl Joining<'_> {
         if is_related {
             return self.enroll_with_keys(if_permanent(&node)).await.map(Some);
         }
+        // In an unrelated cluster, the machine keeps neither its name nor the console that the old administrator
+        // enabled.
         let commit = self.enroll(None).await?;
         let dir = self.host.data_dir.clone();
         Ok(Some(Box::new(move || commit().map(|()| close_console(&dir)))))
@@ -216,7 +233,9 @@ impl Joining<'_> {
             Err(error) => error,
         };
 
-        // This disk may be a copy, whose new token must not change the original. An unused identity is forgotten.
+        // The cluster answers `Conflict` if a token would change a known machine without a command. This disk may be a
+        // copy, whose new token must not change the original. So it enrolls anew, and the cluster forgets an identity
+        // that is no longer used.
         if self.joins_by_itself() && error.kind == ErrorKind::Conflict {
             return self.enroll(None).await.map(Some);
         }
@@ -258,8 +277,8 @@ impl Joining<'_> {
         Ok(relation)
     }
 
-    /// Returns where a member is to listen, or `None` if the token is not for a member. What the request leaves open
-    /// comes from the `present` address, or else from this machine's connection to the cluster.
+    /// Returns where a member is to listen, or `None` if the token is not for a member. If the request names no address
+    /// or no host, that comes from the `present` address, or else from this machine's connection to the cluster.
     fn address(&self, present: Option<&Address>) -> Result<Option<Address>> {
         let chosen = self.request.address.as_ref().or(present);
         let mut address = chosen.cloned().unwrap_or_default();
@@ -273,28 +292,31 @@ impl Joining<'_> {
         Ok((self.token.kind == Kind::Member).then_some(address))
     }
 
-    /// Fails unless the server could start as `wish`. Returns whether its ports are free, so that members can check them.
-    async fn check(&self, wish: &Node) -> Result<bool> {
-        if let (Kind::Host, Some(flag)) = (wish.kind, self.host.flags.listener_of_members()) {
+    /// Fails unless the server could start with the `desired` identity. Returns whether the members can probe its ports
+    /// before they admit it, which they cannot while the running member occupies those ports.
+    async fn check_startable(&self, desired: &Node) -> Result<bool> {
+        if let (Kind::Host, Some(flag)) = (desired.kind, self.host.flags.listener_of_members()) {
             return Err(JoinRefusal::FlagOfMembers { flag }.into());
         }
         if let Some(running) = self.running {
-            check_clients(running)?;
+            check_other_protocols(running)?;
         }
-        check_name(&wish.name)?;
-        // The cluster changes first, and would keep a role or rights that this machine cannot record.
+        check_name(&desired.name)?;
+        // The cluster changes first. With a full disk here, it would keep a role or rights that this machine cannot
+        // record.
         data_dir::check_room(&self.host.data_dir)?;
-        self.host.settings(Some(wish)).map_err(refused)?;
+        self.host.settings(Some(desired)).map_err(refused)?;
 
         // The running member may itself hold the wanted ports.
-        let held = self.host.node()?.and_then(|node| node.address);
-        let (Some(held), Some(wanted)) = (held, &wish.address) else {
+        let present_address = self.host.node()?.and_then(|node| node.address);
+        let (Some(present_address), Some(wanted)) = (present_address, &desired.address) else {
             return Ok(true);
         };
-        if held.ports() != wanted.ports() || enroll::bind(wanted).await.is_ok() {
+        if present_address.ports() != wanted.ports() || enroll::bind(wanted).await.is_ok() {
             return Ok(true);
         }
-        if held != *wanted && !wanted.is_local() && !wanted.is_forwarded_here().await {
+        // The ports cannot be probed, so at least make sure that a new address leads to this machine.
+        if present_address != *wanted && !wanted.is_local() && !wanted.is_forwarded_here().await {
             return Err(JoinRefusal::ForeignAddress { host: &wanted.host }.into());
         }
         Ok(false)
@@ -311,21 +333,28 @@ impl Joining<'_> {
             store.check_empty()?;
         }
 
-        let wish = self.new_identity(previous)?;
-        let checks_ports = self.check(&wish).await?;
-        // The cluster is told what runs here, so that working sites keep their rights. But a new machine has no such
-        // site to lose, and one that joins by itself must not stay as it is.
-        let present = match self.host.node()? {
+        let desired = self.new_identity(previous)?;
+        let can_probe_ports = self.check_startable(&desired).await?;
+        // The cluster is told which rights the local programs need, so that working sites keep them. That is skipped
+        // for a new machine, which has no such sites, and for one that joins by itself, which must follow its token in
+        // any case.
+        let program_needs = match self.host.node()? {
             Some(node) if !self.joins_by_itself() => self.describe_programs(&node)?,
             _ => pb::JoinRequest::default(),
         };
         let staged = data_dir::stage(&self.host.data_dir, Stage::Join)?;
         self.cluster
-            .join(&IdentityFolder::of_host(&staged), wish, checks_ports, &present)
+            .join(
+                &IdentityFolder::of_host(&staged),
+                desired,
+                can_probe_ports,
+                &program_needs,
+            )
             .await?;
 
         let paths_of_single_host = single_host.map(|ctx| ctx.config.paths());
         Ok(Box::new(move || {
+            // The store may have been written to until the server stopped.
             if let Some(store) = &guarded_store {
                 store.check_empty()?;
             }
@@ -366,8 +395,9 @@ impl Joining<'_> {
         })
     }
 
-    /// Like [`Joining::enroll`], but a host that joins by itself brings along the keys of its secrets, which a restored
-    /// cluster may lack. It drops them with the first report from a member that lacks their grant.
+    /// Like [`Joining::enroll`], but an application host that joins by itself keeps the keys that decrypt its secrets,
+    /// because a restored cluster may lack them. The agent drops them once a member reports that it has no permission
+    /// for them.
     async fn enroll_with_keys(&self, previous: Option<&Node>) -> Result<Commit> {
         let commit = self.enroll(previous).await?;
         let dir = &self.host.data_dir;
@@ -397,7 +427,8 @@ impl Joining<'_> {
         })
     }
 
-    /// Changes the identity that the cluster knows. `record` is what the cluster has of it.
+    /// Changes an identity that the cluster knows. `record` is the cluster's present record of it. Returns `None` if
+    /// the server need not restart.
     async fn update(
         &self,
         node: Node,
@@ -406,33 +437,35 @@ impl Joining<'_> {
     ) -> Result<Option<Commit>> {
         let folder = self.host.folder();
         let is_following = self.running.is_some_and(Running::is_following);
-        let wish = self.updated_identity(&node, &record)?;
-        self.check_lost_address(&node, &wish).await?;
-        // It is easy to paste the wrong token, or to run one command on every machine.
-        let is_demoted = node.kind == Kind::Member && wish.kind == Kind::Host;
+        let desired = self.updated_identity(&node, &record)?;
+        self.check_lost_address(&node, &desired).await?;
+        // Demoting one of three members leaves a cluster that tolerates no failure. It needs confirmation, because it
+        // is easy to paste the wrong token, or to run one command on every machine.
+        let is_demoted = node.kind == Kind::Member && desired.kind == Kind::Host;
         if is_demoted && record.members.len() == 3 && !self.request.set_aside {
             return Err(JoinRefusal::MemberStillNeeded { name: &node.name }.into());
         }
 
-        let keeps_role = wish.address == node.address;
+        // Only a member has an address, so this compares the role too. A member that moves counts as having a new role.
+        let keeps_role = desired.address == node.address;
         let has_used_token = keeps_role && record.token_id == self.token.id();
         let mut enrolled = record.clone();
         if !self.request.keep_rights
             && !has_used_token
-            && let Some(new_record) = self.use_token(&node, &wish, changed).await?
+            && let Some(new_record) = self.use_token(&node, &desired, changed).await?
         {
             enrolled = new_record;
         }
         changed.granted = roles_only_in(&enrolled, &record);
         changed.revoked = roles_only_in(&record, &enrolled);
 
-        // A new role needs a new store. So does a member that must start without its own, and only that gets the
-        // keychain.
+        // A new role needs a new store. So does a member that the cluster adds anew, which shows in the response: only
+        // a joining member gets the keychain with the cluster's CA.
         if !keeps_role || !enrolled.keychain.is_empty() {
             let staged = data_dir::stage(&self.host.data_dir, Stage::New)?;
             let staged_folder = IdentityFolder::of_host(&staged);
             folder.copy_as_agent(node, &staged_folder)?;
-            staged_folder.save_enrolled(enrolled, wish)?;
+            staged_folder.save_enrolled(enrolled, desired)?;
             let dir = self.host.data_dir.clone();
             return Ok(Some(Box::new(move || {
                 data_dir::commit(&staged, Replace::Store)?;
@@ -446,28 +479,28 @@ impl Joining<'_> {
         let is_unchanged = is_following
             && enrolled.roles == record.roles
             && enrolled.cluster_id == node.cluster_id
-            && wish.environment_token == node.environment_token;
+            && desired.environment_token == node.environment_token;
         if node.kind == Kind::Member || is_unchanged {
             return Ok(None);
         }
         Ok(Some(Box::new(move || {
-            folder.save_enrolled(enrolled, wish).map(drop)
+            folder.save_enrolled(enrolled, desired).map(drop)
         })))
     }
 
     /// Returns the machine's identity as the token and the request want it.
     fn updated_identity(&self, node: &Node, record: &pb::Enrolled) -> Result<Node> {
-        let mut wish = Node {
+        let mut desired = Node {
             members: record.members.iter().cloned().map(Address::from).collect(),
             environment_token: self.environment_token.clone(),
             ..node.clone()
         };
         if !self.request.keep_rights {
-            wish.kind = self.token.kind;
-            wish.address = self.address(node.address.as_ref())?;
-            wish.is_ephemeral &= wish.kind == Kind::Host;
+            desired.kind = self.token.kind;
+            desired.address = self.address(node.address.as_ref())?;
+            desired.is_ephemeral &= desired.kind == Kind::Host;
         }
-        Ok(wish)
+        Ok(desired)
     }
 
     /// Asks the cluster for the token's role and rights, and returns its new record of the machine. If the machine can
@@ -475,26 +508,35 @@ impl Joining<'_> {
     async fn use_token(
         &self,
         node: &Node,
-        wish: &Node,
+        desired: &Node,
         changed: &mut Changed,
     ) -> Result<Option<pb::Enrolled>> {
-        let checks_ports = self.check(wish).await?;
-        let present = self.describe_programs(node)?;
+        let can_probe_ports = self.check_startable(desired).await?;
+        let program_needs = self.describe_programs(node)?;
+        // The request goes to the other members first, and to this member's old address last.
         let at_old_address = Node {
             address: node.address.clone(),
-            ..wish.clone()
+            ..desired.clone()
         };
         let members = at_old_address.others_first();
+        // In this request, the flag means that no person has asked. The cluster then refuses any change.
         let asked = Node {
             is_ephemeral: self.joins_by_itself(),
-            ..wish.clone()
+            ..desired.clone()
         };
         let folder = self.host.folder();
+        let is_registered = true;
         let answer = (self.cluster)
-            .use_token(&folder, &asked, members, checks_ports, (&present, true))
+            .use_token(
+                &folder,
+                &asked,
+                members,
+                can_probe_ports,
+                (&program_needs, is_registered),
+            )
             .await;
 
-        let keeps_role = wish.address == node.address;
+        let keeps_role = desired.address == node.address;
         let warning = match answer {
             Ok(enrolled) => return Ok(Some(enrolled)),
             Err(error) if error.kind == ErrorKind::Unsupported => {
@@ -511,10 +553,10 @@ impl Joining<'_> {
     }
 
     /// Fails if a member has lost its address, and the request gives it no other.
-    async fn check_lost_address(&self, node: &Node, wish: &Node) -> Result<()> {
+    async fn check_lost_address(&self, node: &Node, desired: &Node) -> Result<()> {
         if let Some(lost) = lost_address(node, self.running).await?
             && self.request.address.is_none()
-            && wish.address == node.address
+            && desired.address == node.address
         {
             let own_ip = self.cluster.own_ip;
             return Err(JoinRefusal::LostAddress {
@@ -527,7 +569,7 @@ impl Joining<'_> {
     }
 }
 
-/// The store of a single host that joins without `--set-aside`, and so must lose nothing.
+/// The store of a single host that joins without `--set-aside`. The join fails if this store has any content to lose.
 struct GuardedStore {
     ctx: Arc<Context>,
     /// The list of its environments, for the refusal.
@@ -568,6 +610,7 @@ fn if_permanent(node: &Node) -> Option<&Node> {
     if node.is_ephemeral { None } else { Some(node) }
 }
 
+/// Returns the roles that `record` has and `other` lacks.
 fn roles_only_in(record: &pb::Enrolled, other: &pb::Enrolled) -> Vec<String> {
     record
         .roles

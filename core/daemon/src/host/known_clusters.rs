@@ -1,8 +1,8 @@
 //! Keeps a file by which a program on this host can tell, without a call, whether its join token is for the host's
 //! cluster.
 //!
-//! The server cannot check that token itself if it was started without it. So the file lists what the tokens of this
-//! cluster contain, one on each line: the fingerprints of its CAs, the addresses of its members, and the ids of
+//! The server cannot check that token itself if it was started without it. So the file lists the parts of this
+//! cluster's tokens, one on each line: the fingerprints of its CAs, the addresses of its members, and the ids of
 //! accepted tokens. Earlier lines stay, because `cfgctl join` overrules a token that programs still have.
 
 use std::convert::Infallible;
@@ -17,28 +17,30 @@ use super::automatic::{MAX_RETRY_DELAY, id_of_environment_token};
 
 const MAX_LINES: usize = 100;
 
-/// Adds the token that the start has accepted. It creates no file, because that would lack the CAs of older tokens.
+/// Adds the id of the token that the server has just accepted at its start. It does not create the file, which would
+/// then list only the CAs that this host trusts now, and not those of older tokens.
 pub(super) fn update_at_start(host: &Host, node: &Node) {
     if host.data_dir.join(KNOWN_CLUSTERS).exists() {
         let accepted_token = id_of_environment_token();
-        add(host, node, &host.folder().trusted(), accepted_token);
+        add_lines(host, node, &host.folder().trusted(), accepted_token);
     }
 }
 
-/// Follows the changes of the members and the CA.
+/// Creates the file, and updates it whenever the members' addresses or the trusted CAs change.
 pub(super) async fn maintain(host: &Host) -> Infallible {
     let folder = host.folder();
     let accepted_token = id_of_environment_token();
-    let mut listed = None;
+    // The addresses and CAs as of the last successful update.
+    let mut last_written = None;
     loop {
         if let Ok(Some(node)) = host.node() {
             let present = Some((node.endpoints(), folder.trusted()));
-            if present != listed
+            if present != last_written
                 && let Some(authorities) = all_authorities(&folder, &node).await
             {
-                let is_current = add(host, &node, &authorities, accepted_token.clone());
+                let is_current = add_lines(host, &node, &authorities, accepted_token.clone());
                 if is_current {
-                    listed = present;
+                    last_written = present;
                 }
             }
         }
@@ -56,7 +58,7 @@ async fn all_authorities(folder: &IdentityFolder, node: &Node) -> Option<Vec<Str
 }
 
 /// Adds the lines that the file lacks, and returns whether it is current afterwards.
-fn add(host: &Host, node: &Node, authorities: &[String], accepted_token: Option<String>) -> bool {
+fn add_lines(host: &Host, node: &Node, authorities: &[String], accepted_token: Option<String>) -> bool {
     let file = host.data_dir.join(KNOWN_CLUSTERS);
     let old_text = fs::read_to_string(&file).unwrap_or_default();
     let mut lines = wanted_lines(host, node, authorities, accepted_token);
@@ -64,6 +66,7 @@ fn add(host: &Host, node: &Node, authorities: &[String], accepted_token: Option<
         return true;
     }
 
+    // The current lines come first, so that the limit drops the oldest.
     let earlier = Vec::from_iter(
         old_text
             .lines()
@@ -82,6 +85,7 @@ fn add(host: &Host, node: &Node, authorities: &[String], accepted_token: Option<
     written.is_ok()
 }
 
+/// Returns the lines that describe the host's present cluster.
 fn wanted_lines(
     host: &Host,
     node: &Node,
@@ -96,6 +100,7 @@ fn wanted_lines(
 
     let mut lines = Vec::from_iter(certificates.map(|pem| cfgstore_tls::fingerprint(pem.as_bytes())));
     lines.extend(node.endpoints());
+    // The server's present token and the one that `node` has recorded are often the same, and are then listed once.
     lines.extend(accepted_token.filter(|id| *id != node.environment_token));
     if !node.environment_token.is_empty() {
         lines.push(node.environment_token.clone());

@@ -10,8 +10,8 @@ use super::join::{erase_master_keys, lost_address};
 use super::wording::{LeaveRefusal, refused};
 use super::{Host, Running};
 
-/// Tells the cluster, unless the request forces the step. Returns what remains to be done once the server has stopped,
-/// or `None` if the machine is in no cluster.
+/// Asks the cluster to remove this machine, unless the request has `--force`. Returns the step that replaces the store
+/// once the server has stopped, or `None` if the machine is in no cluster.
 pub(super) async fn prepare(
     host: &Host,
     request: Leave,
@@ -19,6 +19,7 @@ pub(super) async fn prepare(
     changed: &mut Changed,
 ) -> Result<Option<Commit>> {
     let Some(node) = host.node()? else {
+        // A single host has nothing to leave. Any other host without a record of a join is in a cluster by its flags.
         if running.has_no_peers() {
             return Ok(None);
         }
@@ -29,19 +30,20 @@ pub(super) async fn prepare(
     host.settings(None).map_err(refused)?;
     let token = token_of_environment()?;
 
-    let mut is_confirmed = false;
+    let mut cluster_has_agreed = false;
     if !request.force {
         if token.is_some() {
             return Err(LeaveRefusal::TokenInEnvironment.into());
         }
-        is_confirmed = ask_cluster(host, running, &node, changed).await?;
+        cluster_has_agreed = ask_cluster(host, running, &node, changed).await?;
     }
 
     let data_dir = host.data_dir.clone();
     Ok(Some(Box::new(move || {
         commit_leave(&data_dir)?;
-        // Only the cluster's consent shows that another member has the master keys.
-        if is_confirmed {
+        // The master keys decrypt every secret, so a former member should not keep them. But only the cluster's consent
+        // shows that another member has them too.
+        if cluster_has_agreed {
             erase_master_keys(&data_dir);
         }
         Ok(())
@@ -56,7 +58,7 @@ async fn ask_cluster(host: &Host, running: &Running, node: &Node, changed: &mut 
     {
         return Err(LeaveRefusal::OnlyMember.into());
     }
-    // This fails on the copy of a member, which must not remove the original.
+    // Only the error matters here. It occurs on a copy of a member's machine, which must not remove the original.
     lost_address(node, Some(running)).await?;
 
     match enroll::leave(&host.folder(), running.member_id()).await {
@@ -65,6 +67,7 @@ async fn ask_cluster(host: &Host, running: &Running, node: &Node, changed: &mut 
             Ok(true)
         }
         Err(error) if enroll::is_unregistered(&error) => Ok(false),
+        // The cluster's own refusal is passed on unchanged.
         Err(error) if error.kind == ErrorKind::InvalidArgument => Err(error),
         Err(error) if error.kind == ErrorKind::Unsupported => Err(LeaveRefusal::MembersTooOld.into()),
         Err(error) => Err(LeaveRefusal::NotLetGo(error).into()),

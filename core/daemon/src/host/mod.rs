@@ -4,7 +4,8 @@
 //! serves an application host from the members.
 //!
 //! The [`commands`] of `cfgctl` prepare another role beside the running server. The process then stops that server,
-//! makes the switch in the [`data_dir`], and starts the next one with the same socket and mirror.
+//! makes the switch in the [`data_dir`], and starts the next one with the same socket and *mirror*, which is the copy
+//! of the data in shared memory from which local programs read.
 
 mod automatic;
 mod commands;
@@ -44,25 +45,28 @@ const MAX_WAITING_CALLS: usize = 16;
 /// An error ends the process.
 type ServeResult<T> = Result<T, Box<dyn Error>>;
 
-/// What stays the same through all roles.
+/// The state of this process that outlasts each server and role.
 struct Host {
     flags: Flags,
     data_dir: PathBuf,
+    /// The link to each server, which passes on the calls of `cfgctl` and keeps the data directory locked between
+    /// servers.
     supervisor: Supervisor,
     console: console::Console,
-    /// Held while the host joins or leaves, which may itself take this member out of the membership.
-    turn: tokio::sync::Mutex<()>,
+    /// Held while the host joins or leaves. That may itself remove this member from the cluster, and
+    /// [`Host::supervise`] must not react to the removal before the command has ended.
+    join_lock: tokio::sync::Mutex<()>,
     /// Set until the cluster has confirmed a container's identity, which another container may have left in its volume.
     is_new_container: std::cell::Cell<bool>,
     /// Why the last [`StopReason::Switch`] failed.
-    refusal: std::cell::RefCell<Option<String>>,
+    switch_failure: std::cell::RefCell<Option<String>>,
 }
 
 /// Why a server stops.
 enum StopReason {
     Exit,
     Restart,
-    /// It restarts after this step, which sees the last state of the store.
+    /// The server restarts in another role after this step, which sees the last state of the store.
     Switch(commands::Commit),
 }
 
@@ -80,9 +84,9 @@ async fn run(flags: Flags) -> ServeResult<()> {
     let host = Host {
         data_dir: flags.data_dir(),
         flags,
-        turn: Default::default(),
+        join_lock: Default::default(),
         is_new_container: settings::has_entrypoint().into(),
-        refusal: Default::default(),
+        switch_failure: Default::default(),
         supervisor,
         console: Default::default(),
     };
@@ -98,7 +102,7 @@ async fn run(flags: Flags) -> ServeResult<()> {
             never = readiness::report_slow_start(&mut bound) => match never {},
             Termination { name, .. } = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
         };
-        running.set_marks();
+        running.write_marker_files();
         let _hooks = Hooks::start(hooks, running.socket(), running.data_dir(), running.registry())?;
         let backups = host.backups(&running);
         readiness::report();
@@ -132,7 +136,7 @@ async fn run(flags: Flags) -> ServeResult<()> {
             StopReason::Switch(commit) => {
                 if let Err(error) = commit() {
                     tracing::warn!(target: LOG, reason = error.message, "the host keeps its role");
-                    host.refusal.replace(Some(error.message));
+                    host.switch_failure.replace(Some(error.message));
                     continue;
                 }
             }
@@ -185,9 +189,9 @@ impl Host {
         folder.node().map(Some)
     }
 
-    /// Returns whether a host may join again by itself after this refusal. An ephemeral host that was forgotten may,
-    /// and one that was removed may not. But a new container is not bound by the removal of the identity that it found
-    /// in its volume.
+    /// Returns whether a host may join again without a command after its cluster has refused it. Only an *ephemeral*
+    /// host may, which is one that the cluster can forget while it is away (`NotFound`). If it was removed (`Denied`),
+    /// it may not, except for a new container that has only found the removed identity in its volume.
     fn may_return(&self, node: &Node, refusal: ErrorKind) -> bool {
         let was_forgotten = refusal == ErrorKind::NotFound;
         let is_of_earlier_container = refusal == ErrorKind::Denied && self.is_new_container.get();
@@ -204,7 +208,9 @@ impl Host {
         if !self.flags.has_endpoints() {
             self.finish_switch()?;
             if self.node()?.is_none() {
-                data_dir::guard_against_older_versions(&self.data_dir, false);
+                // Remove the file that keeps older servers from starting a store on an application host.
+                let is_application_host = false;
+                data_dir::guard_against_older_versions(&self.data_dir, is_application_host);
                 let serves_seed = automatic::join_at_start(self).await?;
                 if serves_seed {
                     return Ok(self.seed_settings()?.start().await?);
@@ -247,19 +253,21 @@ impl Host {
         self.lock()?;
         known_clusters::update_at_start(self, &node);
         if node.kind == Kind::Host {
-            data_dir::guard_against_older_versions(&self.data_dir, true);
+            let is_application_host = true;
+            data_dir::guard_against_older_versions(&self.data_dir, is_application_host);
         }
         if node.kind != Kind::Member {
             return Ok(settings.start().await?);
         }
 
-        // A member signs its own certificate, which may have expired. If the disk is full, it still starts, and tries
-        // again.
+        // A member signs its own certificate, which may have expired. Saving the keychain renews it. If the disk is
+        // full, the member still starts, and tries again later.
         if let Err(error) = folder.save_keychain(&folder.keychain()?, &node) {
             tracing::warn!(target: LOG, %error, "cannot renew the certificate");
         }
         if !superseded::was_removed(self, &node).await {
             match settings.start().await {
+                // This error also shows a removal, so it leads to the same switch below.
                 Err(error) if is_unknown_member(&error) => {}
                 started => return Ok(started?),
             }
@@ -300,15 +308,17 @@ impl Host {
         Ok(())
     }
 
-    /// Waits until the server cannot go on as it is.
+    /// Waits until the server must stop or change its role, and returns why.
     async fn supervise(&self, running: &Running) -> ServeResult<StopReason> {
         let node = self.node()?;
+        let may_retry = true;
         let server = match running {
             Running::Member(server) => server,
             Running::Agent(agent) => tokio::select! {
                 reason = agent.gave_up() => return Err(Rejected(reason).into()),
+                // An agent that has joined renews its certificate. One that serves a seed still has to join.
                 renewed = automatic::renew(self, agent), if node.is_some() => return renewed.map(|()| StopReason::Restart),
-                joined = automatic::keep_joining(self, true), if node.is_none() && !self.flags.has_endpoints() => {
+                joined = automatic::keep_joining(self, may_retry), if node.is_none() && !self.flags.has_endpoints() => {
                     return joined.map(|()| StopReason::Restart);
                 }
             },
@@ -318,10 +328,10 @@ impl Host {
         tokio::select! {
             reason = server.displaced() => return Err(reason.into()),
             () = server.removed() => {}
-            () = superseded::replaced(self, server), if node.is_some() => {}
+            () = superseded::wait_until_removed(self, server), if node.is_some() => {}
         }
 
-        let _turn = self.turn.lock().await;
+        let _join_guard = self.join_lock.lock().await;
         let Some(node) = self.node()? else {
             // Exit with status 0, like etcd: the removal was intentional, and a supervisor should not restart the process.
             tracing::warn!(

@@ -50,7 +50,7 @@ impl Running {
         either!(self, shutdown().await);
     }
 
-    /// Returns whether it gets the changes of a cluster with a leader.
+    /// Returns whether the server is up to date with a cluster that has a leader.
     pub fn is_following(&self) -> bool {
         match self {
             Running::Member(_) => self.context().is_some_and(|ctx| ctx.member.is_current()),
@@ -63,9 +63,9 @@ impl Running {
         self.context().is_some_and(|ctx| ctx.config.peer_urls.is_empty())
     }
 
-    /// Writes the empty files by which clients tell, without a call, whether the store is private and whether it awaits
-    /// a cluster.
-    pub fn set_marks(&self) {
+    /// Creates or removes two empty files that clients check without a call. `NETWORKED` says that the store is not
+    /// private to this host. `AWAITS_CLUSTER` says that the server has `--require-membership`, but is in no cluster.
+    pub fn write_marker_files(&self) {
         let is_private = matches!(self, Running::Member(server) if server.urls().is_empty());
         data_dir::set_mark(&self.data_dir().join(data_dir::NETWORKED), !is_private);
         let awaits_cluster = self
@@ -74,12 +74,12 @@ impl Running {
         data_dir::set_mark(&self.data_dir().join(data_dir::AWAITS_CLUSTER), awaits_cluster);
     }
 
-    /// Returns 0 for an agent.
+    /// Returns the member's id in Raft, or 0 for an agent.
     pub fn member_id(&self) -> u64 {
         self.context().map_or(0, |ctx| ctx.member.status().member_id)
     }
 
-    /// Returns `None` for an agent.
+    /// Returns the member's store and configuration, or `None` for an agent.
     pub fn context(&self) -> Option<&Arc<Context>> {
         match self {
             Running::Member(server) => server.context(),
@@ -87,17 +87,20 @@ impl Running {
         }
     }
 
-    /// Prints the line on stdout that signals readiness to the parent process.
+    /// Waits until the server is ready, and prints the line on stdout that tells the parent process so. It then waits
+    /// forever, so that it can run in a `select!`. `has_joined` says whether the host is in a cluster with join tokens.
     pub async fn announce(&self, has_joined: bool) -> Infallible {
         let mut addresses =
             Vec::from(["console", "consul", "dns", "zookeeper"].map(|name| (name, self.listening(name))));
         match self {
             Running::Member(server) => {
-                // A member waits for its cluster, unless a client has started it. That must be able to read before the
-                // others run.
-                if !(has_joined && super::settings::is_autostarted()) {
+                // A member waits for its cluster, unless a client has started it and waits for this line. That client
+                // must be able to read even while the other members are down.
+                let client_is_waiting = has_joined && super::settings::is_autostarted();
+                if !client_is_waiting {
                     server.ready().await;
                 }
+                // The client that has started this server sets the variable to have this warning logged.
                 if std::env::var_os(PRIVATE_BY_DEFAULT).is_some() && !has_joined {
                     tracing::warn!(target: LOG, "{}; {}", RequireEndpoints::WARNING, RequireEndpoints::REMEDY);
                 }

@@ -14,9 +14,10 @@ use tokio::time::{sleep, timeout};
 use super::Host;
 use super::automatic::{MAX_RETRY_DELAY, TICK, is_denied};
 
-/// Returns when the log was last written, in Unix seconds, or 0 if there is none.
+/// Returns when the write-ahead log was last written, in Unix seconds, or 0 if there is none or it is unreadable.
 fn last_write(host: &Host) -> u64 {
-    let files = host.data_dir.join(WAL).read_dir().into_iter().flatten().flatten();
+    let entries = host.data_dir.join(WAL).read_dir().into_iter().flatten();
+    let files = entries.filter_map(Result::ok);
     let segments = files.filter(|file| {
         file.path()
             .extension()
@@ -30,6 +31,8 @@ fn last_write(host: &Host) -> u64 {
 /// member that has written since, or whose cluster still has a majority, because acknowledged writes would be lost.
 pub(super) async fn was_removed(host: &Host, node: &Node) -> bool {
     let folder = &host.folder();
+    // The others compare this time with that of their restore. A member that a restore is already known to have stopped
+    // reports no write.
     let last_write = if node.is_superseded { 0 } else { last_write(host) };
     let others = node
         .members
@@ -45,12 +48,12 @@ pub(super) async fn was_removed(host: &Host, node: &Node) -> bool {
     let replies = join_all(others.map(|other| ask(other.endpoint()))).await;
 
     // Of the members that answer in time, none may accept this one, and at least one must deny it.
-    let answers = || replies.iter().flatten();
+    let answers = || replies.iter().filter_map(|reply| reply.as_ref().ok());
     answers().all(Result::is_err) && answers().any(is_denied)
 }
 
-/// Waits until a member without a leader [`was_removed`].
-pub(super) async fn replaced(host: &Host, server: &Server) {
+/// Checks [`was_removed`] periodically while the member has no leader, and returns once it is true.
+pub(super) async fn wait_until_removed(host: &Host, server: &Server) {
     loop {
         sleep(MAX_RETRY_DELAY).await;
         if server.context().is_some_and(|ctx| ctx.is_cut_off())

@@ -1,4 +1,7 @@
 //! Puts the refusals and warnings about joining and leaving a cluster into sentences. Nothing here decides anything.
+//!
+//! A *member* replicates the cluster's store, and an *application host* only uses it. A [`Node`] is a machine's own
+//! record of its identity in a cluster.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -24,14 +27,16 @@ pub(super) fn invalid(message: Message) -> Error {
 
 /// Why a machine does not follow a join token.
 pub(super) enum JoinRefusal<'a> {
-    /// The token is for the cluster at `endpoints`, and `node` belongs to another. It `must_leave` if that one needs
-    /// it.
+    /// The token is for the cluster at `endpoints`, and `node` belongs to another. `must_leave` is set for a working
+    /// member, which has to leave its cluster first.
     OtherCluster {
         endpoints: &'a [String],
         node: &'a Node,
         must_leave: bool,
     },
+    /// The request has `--keep-rights`, but the machine needs a new identity.
     NoRightsToKeep,
+    /// The token is for the member's own cluster, which has no majority at `endpoints`.
     NoMajority {
         endpoints: &'a [String],
     },
@@ -39,6 +44,7 @@ pub(super) enum JoinRefusal<'a> {
     FlagOfMembers {
         flag: &'a str,
     },
+    /// The requested address does not lead to this machine.
     ForeignAddress {
         host: &'a str,
     },
@@ -52,6 +58,7 @@ pub(super) enum JoinRefusal<'a> {
         name: &'a str,
     },
     MembersTooOld,
+    /// A member no longer has its address `host`. It now reaches the cluster from `own_ip`.
     LostAddress {
         host: &'a str,
         own_ip: IpAddr,
@@ -120,6 +127,7 @@ impl From<JoinRefusal<'_>> for Error {
     }
 }
 
+/// Returns the end of the advice for a store with environments, or an empty string if it has none.
 fn how_to_move(environments: &str) -> String {
     if environments.is_empty() {
         return String::new();
@@ -130,7 +138,7 @@ fn how_to_move(environments: &str) -> String {
     )
 }
 
-/// What a join that succeeds has not done.
+/// A part of a request that a successful join has not carried out.
 pub(super) enum JoinWarning<'a> {
     MemberKeepsName,
     /// The machine's former identity stays registered.
@@ -168,7 +176,9 @@ impl fmt::Display for JoinWarning<'_> {
 
 /// Why a machine stays in its cluster.
 pub(super) enum LeaveRefusal {
+    /// The cluster was set up with flags, and not with join tokens.
     ClusterOfFlags,
+    /// The server's join token would make it join again at once.
     TokenInEnvironment,
     OnlyMember,
     MembersTooOld,
