@@ -1,7 +1,10 @@
 //! Writes, verifies and deletes the files of one member's backups. Everything here blocks.
 //!
-//! A backup is an archive with a snapshot of the store and a *manifest*, which has what else a restore needs, such as
-//! the cluster's CA. Its file name has its time, the id of its store, and its kind, which says why it was taken.
+//! A backup is an archive with a snapshot of the store and a *manifest* with the other inputs of a restore, such as the
+//! cluster's CA. Its file name has its time, the id of its store, and its kind, which says why it was taken.
+//!
+//! A backup is *confirmed* if a majority of the members has confirmed that its data was current. All kinds but
+//! [`UNCONFIRMED`] are.
 
 use std::fs::{self, File};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -23,6 +26,7 @@ use super::{LOG, MANUAL, UNCONFIRMED};
 /// This much of the disk stays free for the store's log.
 const RESERVE_BYTES: u64 = 256 << 20;
 
+/// The directory of one member's backups.
 #[derive(Clone)]
 pub(super) struct BackupFiles {
     pub ctx: Arc<Context>,
@@ -31,7 +35,8 @@ pub(super) struct BackupFiles {
     pub keep: usize,
     /// The command of `--on-backup`.
     pub hook: Option<String>,
-    /// The highest revision that a backup with confirmed data is known to have.
+    /// The highest revision that a confirmed backup is known to have. It is 0 after a start, until a backup has been
+    /// read or written.
     pub saved_revision: Arc<AtomicI64>,
 }
 
@@ -50,7 +55,7 @@ impl BackupFiles {
 
     /// Returns the newest backup of another store, which suggests that this member has lost its data. It returns `None`
     /// if a join, a leave or a restore has replaced that store on purpose.
-    pub fn orphan(&self) -> Option<Backup> {
+    pub fn backup_of_lost_store(&self) -> Option<Backup> {
         let config = &self.ctx.config;
         let has_joined = config
             .node
@@ -85,6 +90,8 @@ impl BackupFiles {
             // This member comes first.
             members.sort_by_key(|(name, _)| *name != node.name);
             let hasher = BuildHasherDefault::<DefaultHasher>::new();
+            // The scheduler compares this hash with that of the newest backup, to notice changed machines, tokens or
+            // CAs.
             manifest.membership_hash = hasher.hash_one((ids, keychain.authorities.newest()));
             manifest.keychain = Some(keychain);
             manifest.members = members;
@@ -92,7 +99,8 @@ impl BackupFiles {
         Ok(manifest)
     }
 
-    /// Returns whether a variable or an encryption key is newer than `saved_revision`. A deletion needs no backup.
+    /// Returns whether a variable of an environment, or a key that encrypts such variables, was written after
+    /// `saved_revision`. A deletion needs no backup.
     pub fn has_new_variables(&self) -> bool {
         let state = self.ctx.member.state();
         let saved_revision = self.saved_revision.load(Ordering::Relaxed);
@@ -106,8 +114,9 @@ impl BackupFiles {
             })
     }
 
-    /// Learns `saved_revision` from the newest backup after a restart. A damaged backup counts as empty.
-    pub fn recall(&self, newest: &Path) {
+    /// Sets `saved_revision` from the newest backup, if it is still unknown after a start. A damaged backup counts as
+    /// one of an empty store, which has revision 1.
+    pub fn load_saved_revision(&self, newest: &Path) {
         if self.saved_revision.load(Ordering::Relaxed) == 0 {
             let revision = self.verify(newest).unwrap_or(1);
             self.saved_revision.fetch_max(revision, Ordering::Relaxed);
@@ -116,7 +125,8 @@ impl BackupFiles {
 
     /// Reads a backup back, and returns its revision.
     fn verify(&self, file: &Path) -> io::Result<i64> {
-        let opened = open_file(File::open(file)?, file, &self.dir, false);
+        let skip_hash_check = false;
+        let opened = open_file(File::open(file)?, file, &self.dir, skip_hash_check);
         let status = opened.and_then(|(_manifest, snapshot)| snapshot.status());
         Ok(status.map_err(io::Error::other)?.revision)
     }
@@ -124,8 +134,10 @@ impl BackupFiles {
     /// Deletes older backups to make room for one of this kind. It deletes none if that would not free enough, and
     /// never the newest one with confirmed data.
     fn make_room(&self, dir: &File, kind: &str, needed: u64) -> io::Result<()> {
+        // A file system that does not report its free space is assumed to have enough.
         let mut free = cfgstore_os::free_bytes(&rustix::fs::fstatvfs(dir)?).unwrap_or(needed);
         let backups = self.of_this_store()?;
+        // Only backups older than the newest confirmed one may go. If none is confirmed, the newest of all stays.
         let newest_confirmed = backups.iter().position(|backup| backup.kind != UNCONFIRMED);
         let mut deletable = Vec::from_iter(backups.iter().skip(newest_confirmed.unwrap_or(0) + 1));
         // Backups of variables can be frequent, so they displace no other kind.
@@ -136,16 +148,16 @@ impl BackupFiles {
         // The list is used from its end, where the oldest are. Backups of variables go first. Somebody had a reason for
         // each manual one, so those go last.
         deletable.sort_by_key(|backup| (backup.kind != MANUAL, backup.kind == VARIABLES));
-        let mut doomed = Vec::new();
+        let mut to_delete = Vec::new();
         while free < needed {
             let Some(backup) = deletable.pop() else {
                 return Err(io::Error::other(format!("{} MiB must be free", needed >> 20)));
             };
             free += backup.file.symlink_metadata()?.len();
-            doomed.push(&backup.file);
+            to_delete.push(&backup.file);
         }
 
-        for file in doomed {
+        for file in to_delete {
             tracing::warn!(target: LOG, file = %file.display(), "deleting a backup to make room");
             fs::remove_file(file)?;
         }
@@ -181,6 +193,7 @@ impl BackupFiles {
             self.saved_revision.fetch_max(state.revision(), Ordering::Relaxed);
         }
 
+        // The new backup is one of the `keep` backups of its kind.
         for surplus in older
             .iter()
             .filter(|backup| backup.kind == kind)
@@ -192,8 +205,8 @@ impl BackupFiles {
         Ok(file)
     }
 
-    /// Creates and opens the directory. It is locked, because another backup may have outlasted the server that began
-    /// it.
+    /// Creates, opens and locks the directory. The lock is needed because a backup that an earlier server of this
+    /// process began may still be running. It lasts until the returned file is dropped.
     fn lock_dir(&self) -> io::Result<File> {
         cfgstore_os::create_dirs(&self.dir, 0o700)?;
         let data_dir = self.ctx.config.data_dir.canonicalize()?;

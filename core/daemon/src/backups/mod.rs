@@ -3,6 +3,8 @@
 //! A backup has a *kind*, which says why it was taken: by the schedule, after a change of the cluster's machines or
 //! tokens, after a change of variables, or by a command. The files are the only lasting record, so each decision starts
 //! from them.
+//!
+//! A *variable* is one setting of an *environment*, which replaces an application's `.env` file.
 
 mod files;
 mod wording;
@@ -29,11 +31,13 @@ use files::BackupFiles;
 use wording::BackupProblem;
 
 const LOG: &str = "cfgstore_server::backups";
+/// The shortest pause between two rounds of a task.
 const TICK: Duration = Duration::from_secs(2);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
 const HOOK_TIMEOUT: Duration = Duration::from_secs(1_800);
-/// Lets one backup cover a series of changes, and bounds the rate of such backups.
+/// The wait between a change of variables and its backup. It lets one backup cover a series of changes, and bounds the
+/// rate of such backups.
 const VARIABLES_DELAY: Duration = Duration::from_secs(8);
 const MANUAL: &str = "manual";
 const SCHEDULED: &str = "scheduled";
@@ -41,10 +45,12 @@ const MEMBERSHIP: &str = "membership";
 /// A backup of this kind was taken without a majority, so its data may be of any age.
 const UNCONFIRMED: &str = "unconfirmed";
 
+/// The background tasks that take and copy one member's backups.
 pub(crate) struct Backups {
     files: BackupFiles,
     /// The time between scheduled backups. If it is zero, only commands take backups.
     interval: Duration,
+    /// The summary that the server's status and metrics show.
     state: watch::Sender<BackupState>,
     /// The present problem of each task that has one.
     problems: Mutex<BTreeMap<&'static str, String>>,
@@ -57,12 +63,13 @@ fn chosen_dir(flags: &BackupFlags) -> Option<PathBuf> {
     std::path::absolute(flags.backup_dir.clone().or(of_unit)?).ok()
 }
 
-/// Replaces what a status cannot carry, which is everything but printable ASCII.
+/// Replaces every character but printable ASCII with `?`, because a status can carry no others.
 fn to_ascii(text: &str) -> String {
     text.replace(|character| !matches!(character, ' '..='~'), "?")
 }
 
-/// Tells `cfgctl` what it needs to know about this host before it lists or restores backups. An agent has no `backups`.
+/// Returns the facts about this host that `cfgctl` needs before it lists or restores backups. `backups` is `None` on an
+/// agent, which has no store.
 pub(crate) async fn overview(flags: &BackupFlags, data_dir: &Path, backups: Option<&Backups>) -> Overview {
     let mut overview = Overview {
         data_dir: std::path::absolute(data_dir).unwrap_or_default(),
@@ -70,7 +77,7 @@ pub(crate) async fn overview(flags: &BackupFlags, data_dir: &Path, backups: Opti
         ..Overview::default()
     };
     let Some(backups) = backups else { return overview };
-    overview.orphan = backups.orphan().await.map(|backup| backup.file);
+    overview.orphan = backups.backup_of_lost_store().await.map(|backup| backup.file);
 
     let member = &backups.files.ctx.member;
     let state = member.state();
@@ -164,6 +171,7 @@ impl Backups {
         }
     }
 
+    /// Runs all tasks, and never returns. On an agent, which passes `None`, it only waits.
     pub async fn run(backups: Option<&Backups>) -> Infallible {
         if let Some(backups) = backups {
             tokio::join!(
@@ -180,7 +188,7 @@ impl Backups {
     pub async fn create(&self) -> Result<(PathBuf, bool), String> {
         let is_confirmed = self.is_confirmed().await;
         let kind = if is_confirmed { MANUAL } else { UNCONFIRMED };
-        Ok((self.on_disk(|files| files.write(kind)).await?, is_confirmed))
+        Ok((self.run_blocking(|files| files.write(kind)).await?, is_confirmed))
     }
 
     /// Returns whether a majority confirms within a moment that this member has the current data.
@@ -188,13 +196,17 @@ impl Backups {
         timeout(2 * TICK, self.files.ctx.member.ready()).await.is_ok()
     }
 
-    /// Returns whether nobody has used the store. A backup of it would only hide those that matter.
+    /// Returns whether this is a single host whose store was never written. A backup of it would only hide those that
+    /// matter.
     fn is_unused(&self) -> bool {
         self.files.ctx.config.node.is_none() && self.files.ctx.member.state().revision() <= 1
     }
 
-    async fn orphan(&self) -> Option<Backup> {
-        self.on_disk(|files| Ok(files.orphan())).await.ok()?
+    /// Returns a backup that suggests that this member has lost its data. See [`BackupFiles::backup_of_lost_store`].
+    async fn backup_of_lost_store(&self) -> Option<Backup> {
+        self.run_blocking(|files| Ok(files.backup_of_lost_store()))
+            .await
+            .ok()?
     }
 
     /// Warns for as long as this store is new although there are backups of an earlier one. This runs even if backups
@@ -202,18 +214,19 @@ impl Backups {
     async fn report_lost_data(&self) {
         // Until a member has the data, it does not know the id of a restored cluster.
         self.files.ctx.member.ready().await;
-        let mark = self.files.ctx.config.data_dir.join(STARTED_EMPTY);
-        while let Some(Backup { store, .. }) = self.orphan().await {
-            set_mark(&mark, true);
+        // While this file exists, the server's messages do not advise creating a new cluster.
+        let marker_file = self.files.ctx.config.data_dir.join(STARTED_EMPTY);
+        while let Some(Backup { store, .. }) = self.backup_of_lost_store().await {
+            set_mark(&marker_file, true);
             let problem = BackupProblem::DataMayBeLost {
                 dir: &self.files.dir,
                 store: &store,
             };
-            self.report("data", Some(problem.into_text()));
+            self.set_problem("data", Some(problem.into_text()));
             sleep(TICK).await;
         }
-        set_mark(&mark, false);
-        self.report("data", None);
+        set_mark(&marker_file, false);
+        self.set_problem("data", None);
     }
 
     /// Warns for as long as a restored member lacks the hook that the backup's member had. Settings are not restored,
@@ -225,10 +238,10 @@ impl Backups {
             return;
         }
         while file.exists() {
-            self.report("hook", Some(BackupProblem::HookLost { file: &file }.into_text()));
+            self.set_problem("hook", Some(BackupProblem::HookLost { file: &file }.into_text()));
             sleep(TICK).await;
         }
-        self.report("hook", None);
+        self.set_problem("hook", None);
     }
 
     /// Takes the scheduled backups, and those after a change of the cluster's machines or tokens.
@@ -246,14 +259,16 @@ impl Backups {
                 started.elapsed()
             };
             delay = delay.clamp(TICK, MAX_RETRY_DELAY);
-            self.report("schedule", problem);
+            self.set_problem("schedule", problem);
             sleep(delay).await;
         }
     }
 
-    /// `checked_revision` is the last revision at which the membership was found to be as in the newest backup.
+    /// Takes a backup if the interval has passed, or if the cluster's machines or tokens differ from those in the
+    /// newest backup. `checked_revision` is the last revision at which they were found equal, which spares reading that
+    /// backup again.
     async fn take_if_due(&self, checked_revision: &mut i64) -> Result<(), String> {
-        let backups = self.on_disk(BackupFiles::of_this_store).await?;
+        let backups = self.run_blocking(BackupFiles::of_this_store).await?;
         let state = self.files.ctx.member.state();
         let revision = state.revision();
         let newest = backups.iter().find(|backup| backup.kind != UNCONFIRMED);
@@ -266,8 +281,9 @@ impl Backups {
             return Ok(());
         }
 
+        // Without a backup, the path is empty and fails to open. Like an unreadable backup, that counts as a change.
         let newest_file = newest.map(|backup| backup.file.clone()).unwrap_or_default();
-        let is_needed = self.on_disk(move |files| {
+        let is_needed = self.run_blocking(move |files| {
             let saved = File::open(newest_file).and_then(|file| unpack(file, None));
             let current = files.manifest(&state)?;
             let has_changed = !saved.is_ok_and(|saved| saved.membership_hash == current.membership_hash);
@@ -280,9 +296,11 @@ impl Backups {
             return Ok(());
         }
 
+        // Without a majority, the data may be stale, so the backup waits. That is a problem only once it is well
+        // overdue.
         if self.is_confirmed().await {
             let kind = if is_due { SCHEDULED } else { MEMBERSHIP };
-            self.on_disk(|files| files.write(kind)).await?;
+            self.run_blocking(|files| files.write(kind)).await?;
             self.state.send_modify(|state| state.newest = Some(now()));
         } else if newest.is_some_and(|backup| age_of(backup).saturating_sub(self.interval) > MAX_RETRY_DELAY)
         {
@@ -299,13 +317,15 @@ impl Backups {
             sleep(delay).await;
             let started = Instant::now();
             let problem = self.save_new_variables().await.err();
+            // As in `schedule`, the pause is as long as the work, and doubles after a failure.
             let worked = started.elapsed().saturating_sub(VARIABLES_DELAY);
             delay = if problem.is_some() { 2 * delay } else { worked };
             delay = delay.clamp(TICK, MAX_RETRY_DELAY);
-            self.report(VARIABLES, problem);
+            self.set_problem(VARIABLES, problem);
         }
     }
 
+    /// Takes a backup after [`VARIABLES_DELAY`] if a variable is newer than the newest backup.
     async fn save_new_variables(&self) -> Result<(), String> {
         let is_needed = |files: &BackupFiles| -> io::Result<bool> {
             if !files.has_new_variables() {
@@ -316,14 +336,15 @@ impl Backups {
             let Some(newest) = backups.iter().find(|backup| backup.kind != UNCONFIRMED) else {
                 return Ok(false);
             };
-            files.recall(&newest.file);
+            // After a start, the first check above compared with revision 0. Repeat it with the backup's real revision.
+            files.load_saved_revision(&newest.file);
             Ok(files.has_new_variables())
         };
-        if self.on_disk(is_needed).await? {
+        if self.run_blocking(is_needed).await? {
             sleep(VARIABLES_DELAY).await;
             // Another backup may have saved the variables in the meantime.
-            if self.is_confirmed().await && self.on_disk(is_needed).await? {
-                self.on_disk(|files| files.write(VARIABLES)).await?;
+            if self.is_confirmed().await && self.run_blocking(is_needed).await? {
+                self.run_blocking(|files| files.write(VARIABLES)).await?;
             }
         }
         Ok(())
@@ -335,12 +356,16 @@ impl Backups {
         self.report_lost_hook().await;
         let Some(hook) = &self.files.hook else { return };
 
-        let mut copied = PathBuf::new();
+        let mut last_copied = PathBuf::new();
         let mut delay = TICK;
         loop {
             sleep(delay).await;
-            let backups = self.on_disk(BackupFiles::of_this_store).await.unwrap_or_default();
-            let Some(Backup { file, .. }) = backups.first().filter(|newest| newest.file != copied) else {
+            let backups = self
+                .run_blocking(BackupFiles::of_this_store)
+                .await
+                .unwrap_or_default();
+            let Some(Backup { file, .. }) = backups.first().filter(|newest| newest.file != last_copied)
+            else {
                 continue;
             };
 
@@ -350,12 +375,12 @@ impl Backups {
             if failure.is_some() {
                 delay = MAX_RETRY_DELAY.min(2 * delay);
             } else {
-                copied = file.clone();
+                last_copied = file.clone();
                 delay = TICK;
             }
             self.state
                 .send_modify(|state| state.hook_error = failure.as_deref().map(to_ascii));
-            self.report(
+            self.set_problem(
                 "hook",
                 failure.map(|cause| BackupProblem::HookFailed { cause }.into_text()),
             );
@@ -363,7 +388,7 @@ impl Backups {
     }
 
     /// Sets or clears the problem of one task, and logs it if it is new.
-    fn report(&self, source: &'static str, problem: Option<String>) {
+    fn set_problem(&self, source: &'static str, problem: Option<String>) {
         let mut problems = self.problems.lock().ignore_poison();
         let previous = problems.remove(source);
         if let Some(problem) = problem {
@@ -381,7 +406,7 @@ impl Backups {
     }
 
     /// Runs blocking work on another thread, and words its failure.
-    async fn on_disk<T: Send + 'static>(
+    async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&BackupFiles) -> io::Result<T> + Send + 'static,
     ) -> Result<T, String> {

@@ -5,24 +5,18 @@ use std::path::Path;
 
 use cfgstore_os::Machine;
 
+/// A problem of the automatic backups. Its text follows the prefix `backups: `, so "none" and "one" mean backups.
 pub(super) enum BackupProblem<'a> {
     /// The store is new, although `dir` has backups of the store with this id.
-    DataMayBeLost {
-        dir: &'a Path,
-        store: &'a str,
-    },
+    DataMayBeLost { dir: &'a Path, store: &'a str },
     /// The member has had no `--on-backup` since a restore. `file` names the program that it had before.
-    HookLost {
-        file: &'a Path,
-    },
-    HookFailed {
-        cause: String,
-    },
+    HookLost { file: &'a Path },
+    /// The command of `--on-backup` has failed.
+    HookFailed { cause: String },
+    /// A scheduled backup is late, because no majority confirms that this member's data is current.
     Overdue,
-    Disk {
-        dir: &'a Path,
-        error: io::Error,
-    },
+    /// The directory of the backups cannot be read or written.
+    Disk { dir: &'a Path, error: io::Error },
 }
 
 impl BackupProblem<'_> {
@@ -34,6 +28,7 @@ impl BackupProblem<'_> {
                  run `cfgctl backup restore`, or move the files *-{store}-* away to dismiss this",
                 dir.display()
             ),
+            // `fit` adapts the commands in the text to this machine.
             BackupProblem::HookLost { file } => Machine::this().fit(&format!(
                 "none has left this machine since the restore, which lost the --on-backup command; set it again \
                  ({file:?} names its program), or do without it: `sudo rm {file:?}`"
