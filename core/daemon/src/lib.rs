@@ -1,7 +1,8 @@
-//! The parts of `cfgstored` that a member inside an application lacks: flags, the host's role, hooks and further protocols.
+//! The parts of the server `cfgstored` beyond `cfgstore_server`, which an application can also embed: flags, the host's
+//! role in a cluster, hooks (commands that run after changes) and further protocols.
 //!
-//! They are a library because each commit recompiles `main.rs`. Their log lines have targets below `cfgstore_server`,
-//! so that one filter of `--log-level` covers the whole server.
+//! They are a library so that they need not be recompiled with `main.rs` after each Git commit. Their log lines have
+//! targets below `cfgstore_server`, so that one filter of `--log-level` covers the whole server.
 //!
 //! `host/` restarts the server within the process when `cfgctl` gives the host another role, and `host/join.rs`
 //! decides what a token changes. `backups/` writes the automatic backups. This crate also has the server's

@@ -25,6 +25,7 @@ fn main() -> ExitCode {
         Err(error) => error.exit(),
     };
 
+    // A log in JSON gets the final error as one of its lines, so that it stays parseable.
     let is_json = flags.logging().is_ok_and(|logging| logging.json);
     match run(flags) {
         Ok(()) => ExitCode::SUCCESS,
@@ -44,6 +45,7 @@ fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
     log_sources_of(&flags);
     cfgstore_daemon::raise_open_files_limit();
 
+    // Both steps start threads: one that returns free memory to the system, and those of the runtime.
     let runtime = allocator::start_releasing().and_then(|()| cfgstore_server::runtime());
     let runtime = runtime.map_err(|error| {
         format!("no thread can be started: {error}; see ulimit -u, or TasksMax= of the unit")

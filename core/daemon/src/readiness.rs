@@ -14,7 +14,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 /// The runtime directories of `cfgstored.service` and `cfgstore-agent.service`.
 const DIRECTORIES: [&str; 2] = [SERVICE_DIR, "/run/cfgstore"];
-/// Holds systemd's id of the last start that succeeded.
+/// The file for which a unit waits. It holds systemd's id of the last start that succeeded.
 const FILE_NAME: &str = "started";
 /// A few mistakes show only when the store opens. That is usually quick, so a member gets this much time for it.
 const TIME_TO_OPEN: Duration = Duration::from_secs(2);
@@ -36,7 +36,8 @@ pub(crate) fn report() {
     }
 }
 
-/// Reports success for a member that has bound its ports, but still replays its log or waits for other members.
+/// Reports success for a member that has bound its ports, but still replays its log or waits for other members. `bound`
+/// gets a message once the ports are bound. This never returns, and is cancelled when the start completes.
 pub(crate) async fn report_slow_start(bound: &mut UnboundedReceiver<Vec<SocketAddr>>) -> Infallible {
     if bound.recv().await.is_some() {
         // Only the first start of the process matters to systemd.

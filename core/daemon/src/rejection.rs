@@ -11,7 +11,7 @@ use cfgstore_server::StartError;
 /// This status is the `RestartPreventExitStatus` of `cfgstored.service`.
 const REJECTED: u8 = 78;
 
-/// The cluster refuses this host's token or login.
+/// The error with which the server exits when its cluster refuses this host's token or login.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Rejected(pub String);

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// The soft limit before it was raised.
+/// The soft limit before it was raised. As in [`Rlimit`], `None` means unlimited.
 static ORIGINAL_LIMIT: OnceLock<Option<u64>> = OnceLock::new();
 
 /// Raises the soft limit on open files to the hard limit. The usual soft limit of 1,024 exists only for
@@ -31,6 +31,7 @@ pub(crate) fn restore_limit(command: &mut Command) {
     }
 }
 
+/// Sets the soft limit, and keeps the hard one.
 fn limit_open_files(current: Option<u64>) -> io::Result<()> {
     let maximum = getrlimit(Resource::Nofile).maximum;
     Ok(setrlimit(Resource::Nofile, Rlimit { current, maximum })?)
@@ -44,7 +45,7 @@ pub(crate) fn kill_group(id: u32) {
     // SAFETY: sending a signal is memory-safe. The kernel does not reuse the id while the group has a process, nor in
     // the moment after its last one was reaped.
     let has_members = unsafe { libc::kill(-id, libc::SIGKILL) } == 0;
-    // The first process of a container inherits the orphans, which would stay as zombies.
+    // The first process of a container inherits the orphans, which would stay as zombies. A thread reaps them.
     if has_members && std::process::id() == 1 {
         // SAFETY: the status may be null.
         let reap = move || while unsafe { libc::waitpid(-id, std::ptr::null_mut(), 0) } > 0 {};

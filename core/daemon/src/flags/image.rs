@@ -12,7 +12,8 @@ use super::Flags;
 use super::sources::{flag_of, names_in};
 
 impl Flags {
-    /// Like [`Flags::read`], but leaves out an image's flags if the server would refuse to start with them.
+    /// Parses the flags like [`Flags::read`]. If they are an image's defaults and the server would refuse to start with
+    /// all of them, it leaves out those that conflict with the environment.
     pub(super) fn read_with_defaults(
         arguments: &[OsString],
         environment: &[(OsString, OsString)],
@@ -23,12 +24,14 @@ impl Flags {
         }
 
         // The command is the program, --image-defaults, and pairs of a flag and its value.
-        let (start, defaults) = arguments.split_at(2.min(arguments.len()));
-        let read_with =
-            |pairs: &[&[OsString]]| Flags::read([start, &pairs.concat()].concat(), environment.to_vec());
+        let (fixed_start, defaults) = arguments.split_at(2.min(arguments.len()));
+        let read_with = |pairs: &[&[OsString]]| {
+            Flags::read([fixed_start, &pairs.concat()].concat(), environment.to_vec())
+        };
         let set_by_variables = Vec::from_iter(environment.iter().filter_map(flag_of).map(|(name, _)| name));
 
-        // Add the defaults one by one, and keep each that yields to no variable and still lets the server start.
+        // Add the defaults one by one. Skip one if a variable sets the same flag, and take it back if the server could
+        // not start with it.
         let mut kept = Vec::new();
         for pair in defaults.chunks(2) {
             if names_in(pair).iter().any(|name| set_by_variables.contains(name)) {
@@ -42,6 +45,7 @@ impl Flags {
         read_with(&kept)
     }
 
+    /// Returns whether these flags pass the checks of the server's start.
     fn can_start(&self) -> bool {
         // A host with a join token gets its addresses and certificates from that, so its settings are not complete yet.
         if join_token::is_set() || data_dir::role(&self.data_dir()).has_joined {

@@ -1,4 +1,4 @@
-//! The flags for single sign-on to the console.
+//! The flags for single sign-on to the web console through an OpenID Connect (OIDC) provider.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -61,16 +61,18 @@ pub(crate) struct OidcFlags {
 }
 
 impl OidcFlags {
+    /// Returns whether any of the flags is given.
     pub fn is_set(&self) -> bool {
         *self != OidcFlags::default()
     }
 
-    /// Returns `None` if none of the flags is given.
+    /// Checks the flags, reads their files, and sets up single sign-on. Returns `None` if none of the flags is given.
     pub fn read(&self) -> Result<Option<SingleSignOn>, StartError> {
         if !self.is_set() {
             return Ok(None);
         }
 
+        // `given` treats an empty value like a missing flag. `protected_url` accepts only https, or http on loopback.
         let required = |flag, text| given(text).map(str::to_owned).ok_or_else(|| missing(flag));
         let issuer = required(ISSUER, &self.oidc_issuer)?;
         protected_url(&issuer).map_err(|reason| StartError::config(ISSUER, reason))?;

@@ -79,6 +79,7 @@ impl ServiceFlags {
     /// Checks the flags, and returns the settings of service discovery. `login` has the TLS settings and credentials
     /// for the other data centres.
     pub fn read(&self, login: &Options) -> Result<ServicesConfig, StartError> {
+        // An empty host or address selects the default that the flag's help describes.
         let host = given(&self.service_host).unwrap_or_default();
         if !host.is_empty() {
             check_name("the name", host)
@@ -97,11 +98,11 @@ impl ServiceFlags {
             ));
         }
 
-        let network = |text: String| {
+        let parse_one = |text: String| {
             let reason = format!("{text:?} is not valid: use an address, or a network such as 10.0.0.0/8");
             parse_network(&text).ok_or_else(|| StartError::config("--service-check-networks", reason))
         };
-        let networks = |texts: &Vec<String>| listed(texts).into_iter().map(network).collect();
+        let parse_all = |texts: &Vec<String>| listed(texts).into_iter().map(parse_one).collect();
 
         let settings = Settings {
             host: host.to_owned(),
@@ -109,7 +110,7 @@ impl ServiceFlags {
             host_ttl: self.service_host_ttl,
             services_dir: self.services_dir.clone(),
             run_command: |command| Box::pin(crate::hooks::run_silently(command)),
-            check_networks: self.service_check_networks.as_ref().map(networks).transpose()?,
+            check_networks: self.service_check_networks.as_ref().map(parse_all).transpose()?,
             recovery_interval: self.service_recovery_interval,
             datacenter: parse_datacenter(&self.datacenter)
                 .map_err(|reason| StartError::config("--datacenter", reason))?,
@@ -130,6 +131,7 @@ impl ServiceFlags {
             let (name, urls) = text.split_once('=').ok_or_else(syntax)?;
             let name = parse_datacenter(name)?;
             let address = Address::parse_with(urls, &login.tls);
+            // Only URLs of members name a data centre. Other kinds of address, such as a local socket, are refused.
             let address @ Address::Members(_) = address.map_err(|error| error.message)? else {
                 return Err(syntax());
             };
@@ -143,6 +145,7 @@ impl ServiceFlags {
                 return Err(format!("names more than {MAX_OTHER_DATACENTERS} data centres"));
             }
 
+            // The client must never start a local server in place of the other data centre.
             let options = Options {
                 address,
                 autostart: false,
@@ -153,7 +156,7 @@ impl ServiceFlags {
         Ok(others)
     }
 
-    /// Returns the listeners for DNS and for Consul's API, as far as they have addresses.
+    /// Returns the listeners for DNS and for Consul's API. One without addresses is left out.
     pub fn listeners(&self) -> Result<Vec<Box<dyn Listener>>, StartError> {
         let mut listeners = Vec::<Box<dyn Listener>>::new();
         let urls = listed(&self.listen_dns_urls);

@@ -24,7 +24,8 @@ use super::{Flags, etcd_only};
 /// Prefix of environment variables: `ETCD_DATA_DIR` sets `--data-dir`.
 const ENVIRONMENT_PREFIX: &str = "ETCD_";
 
-/// Flags that the environment does not set, because scripts use such variables for clients.
+/// The flags with which an agent connects to its members. The environment does not set them, because scripts use
+/// variables such as `ETCD_ENDPOINTS` for clients.
 const AGENT_ONLY: [&str; 8] = [
     "endpoints",
     "cacert",
@@ -38,7 +39,7 @@ const AGENT_ONLY: [&str; 8] = [
 const CONFIG_FILE: &str = "config-file";
 /// The file with the flags of a server that a client starts.
 const AUTOSTART_FILE: &str = cfgstore_os::data_dir::FLAGS;
-/// With another value of these flags, the client would not find its server.
+/// The flags that [`AUTOSTART_FILE`] must not set. With other values, the client would not find its server.
 const CHOSEN_BY_CLIENT: [&str; 3] = ["data-dir", "endpoints", "socket"];
 /// etcd's section for its v3 discovery.
 const DISCOVERY: &str = "discovery-config";
@@ -56,7 +57,8 @@ impl Flags {
             if error.kind() != ErrorKind::DisplayVersion {
                 return error;
             }
-            // Existing scripts search for the `etcd Version` line.
+            // Show the version again, with the `etcd Version` line that existing scripts search for. clap needs a
+            // static string, hence the leak.
             let version: &str = format!("{version}\netcd Version: {ETCD_API_VERSION}").leak();
             let shown = command()
                 .version(version)
@@ -71,10 +73,10 @@ impl Flags {
         environment: Vec<(OsString, OsString)>,
     ) -> Result<Flags, clap::Error> {
         let arguments: Vec<_> = arguments.into_iter().map(normalized).collect();
-        let typed = names_in(&arguments);
+        let typed_names = names_in(&arguments);
         let arguments = with_environment(arguments, &environment);
         let matches = command().try_get_matches_from(&arguments)?;
-        let mut outranked_variables = outranked(&environment, &typed, &matches);
+        let mut outranked_variables = outranked_by_flags(&environment, &typed_names, &matches);
 
         let config_file = matches
             .get_one::<String>("config_file")
@@ -87,10 +89,12 @@ impl Flags {
             None
         };
 
+        // A configuration file replaces the command line and the environment, so no variable is outranked by a flag
+        // then. The autostart file only adds to them.
         let mut overridden = Vec::new();
         let matches = if let Some(path) = config_file {
             let of_file = from_file(Path::new(path), arguments.first())?;
-            overridden = differing(&typed, [&matches, &of_file]);
+            overridden = differing_flags(&typed_names, [&matches, &of_file]);
             outranked_variables.clear();
             of_file
         } else if let Some(path) = &autostart_file {
@@ -104,12 +108,12 @@ impl Flags {
             matches
         };
 
-        // Note what has no effect, so that the server can warn of it.
+        // Record the settings that have no effect, so that the server can warn of them.
         let mut flags = Flags::from_arg_matches(&matches)?;
         flags.autostart_file = autostart_file;
         flags.overridden = overridden;
         flags.ignored_variables = if outranked_variables.is_empty() {
-            misspelt(&environment)
+            describe_misspelt(&environment)
         } else {
             Some(describe_outranked(&outranked_variables, flags.image_defaults))
         };
@@ -120,6 +124,7 @@ impl Flags {
     }
 }
 
+/// Returns the parser of all flags, including those that only etcd implements. The last use of a repeated flag wins.
 fn command() -> clap::Command {
     etcd_only::add_to(Flags::command().args_override_self(true))
 }
@@ -144,6 +149,7 @@ fn current_name(name: &str) -> &str {
     name.strip_prefix("experimental-").unwrap_or(name)
 }
 
+/// Returns the names and visible aliases, without dashes, of the flags that `is_wanted` selects.
 fn long_names(is_wanted: fn(&Arg) -> bool) -> BTreeSet<String> {
     let command = command();
     let names = command
@@ -163,7 +169,7 @@ pub(super) fn names_in(arguments: &[OsString]) -> BTreeSet<String> {
 }
 
 /// Returns the flags among `names` whose values differ between two sources.
-fn differing(names: &BTreeSet<String>, sources: [&ArgMatches; 2]) -> Vec<String> {
+fn differing_flags(names: &BTreeSet<String>, sources: [&ArgMatches; 2]) -> Vec<String> {
     let differs = |flag: &Arg| {
         let name = flag
             .get_long()
@@ -174,8 +180,11 @@ fn differing(names: &BTreeSet<String>, sources: [&ArgMatches; 2]) -> Vec<String>
     command().get_arguments().filter_map(differs).collect()
 }
 
-/// Returns the name and the value of the flag for which a variable may stand. Other programs use the prefix too, as in
-/// `ETCD_ENDPOINTS`, `ETCD_UNSUPPORTED_ARCH` and the variables of linked containers.
+/// Converts a variable such as `ETCD_DATA_DIR` to a flag's name and value. It returns `None` for an empty value,
+/// another prefix or an [`AGENT_ONLY`] flag.
+///
+/// The flag need not exist, because other programs use the prefix too, as in `ETCD_UNSUPPORTED_ARCH` and the variables
+/// of linked containers.
 pub(super) fn flag_of((variable, value): &(OsString, OsString)) -> Option<(String, &str)> {
     let name = variable
         .to_str()?
@@ -190,14 +199,14 @@ pub(super) fn flag_of((variable, value): &(OsString, OsString)) -> Option<(Strin
     Some((name.to_owned(), value))
 }
 
-/// Returns the variables to whose flags the command line gives other values.
-fn outranked(
+/// Returns the names of the variables that have no effect, because the command line gives their flags other values.
+fn outranked_by_flags(
     environment: &[(OsString, OsString)],
-    typed: &BTreeSet<String>,
+    typed_names: &BTreeSet<String>,
     matches: &ArgMatches,
 ) -> Vec<String> {
-    let if_outranked = |entry @ (variable, _): &(OsString, OsString)| {
-        let (name, value) = flag_of(entry).filter(|(name, _)| typed.contains(name))?;
+    let name_if_outranked = |entry @ (variable, _): &(OsString, OsString)| {
+        let (name, value) = flag_of(entry).filter(|(name, _)| typed_names.contains(name))?;
         let command = command();
         let flag = command
             .get_arguments()
@@ -209,7 +218,7 @@ fn outranked(
         }
         Some(variable.to_string_lossy().into_owned())
     };
-    environment.iter().filter_map(if_outranked).collect()
+    environment.iter().filter_map(name_if_outranked).collect()
 }
 
 /// Returns the warning about variables that flags outrank, and its remedy.
@@ -227,7 +236,7 @@ fn describe_outranked(variables: &[String], are_flags_of_image: bool) -> (String
 }
 
 /// Describes the first variable that almost names a flag, and its remedy. Other unknown ones may be for other programs.
-fn misspelt(environment: &[(OsString, OsString)]) -> Option<(String, String)> {
+fn describe_misspelt(environment: &[(OsString, OsString)]) -> Option<(String, String)> {
     let known = long_names(|flag| flag.get_long().is_some_and(|name| !AGENT_ONLY.contains(&name)));
     environment.iter().find_map(|entry @ (variable, _)| {
         let (name, _) = flag_of(entry).filter(|(name, _)| !known.contains(name))?;
@@ -275,8 +284,8 @@ fn from_file(path: &Path, program: Option<&OsString>) -> Result<ArgMatches, clap
         .map_err(|error| refuse(error.to_string().trim_start_matches("error: ").to_owned()))
 }
 
-/// Returns the file of a server that a client has started. The name of an agent's directory changes with its
-/// members, so the directory above it counts too.
+/// Looks for [`AUTOSTART_FILE`] in the data directory. For an agent it also looks in the parent directory, because the
+/// name of an agent's own directory changes with its members.
 fn find_autostart_file(matches: &ArgMatches) -> Option<PathBuf> {
     let levels = if matches.contains_id("endpoints") { 2 } else { 1 };
     let directories = matches.get_one::<PathBuf>("data_dir")?.ancestors().take(levels);
@@ -285,7 +294,7 @@ fn find_autostart_file(matches: &ArgMatches) -> Option<PathBuf> {
         .find(|file| file.symlink_metadata().is_ok())
 }
 
-/// Parses the flags of the file, and then the client's command line.
+/// Parses the flags of the file followed by the command line, which therefore wins.
 fn with_autostart_file(path: &Path, mut arguments: Vec<OsString>) -> Result<ArgMatches, String> {
     // The file must be trustworthy, because a flag can run a command, and a group may share the directory.
     let user = cfgstore_os::effective_user_id();
@@ -294,6 +303,7 @@ fn with_autostart_file(path: &Path, mut arguments: Vec<OsString>) -> Result<ArgM
             "must be a file of root or of user {user} that others cannot write, and no link; use chown and chmod go-w"
         )
     };
+    // `O_NOFOLLOW` refuses a link with `ELOOP`, and `O_NONBLOCK` keeps a named pipe from blocking the start.
     let opened = File::options()
         .read(true)
         .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
@@ -303,8 +313,9 @@ fn with_autostart_file(path: &Path, mut arguments: Vec<OsString>) -> Result<ArgM
         _ => error.to_string(),
     })?;
     let metadata = file.metadata().map_err(|error| error.to_string())?;
-    let others_may_write = ![0, user].contains(&metadata.uid()) || metadata.mode() & 0o022 != 0;
-    if !metadata.is_file() || others_may_write {
+    let has_trusted_owner = [0, user].contains(&metadata.uid());
+    let others_may_write = metadata.mode() & 0o022 != 0;
+    if !metadata.is_file() || !has_trusted_owner || others_may_write {
         return Err(untrusted());
     }
 
@@ -316,6 +327,7 @@ fn with_autostart_file(path: &Path, mut arguments: Vec<OsString>) -> Result<ArgM
         ));
     }
 
+    // Insert the file's flags right after the program's name.
     arguments.splice(1..1, flags.into_iter().map(OsString::from));
     // The client quotes only the end of the log, so the cause must not be followed by the usage.
     command().try_get_matches_from(arguments).map_err(|error| {

@@ -14,7 +14,7 @@ use super::LOG;
 
 const VARIABLE: &str = "TMPDIR";
 
-/// This is set only if the commands need a directory.
+/// The directory for temporary files. It stays unset if `TMPDIR` is set already or `/tmp` is writable.
 static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
 
 /// Decides whether the commands of this process need a directory. It changes no file.
@@ -27,7 +27,8 @@ pub(crate) fn choose_directory(data_dir: &Path) {
     }
 }
 
-/// Passes that directory to a command. The first call deletes what the commands of an earlier server have left.
+/// Sets `TMPDIR` for a command, if a directory was chosen. The first call deletes the files that the commands of an
+/// earlier server have left there.
 pub(super) fn provide(command: &mut Command) {
     static CLEARED: Once = Once::new();
     let Some(directory) = DIRECTORY.get() else { return };

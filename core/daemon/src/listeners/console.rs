@@ -26,13 +26,15 @@ const NO_USERS: &str = "a member serves the console only while authentication is
 pub(crate) struct ConsoleListener {
     urls: Vec<ListenAddress>,
     page: Arc<Page>,
+    /// The console's own certificate and key, if flags name them.
     identity: Option<KeyFiles>,
+    /// The TLS of the https:// ports, which `bind` loads.
     tls: Option<ServerTls>,
     sso: Option<Arc<SingleSignOn>>,
 }
 
 impl ConsoleListener {
-    /// Fails if passwords would cross a network in plain text, or if the program has no page.
+    /// Fails if passwords would cross a network in plain text, or if the console's web page cannot be loaded.
     pub fn new(
         urls: Vec<ListenAddress>,
         identity: Option<KeyFiles>,
@@ -79,7 +81,9 @@ impl Listener for ConsoleListener {
         let serve_port = |mut socket: Socket| {
             // An https:// port gets the console's own TLS settings, in place of those for other clients.
             let tls = socket.tls();
-            *tls = tls.take().and(self.tls.clone());
+            if tls.is_some() {
+                *tls = self.tls.clone();
+            }
             let transport = match tls {
                 Some(_) => Transport::Tls,
                 None => Transport::Loopback {
@@ -114,14 +118,14 @@ pub(crate) async fn serve(
         transport,
         sso,
     });
-    let visit = move |stream, channel| {
+    let serve_connection = move |stream, channel| {
         let port = port.clone();
-        Visitor { port, channel }.serve(stream)
+        Connection { port, channel }.serve(stream)
     };
-    socket.serve(visit).await;
+    socket.serve(serve_connection).await;
 }
 
-/// What the connections of one port share.
+/// The state that the connections of one port share.
 struct ConsolePort {
     host: Host,
     gateway: Gateway,
@@ -130,13 +134,14 @@ struct ConsolePort {
     sso: Option<Arc<SingleSignOn>>,
 }
 
-/// One connection.
-struct Visitor {
+/// One browser's connection. As the console's [`Entrance`], it authenticates and answers the calls of the page.
+struct Connection {
     port: Arc<ConsolePort>,
+    /// The server's state of this connection, by which it admits calls.
     channel: Channel,
 }
 
-impl Visitor {
+impl Connection {
     async fn serve(self, stream: Box<dyn Stream>) {
         let ConsolePort {
             host,
@@ -154,7 +159,7 @@ impl Visitor {
     }
 }
 
-impl Entrance for Visitor {
+impl Entrance for Connection {
     fn login(&self) -> Login {
         let has_sso = self.port.sso.is_some();
         Login::Password { has_sso }

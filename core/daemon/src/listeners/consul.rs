@@ -70,6 +70,7 @@ impl Listener for ConsulListener {
             head_timeout: config.header_timeout,
         };
         let consul = Consul::new(settings, host.discovery());
+        // Limit the blocking queries, so that they cannot take all of the server's connections.
         consul.fit_into(host.max_connections());
 
         let serve_port = |socket: Socket| {
@@ -78,12 +79,13 @@ impl Listener for ConsulListener {
             socket.serve(move |stream, channel| {
                 let consul = consul.clone();
                 let stopped = host.stopped().boxed();
-                let visitors = host.visitors(Some(channel), "consul");
-                async move { consul.serve(stream, visitors, stopped).await }
+                let authenticator = host.visitors(Some(channel), "consul");
+                async move { consul.serve(stream, authenticator, stopped).await }
             })
         };
         let serving = join_all(Vec::from_iter(sockets.into_iter().map(serve_port)));
         Box::pin(async move {
+            // `run` does the background work, for as long as the ports are served.
             tokio::select! {
                 _ = serving => {}
                 () = consul.run() => {}

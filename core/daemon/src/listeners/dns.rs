@@ -18,6 +18,7 @@ const ATTEMPTS_WITH_PORT_0: usize = 16;
 pub(crate) struct DnsListener {
     addresses: Vec<SocketAddr>,
     settings: Settings,
+    /// The UDP sockets, which `bind` opens. The server manages only the TCP ports.
     udp: Vec<UdpSocket>,
 }
 
@@ -32,6 +33,7 @@ impl DnsListener {
                 )
             };
             let address = url.strip_prefix("udp://").ok_or_else(refusal)?;
+            // `ListenAddress` knows no udp://, so the address is parsed as an HTTP one. `url` reverses this.
             let parsed = ListenAddress::parse(&format!("http://{address}")).map_err(|_| refusal())?;
             addresses.extend(parsed.iter().filter_map(|address| address.tcp().copied()));
         }
@@ -92,6 +94,8 @@ impl Listener for DnsListener {
                 "{FLAG} answers other hosts without a login or a rate limit: keep its port off the internet"
             );
         }
+        // `visitors` returns the authenticator. DNS has no logins, so one without a connection (`None`) serves all
+        // clients.
         let dns = Dns::new(settings, host.discovery(), host.visitors(None, "dns"));
         Box::pin(async move {
             let over_udp = udp.into_iter().map(|socket| dns.serve_udp(socket));

@@ -17,6 +17,7 @@ pub(crate) struct SingleSignOn {
     provider: Provider,
     /// Pairs of a group and a role.
     roles: Vec<(String, String)>,
+    /// The server's part of a login, which turns a verified person into a session.
     logins: SignOn,
 }
 
@@ -30,7 +31,7 @@ impl SingleSignOn {
         }
     }
 
-    /// Returns what the browser needs to begin a login at the provider.
+    /// Returns the data with which the browser begins a login at the provider.
     pub async fn start(&self) -> Result<Value, Status> {
         Ok(json!(self.provider.start().await.map_err(status)?))
     }
@@ -40,6 +41,7 @@ impl SingleSignOn {
         let callback: Callback = serde_json::from_value(read_json(body, MAX_BODY_BYTES).await?)
             .map_err(|_| Status::invalid_argument("the request needs the texts code, nonce and verifier"))?;
         let code = callback.code.clone();
+        // This future calls the provider only when `log_in` awaits it.
         let identify = async {
             let identity = self.provider.finish(callback).await.map_err(status)?;
             Ok(self.person(identity))
@@ -48,6 +50,7 @@ impl SingleSignOn {
         Ok(json!({ "token": session.token, "author": session.author }))
     }
 
+    /// Maps the groups of a verified identity to roles, and prepares the refusal that is shown if there are none.
     fn person(&self, identity: Identity) -> Person {
         let groups = identity.groups.as_deref();
         let is_in = |group: &String| groups.is_some_and(|groups| groups.contains(group));

@@ -1,4 +1,5 @@
-//! ZooKeeper's protocol on the store's tree. The semantics of nodes are in `cfgstore_store::tree`.
+//! Serves ZooKeeper's protocol on the store's *tree*, which presents keys as ZooKeeper's nodes. A node is *implied* if
+//! it has children but no key of its own. The semantics of nodes are in `cfgstore_store::tree`.
 //!
 //! A client either sends one of the four-letter [`words`] or starts a session with a [`handshake`]. One task then
 //! runs its [`connection`]: it takes requests from the [`transport`] and serves [`reads`], [`writes`] and
@@ -79,7 +80,7 @@ use futures_util::future::{BoxFuture, join_all};
 /// The number of watches, events or connections that a loop handles before it lets other tasks run.
 const SLICE: usize = 1_024;
 
-/// What the connections of one member share.
+/// The state that the connections of one member share.
 struct ZooKeeper {
     ctx: Arc<Context>,
     host: Host,
@@ -90,7 +91,8 @@ struct ZooKeeper {
     requests: MemoryBudget,
 }
 
-/// The listener at `--listen-zookeeper-urls`.
+/// The listener at `--listen-zookeeper-urls`. It holds `None` until `start`, and for good on an agent or without that
+/// flag.
 #[derive(Default)]
 pub(crate) struct ZooKeeperListener(Option<Arc<ZooKeeper>>);
 
@@ -142,6 +144,7 @@ impl ZooKeeper {
         };
         match opened {
             Ok(Some((socket, first, identity))) => connection::serve(&self, socket, first, identity).await,
+            // The client has sent a four-letter word, which is answered, or the server has no room for its session.
             Ok(None) => {}
             Err(error) => {
                 tracing::debug!(target: "cfgstore_server::zookeeper::port", %error, "a ZooKeeper connection ended before its first packet")
