@@ -2,6 +2,9 @@
 //!
 //! Everything that depends on a member's health asks this module: the age of mirrors, the refusals that send clients
 //! to another member, the leader's resignation, and the status.
+//!
+//! A task samples Raft's log indexes at regular intervals. Work that was pending in the oldest sample and is still not
+//! done is a [`Stall`]. A *mirror* is a copy of the store from which local programs read.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -18,7 +21,8 @@ use crate::membership::lead::Coordinator;
 use crate::repair::Repair;
 use crate::space::LogSpace;
 
-/// The number of samples within the limit. Counting them keeps a pause of the process from looking like a stall.
+/// The number of samples that span [`Health::limit`]. Counting samples instead of time keeps a pause of the process
+/// from looking like a stall.
 const SAMPLES: usize = 10;
 
 /// Work that has been waiting for five election timeouts, and at least 5 s.
@@ -52,10 +56,12 @@ struct Sample {
     proposed: u64,
 }
 
+/// Detects the stalls of one member.
 pub(crate) struct Health {
     leadership: Leadership,
     space: LogSpace,
     repair: Repair,
+    /// The index of the last log entry that the store has applied.
     applied: watch::Receiver<u64>,
     /// Work that waits for this long is a stall.
     limit: Duration,
@@ -101,8 +107,8 @@ impl Health {
         }
     }
 
-    /// Returns the sample that is as old as the limit.
-    fn overdue(&self) -> Option<Sample> {
+    /// Returns the sample that is as old as the limit, or `None` if the member has not had a leader for that long.
+    fn overdue_sample(&self) -> Option<Sample> {
         let samples = self.samples.lock().ignore_poison();
         if samples.len() <= SAMPLES {
             return None;
@@ -123,7 +129,8 @@ impl Health {
             Some(_) => {
                 let now = self.sample();
                 let mut samples = self.samples.lock().ignore_poison();
-                // Under constant writes, the member would never reach a target that moves.
+                // The target is the oldest sample, because under constant writes the member would never reach the
+                // newest.
                 if samples.is_empty() {
                     samples.push_back(now);
                 }
@@ -137,9 +144,12 @@ impl Health {
             // A full disk has its own alarm.
             Stall::Disk => self.space.log.writer().busy_for() >= self.limit && !self.space.is_full(),
             Stall::Link => self.leadership.blocked().is_some(),
+            // Even a candidate with an empty log (`None`) is allowed unless a repair restricts the vote.
             Stall::Repair => !self.repair.allows(None),
-            Stall::Lag => self.overdue().is_some_and(|then| !self.has_applied(then)),
-            Stall::Replication => self.overdue().is_some_and(|then| {
+            Stall::Lag => self.overdue_sample().is_some_and(|then| !self.has_applied(then)),
+            // Entries that this member had proposed back then are still uncommitted. The minimum is 0 unless it led
+            // then and leads now.
+            Stall::Replication => self.overdue_sample().is_some_and(|then| {
                 let now = self.sample();
                 now.committed < then.proposed.min(now.proposed)
             }),
@@ -151,6 +161,7 @@ impl Health {
         self.was_stalled.load(Relaxed) && self.has(stall)
     }
 
+    /// Returns the present stall. Of several, it returns the one that may cause the others.
     fn stall(&self) -> Option<Stall> {
         let causes_first = [
             Stall::Disk,
@@ -182,7 +193,7 @@ impl Health {
     /// Takes the samples, and ends this member's leadership if the others would do better. Runs as a task.
     pub(crate) async fn run(self: Arc<Self>, lead: Coordinator) {
         let mut previous_stall = None;
-        let mut repeats = 0;
+        let mut rounds_unchanged = 0;
         loop {
             tokio::time::sleep(self.limit / SAMPLES as u32).await;
             if self.wants_probe.swap(false, Relaxed) {
@@ -194,7 +205,7 @@ impl Health {
 
             if stall != previous_stall {
                 previous_stall = stall;
-                repeats = 0;
+                rounds_unchanged = 0;
                 match stall {
                     Some(stall) => tracing::warn!("this member is stalled: {stall}"),
                     None => tracing::info!("this member is no longer stalled"),
@@ -202,13 +213,14 @@ impl Health {
             }
 
             lead.hand_over_if_unreachable().await;
-            repeats += 1;
+            rounds_unchanged += 1;
             // A leader gives up only if the same stall has lasted for another half of the limit.
-            if repeats < SAMPLES / 2 {
+            if rounds_unchanged < SAMPLES / 2 {
                 continue;
             }
             match stall {
-                // Only a commit without this member proves that the others' disks work.
+                // Hand over only if an entry was committed that this member has not stored, which proves that the
+                // others' disks work.
                 Some(Stall::Disk) if !self.space.log.is_durable(self.sample().committed) => {
                     lead.hand_over().await
                 }

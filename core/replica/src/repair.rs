@@ -26,8 +26,8 @@ use crate::wal::format::{self, Record};
 use crate::wal::log::Log;
 use crate::{failover, platform};
 
-/// Pre-votes keep terms from growing without an election, so a member misses far fewer than this. The exception is a
-/// lost vote in the very election that another member's repair has caused.
+/// How many terms a damaged member skips. Pre-votes keep terms from growing without an election, so a member misses far
+/// fewer than this. The exception is a lost vote in the very election that another member's repair has caused.
 const SKIPPED_TERMS: u64 = 10_000;
 
 /// Returns a term beyond any in which the member may have voted.
@@ -58,8 +58,9 @@ pub(crate) fn begin(log: &Log, data_dir: &Path) -> io::Result<()> {
 #[derive(Clone)]
 pub(crate) struct Repair {
     disk: Arc<dyn Disk>,
+    /// The files `repair-TERM`. There are none if the member needs no repair.
     files: Vec<PathBuf>,
-    /// The entry that a candidate's log must reach.
+    /// The entry that a candidate's log must reach. `None` allows every candidate, because it sorts before any `Some`.
     required: Arc<Mutex<Option<LogId>>>,
 }
 
@@ -72,6 +73,7 @@ impl Repair {
         for name in disk.list(data_dir)? {
             if let Some(Ok(term)) = name.strip_prefix(REPAIR).map(str::parse) {
                 enter_term(log, term)?;
+                // This is the lowest possible id in that term, so any entry of a leader elected since then reaches it.
                 required = required.max(Some(LogId::new(CommittedLeaderId { term, node_id: 0 }, 0)));
                 files.push(data_dir.join(name));
             }
@@ -122,14 +124,16 @@ impl Repair {
 
             // Once all have responded, it is enough to reach the newest of their logs.
             if ends.iter().all(Option::is_some) {
-                let newest_end = ends.into_iter().flatten().flatten().max();
+                // The outer `Option` says whether a voter has responded, and the inner one is `None` for an empty log.
+                let newest_end = ends.into_iter().flatten().max().flatten();
                 let mut required = self.required.lock().ignore_poison();
                 *required = (*required).min(newest_end);
             }
             tokio::time::sleep(interval).await;
         }
 
-        // The repaired entries must be on the disk before the restriction ends.
+        // The repaired entries must be on the disk before the restriction ends. An empty write waits for all earlier
+        // ones.
         if log.submit_and_wait(Vec::new()).await.is_err() {
             return;
         }

@@ -1,8 +1,9 @@
 //! Keeps a member from using a data directory that is no longer its own.
 //!
-//! If the directory is removed, moved or replaced, writes to the open log still succeed, but no restart would
-//! find them. The paths may also lead to the files of another member by then. The *anchor* is the log's active
-//! segment: once its path names another file or none, this disk changes no name any more.
+//! If the directory is removed, moved or replaced, writes to the open log still succeed, but no restart would find
+//! them. The paths may also lead to the files of another member by then. The *anchor* is the log's active segment: once
+//! its path names another file or none, the directory is *displaced*, and this disk refuses to open, create, rename or
+//! remove files.
 
 use std::fs::File;
 use std::io;
@@ -15,12 +16,13 @@ use rustix::io::Errno;
 
 use super::{Disk, DiskFile, RealDisk};
 
-/// The device and the inode.
+/// The major and minor number of the device, and the inode.
 type FileId = (u32, u32, u64);
 
 /// The real file system, for as long as the anchor stays in place.
 #[derive(Default)]
 pub(crate) struct AnchoredDisk {
+    /// The anchor's path and the file that it named. It is `None`, and nothing is checked, if that file is unknown.
     anchor: Mutex<Option<(PathBuf, FileId)>>,
     /// The file that was found missing or replaced. This is final, even if the file returns.
     displaced: OnceLock<PathBuf>,
@@ -38,6 +40,7 @@ impl Disk for AnchoredDisk {
         *anchor = match id_of(path) {
             Ok(id) => Some((path.to_owned(), id)),
             Err(Errno::NOENT | Errno::NOTDIR) => return self.displace(path),
+            // Other errors say nothing about the file, so the check is off until the next anchor.
             Err(_) => None,
         };
     }
@@ -46,6 +49,7 @@ impl Disk for AnchoredDisk {
         self.displaced.get_or_init(|| path.to_owned());
     }
 
+    /// Checks the anchor now, and returns its path if it is or ever was displaced.
     fn displaced(&self) -> Option<&Path> {
         if let Some((path, id)) = &*self.anchor.lock().ignore_poison() {
             match id_of(path) {

@@ -23,12 +23,13 @@ use crate::platform;
 use crate::raft::state_machine::Published;
 use crate::snapshot::SnapshotDir;
 
+/// A record has the lease's id (8 bytes), its remaining seconds (4) and a checksum (4).
 const RECORD_BYTES: usize = 16;
 /// The magic, and the format version 1.
 const HEADER: &[u8; RECORD_BYTES] = b"CFGSEND\x1a\x01\0\0\0\0\0\0\0";
-/// Renewals of locks wait for at most this many leases.
+/// The most leases in one request to the leader. It bounds how long the renewals of locks wait behind such a request.
 const ASKED_AT_ONCE: usize = 1_024;
-/// The pause between two copies is one second for each such number of leases.
+/// The pause between two copies is one second, plus one for each such number of leases.
 const COPIED_PER_SECOND: usize = 10_000;
 
 /// The remaining seconds of a lease, and when the leader has reported them.
@@ -46,7 +47,8 @@ impl TimeLeft {
     }
 }
 
-/// Copies the deadlines until the task is aborted. `files` provides the member's disk.
+/// Copies the deadlines periodically into the `lessor`, which expires leases, and into the file. `published` provides
+/// the store's current state, and `files` the member's disk. Runs until the task is aborted.
 pub(crate) async fn run(
     lessor: Lessor,
     published: Published,
@@ -60,7 +62,7 @@ pub(crate) async fn run(
             1 + (previous_count / COPIED_PER_SECOND) as u64,
         ))
         .await;
-        let Some(answers) = ask(&published, &requests).await else {
+        let Some(answers) = ask_leader(&published, &requests).await else {
             continue;
         };
         // A store without expiring keys does not touch the disk.
@@ -82,8 +84,9 @@ pub(crate) async fn run(
     }
 }
 
-/// Asks the leader about all leases of expiring keys. It waits while there is no leader.
-async fn ask(published: &Published, requests: &LeaseRequests) -> Option<Vec<TimeLeft>> {
+/// Asks the leader for the remaining time of all leases of expiring keys, in batches. It waits while there is no
+/// leader, and returns `None` if a request fails.
+async fn ask_leader(published: &Published, requests: &LeaseRequests) -> Option<Vec<TimeLeft>> {
     let mut answers = Vec::new();
     let mut after = 0;
     loop {
@@ -94,7 +97,8 @@ async fn ask(published: &Published, requests: &LeaseRequests) -> Option<Vec<Time
         };
         after = last;
         let asked = requests.request(LeaseOperation::Times, ids.clone()).ok()?;
-        let times = asked.await.ok()?.ok()?;
+        let response = asked.await.ok()?;
+        let times = response.ok()?;
         let now = Instant::now();
         // A lease that has ended has the time -1.
         let answer = |(lease, secs)| {
@@ -108,6 +112,7 @@ async fn ask(published: &Published, requests: &LeaseRequests) -> Option<Vec<Time
     }
 }
 
+/// Overwrites the file without truncating it, or removes it if there are no deadlines.
 fn write(disk: &dyn Disk, data_dir: &Path, answers: &[TimeLeft]) -> io::Result<()> {
     let path = data_dir.join(DEADLINES);
     if answers.is_empty() {
@@ -141,7 +146,8 @@ pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> HashMap<i64, Instant> {
         let is_intact = record.get_u32_le() == crc;
         is_intact.then(|| time_left.deadline())
     };
-    // The end of the file may be left from a longer copy, so the first record of a lease wins.
+    // The end of the file may be left from a longer copy, so the first record of a lease must win. A map keeps the
+    // last one that is inserted, hence the reverse order.
     records
         .chunks_exact(RECORD_BYTES)
         .rev()

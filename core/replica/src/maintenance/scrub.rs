@@ -2,8 +2,9 @@
 //!
 //! A redaction removes old values from the store, but the member's log and snapshots still have them on disk.
 //!
-//! The state names the last redaction, and the file `scrubbed` the last one whose files are gone. So a member also does
-//! this after a crash, and after it has received the redaction within a snapshot.
+//! To *scrub* is to write a new snapshot, and to delete the older snapshots and log segments. The store records the
+//! revision of the last redaction, and the file `scrubbed` that of the last one whose files are gone. So a member also
+//! scrubs after a crash, and after it has received the redaction within a snapshot.
 
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use crate::wal::log::segment_name;
 
 /// The work for one redaction.
 pub(super) struct Scrub {
+    /// The revision of the redaction.
     revision: i64,
     /// The newest log segment that may hold a redacted value.
     segment: u64,
@@ -47,11 +49,13 @@ impl Maintenance {
             .await;
     }
 
+    /// Makes one attempt to scrub if the last redaction still needs it. `pending` keeps the progress and the retry
+    /// delay between calls.
     pub(super) async fn scrub_if_due(&self, raft: &Raft, pending: &mut Option<Scrub>) {
         let shared = &self.shared;
-        let last = shared.published.state().last_redaction();
-        let Some(revision) = last else { return };
-        if last == *shared.scrubbed.borrow() {
+        let last_redaction = shared.published.state().last_redaction();
+        let Some(revision) = last_redaction else { return };
+        if last_redaction == *shared.scrubbed.borrow() {
             return;
         }
 
@@ -67,7 +71,7 @@ impl Maintenance {
         }
         if self.scrub(raft, scrub).await.is_some() {
             tracing::info!(revision, "replaced the files that held redacted values");
-            shared.scrubbed.send_replace(last);
+            shared.scrubbed.send_replace(last_redaction);
         } else {
             tracing::warn!(
                 revision,
@@ -85,10 +89,11 @@ impl Maintenance {
             return None;
         }
 
-        soon(|| writer.leave_segment(scrub.segment)).await?;
-        // A segment is removed only if the snapshot covers all its entries.
+        // Make the log continue in a new segment, because the active one cannot be removed.
+        wait_briefly(|| writer.leave_segment(scrub.segment)).await?;
+        // A segment is removed only if the snapshot covers all its entries, so wait until the store has applied them.
         let next = writer.index().lock().next();
-        soon(|| shared.published.position().index() + 1 >= next).await?;
+        wait_briefly(|| shared.published.position().index() + 1 >= next).await?;
 
         let position = shared.published.position();
         let (done, finished) = oneshot::channel();
@@ -102,19 +107,21 @@ impl Maintenance {
         // Raft purges its log only up to a snapshot that it knows.
         raft.trigger().snapshot().await.ok()?;
         raft_has(raft, |metrics| is_from(&metrics.snapshot, index)).await;
-        self.purge(raft, true).await;
+        let keeps_only_new_snapshot = true;
+        self.purge(raft, keeps_only_new_snapshot).await;
         let segment = shared.data_dir.join(WAL).join(segment_name(scrub.segment));
-        soon(|| self.disk().is_missing(&segment)).await?;
+        wait_briefly(|| self.disk().is_missing(&segment)).await?;
 
         let shared = shared.clone();
         let bytes = scrub.revision.to_le_bytes();
-        let note = move || write_file_atomically(shared.snapshots.disk(), &shared.data_dir, SCRUBBED, &bytes);
-        platform::blocking(note).await.ok()?.ok()
+        let record_completion =
+            move || write_file_atomically(shared.snapshots.disk(), &shared.data_dir, SCRUBBED, &bytes);
+        platform::blocking(record_completion).await.ok()?.ok()
     }
 }
 
 /// Waits for a condition, but only briefly, because all other maintenance waits too. Returns `None` if it is not met.
-async fn soon(condition: impl Fn() -> bool) -> Option<()> {
+async fn wait_briefly(condition: impl Fn() -> bool) -> Option<()> {
     let met = async {
         while !condition() {
             sleep(Duration::from_millis(10)).await;

@@ -1,4 +1,5 @@
-//! Reads the end of the log before Raft runs, for the rare starts that depend on its contents.
+//! Reads the log entries after a snapshot's position before Raft runs, for the rare starts that depend on their
+//! contents.
 
 use cfgstore_store::Store;
 use openraft::EntryPayload;
@@ -11,12 +12,14 @@ use crate::raft::types::{Entry, batches};
 use crate::wal::index::next_index;
 use crate::wal::log::Log;
 
+/// Decodes and visits each entry of the log after the position `after`.
 fn for_each_entry(log: &Log, after: &Position, mut visit: impl FnMut(Entry)) -> Result<(), OpenError> {
     let failed = || OpenError::io("read the log in", &log.settings.dir);
     let mut next = next_index(after.log_id);
     let end = next_index(log.state.last);
     while next < end {
-        for raw in log.index.read_some(next, end, u64::MAX).map_err(failed())? {
+        let no_byte_limit = u64::MAX;
+        for raw in log.index.read_some(next, end, no_byte_limit).map_err(failed())? {
             visit(decode_entry(raw).map_err(failed())?);
             next += 1;
         }
@@ -44,6 +47,7 @@ pub(super) fn apply_rest(log: &Log, position: &Position, store: &mut Store) -> R
             if batch.0.summary.commands == 0 {
                 store.pass_time(time_unix_ms);
             }
+            // No client waits for the results, and a command that fails does so on every member alike.
             codec::for_each_command(batch, |caller, command| {
                 drop(store.apply(time_unix_ms, caller, command))
             });

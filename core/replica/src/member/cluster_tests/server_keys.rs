@@ -1,4 +1,8 @@
-//! The server's keys through restarts, snapshots and the first use of their feature level.
+//! Tests the *server's keys* through restarts, snapshots and the first use of their feature level.
+//!
+//! These are keys such as `/_cfgstore/release/…`, which only the server may write. The first such write raises the
+//! cluster's *feature level*, which every member must support. It also deletes the keys that clients had put there
+//! before.
 
 use cfgstore_store::{Caller, Command, CommandError, Compact, FeatureLevel, Publication, Txn, TxnOp};
 
@@ -17,6 +21,7 @@ fn server_put(key: &str, value: &str) -> Command {
     })
 }
 
+/// Asserts that the feature level is in force: an ordinary put of a server's key fails.
 async fn assert_refuses_clients(member: &Member) {
     let forged = put("/_cfgstore/release/1", "forged");
     let applied = member.propose(Caller::internal(), forged).await.unwrap();
@@ -47,6 +52,7 @@ async fn nothing_changes_while_an_older_member_remains() {
 async fn no_release_starts_while_a_member_of_a_lower_level_remains() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(0);
+    // Each row has the level of an older member, and the higher level that the command needs.
     for (older, level) in [
         (FeatureLevel::ServerKeys, FeatureLevel::Releases),
         (FeatureLevel::Releases, FeatureLevel::Sticky),
@@ -103,6 +109,7 @@ async fn a_member_that_catches_up_from_a_snapshot_refuses_clients_too() {
     cluster.end(away).await;
 
     write(&leader, "k", "v").await;
+    // Write until the others have purged the entries that the stopped member lacks, so that it needs a snapshot.
     let missed = leader.status().applied_index;
     wait_for("the log to be purged", || async {
         let revision = write(&leader, "k", &"v".repeat(20_000)).await;
