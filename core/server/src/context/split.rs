@@ -1,8 +1,11 @@
 //! Stops writes and warns when a restore has split the cluster in two.
 //!
 //! A restore from a backup always begins a new cluster. If members of the old one still run, both could accept writes,
-//! and their data would drift apart. `features/join/split.rs` detects that, and this file holds and uses what it has
-//! found.
+//! and their data would drift apart. `features/join/split.rs` detects that, and this file stores and acts on its
+//! findings.
+//!
+//! A cluster is *superseded* if one of its members was restored and has gone on as the *successor*. It then refuses
+//! writes. In other cases, such as a test copy, both clusters go on, and the status only reports the split.
 
 use std::time::{Duration, Instant};
 
@@ -29,7 +32,7 @@ pub(crate) struct Successor {
     pub record: String,
 }
 
-/// What this member has noticed of another cluster with the same origin.
+/// This member's observations of another cluster with the same origin.
 #[derive(Default)]
 pub(crate) struct ClusterSplit {
     /// The successor that this member has seen itself. It is kept here too, because storing it takes a majority.
@@ -41,6 +44,7 @@ pub(crate) struct ClusterSplit {
 }
 
 impl Context {
+    /// Returns whether the successor still counts as one of this cluster's machines.
     fn is_registered(&self, successor: &Successor) -> bool {
         self.member.state().get(successor.record.as_bytes()).is_some()
     }
@@ -53,14 +57,15 @@ impl Context {
 
     /// Returns the restored member that has superseded this cluster, if there is one.
     pub(crate) fn successor(&self) -> Option<Successor> {
-        // A cluster that is set up by hand, without tokens, may have the records of a restored snapshot. They do not
-        // count.
+        // `node` is `None` in a cluster that is set up by hand, without join tokens. Such a cluster may have the
+        // records of a restored snapshot, which do not count.
         self.config.node.as_ref()?;
         let seen = self.split.lock().ignore_poison().successor.clone();
         self.stored_successor()
             .or(seen.filter(|successor| self.is_registered(successor)))
     }
 
+    /// Fails with `code` if a restore has superseded this cluster.
     pub(crate) fn refuse_if_superseded(&self, code: Code) -> Result<(), Status> {
         let Some(finding) = self.superseded_finding() else {
             return Ok(());
@@ -69,7 +74,8 @@ impl Context {
         Err(cause!("{}", finding.message).hint(hint).into_status(code))
     }
 
-    /// A superseded cluster still lets people log in, release locks, withdraw rights and remove members.
+    /// Refuses a command in a superseded cluster, except those that let people log in, release locks, withdraw rights,
+    /// handle alarms and remove members.
     pub(super) fn check_superseded(&self, caller: &Caller, command: &Command) -> Result<(), Status> {
         match command {
             Command::Auth(_) | Command::Alarm(_) | Command::LeaseRevoke(_) => Ok(()),

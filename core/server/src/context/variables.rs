@@ -1,11 +1,17 @@
 //! Checks writes of environment variables before they are proposed to the cluster.
 //!
-//! A variable is a key in an environment's folder, and a secret is a variable whose value is encrypted. The checks here
-//! keep a secret from being stored as plaintext by accident, or shown through a reference such as `${DB_PASSWORD}`.
+//! An *environment*, such as `shop/prod`, is one application's set of variables. A variable is a key in its folder, and
+//! a *secret* is a variable whose value is encrypted, or *sealed*. To *reveal* a secret is to have it decrypted.
+//!
+//! The checks here keep a secret from being stored as plaintext by accident, or shown through a reference such as
+//! `${DB_PASSWORD}`.
 //!
 //! The store itself checks the form and the references of variables. These checks cannot run there, because they need
 //! an encryption key, or lists that grow from release to release. Running first also keeps a refused password out of
 //! the log.
+//!
+//! A *reserved* name is one that controls how programs run, and that an administrator must allow first. A write's
+//! [`Intent`] says which destructive changes its request has explicitly asked for.
 
 use std::collections::BTreeSet;
 use std::iter::successors;
@@ -26,10 +32,12 @@ use super::Context;
 use crate::errors;
 use crate::secrets::{LackingKeys, Secrets, locked};
 
+/// Converts a problem of a variable to the error of a call.
 pub(crate) fn refusal(error: Error) -> Status {
     errors::of_command(error.into())
 }
 
+/// Returns the error for an `action` that needs the permission to reveal secrets.
 pub(crate) fn may_not_reveal(action: &str, environment: &Name) -> Status {
     cause!("cfgstore: {action} needs the permission to reveal the secrets of {environment}")
         .hint(format!(
@@ -51,9 +59,10 @@ pub(crate) struct VariableWriter<'a> {
     pub state: &'a State,
     pub caller: &'a Caller,
     pub environment: &'a Name,
-    /// This is an error while the secrets are locked. It is returned only on use, so plain variables can still be
-    /// written.
+    /// The environment's encryption keys, or an error if this member lacks the master key that decrypts them. The error
+    /// is returned only on use, so plain variables can still be written.
     pub keyring: Result<Arc<Keyring>, Status>,
+    /// Which of the environment's keys are missing from `keyring`.
     pub lacking: LackingKeys,
     pub may_reveal: bool,
     /// The reserved names that will be allowed before the writes.
@@ -153,6 +162,8 @@ impl<'a> VariableWriter<'a> {
                 continue;
             };
             let name = check_name(name).map_err(refusal)?;
+            // The value is refused if it is the variable's first real one, is non-empty plaintext, and has the name of
+            // a secret. A value from the variable's own history is exempt, so that a rollback works.
             if self.awaits_value(name)
                 && Stored::parse(value).is_ok_and(|new| !new.is_secret() && !new.is_empty())
                 && self.is_known_secret(name)
@@ -179,6 +190,7 @@ impl<'a> VariableWriter<'a> {
                 continue;
             };
             let name = check_name(name).map_err(refusal)?;
+            // `is_reserved` is false for a name in its list, so either list can allow the name.
             if is_reserved(name, &allowed) && is_reserved(name, &self.to_allow) {
                 return Err(refusal(Problem::Reserved.of(name)));
             }
@@ -191,12 +203,13 @@ impl<'a> VariableWriter<'a> {
     fn check_value(&self, name: &str, value: &[u8], intent: Intent) -> Result<Stored, Status> {
         let refuse = |problem: Problem| refusal(problem.of(name));
         let old = self.stored(name);
-        let is_unchosen_plaintext = intent < Intent::Explicit && !is_envelope(value);
+        // The value is not encrypted, and the request has not explicitly asked for plaintext.
+        let is_implicit_plaintext = intent < Intent::Explicit && !is_envelope(value);
         let replaces_secret = || match &old {
             Some(old) => old.is_secret(),
             None => self.was_secret(name),
         };
-        if is_unchosen_plaintext && replaces_secret() {
+        if is_implicit_plaintext && replaces_secret() {
             return Err(refuse(Problem::Plaintext));
         }
 
@@ -208,7 +221,7 @@ impl<'a> VariableWriter<'a> {
             old.as_ref()
                 .is_some_and(|old| *old == new || self.history(name).any(|earlier| earlier == value))
         };
-        if is_unchosen_plaintext && is_secret_variable(name, &text) && !was_stored_before() {
+        if is_implicit_plaintext && is_secret_variable(name, &text) && !was_stored_before() {
             return Err(refuse(Problem::LikelySecret));
         }
         Ok(new)
@@ -220,12 +233,12 @@ impl<'a> VariableWriter<'a> {
         if self.may_reveal {
             return Ok(());
         }
-        let mut harmless = BTreeSet::new();
+        let mut visited = BTreeSet::new();
         for (name, new) in &written {
             let old = self.stored(name);
             let old_targets = old.as_ref().map(Stored::uses).unwrap_or_default();
             for target in new.uses() {
-                if !old_targets.contains(&target) && self.reaches_secret(target, &written, &mut harmless) {
+                if !old_targets.contains(&target) && self.reaches_secret(target, &written, &mut visited) {
                     let action = format!("the reference from {name} to {target}");
                     return Err(may_not_reveal(&action, self.environment));
                 }
@@ -234,18 +247,13 @@ impl<'a> VariableWriter<'a> {
         Ok(())
     }
 
-    /// Returns whether a variable is a secret, or leads to one through its references. `harmless` collects the names
-    /// that do not, so that several calls visit each name only once.
-    fn reaches_secret(
-        &self,
-        name: &str,
-        written: &[(&str, Stored)],
-        harmless: &mut BTreeSet<String>,
-    ) -> bool {
+    /// Returns whether a variable is a secret, or leads to one through its references. `visited` collects the names
+    /// already searched, so that several calls visit each only once. The caller must stop at the first `true`.
+    fn reaches_secret(&self, name: &str, written: &[(&str, Stored)], visited: &mut BTreeSet<String>) -> bool {
         let mut waiting = vec![name.to_owned()];
         while let Some(name) = waiting.pop() {
             let key = self.environment.key(&name).into_bytes();
-            if !harmless.insert(name.clone()) {
+            if !visited.insert(name.clone()) {
                 continue;
             }
 
@@ -275,7 +283,8 @@ impl<'a> VariableWriter<'a> {
     }
 }
 
-/// Returns a client's puts that concern an environment, from all branches.
+/// Returns the puts of a client's command that write a variable or look like an environment's declaration, from all
+/// branches of a transaction.
 pub(super) fn puts_of(state: &State, command: &Command) -> Vec<Put> {
     fn visit(txn: &Txn, add: &mut impl FnMut(&Put)) {
         for op in txn.success.iter().chain(&txn.failure) {

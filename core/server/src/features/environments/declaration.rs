@@ -1,8 +1,10 @@
-//! Plans the commands that create and delete an environment.
+//! Plans the commands that create and delete an *environment*, which is one application's set of variables.
 //!
-//! An environment exists once it is *declared*, which takes two keys. Its folder's own key holds the [`Declaration`],
-//! with the reserved names that its variables may use nevertheless. A record among the server's keys lists the
-//! environment.
+//! An environment exists once it is *declared*, which takes two keys. For `shop/prod`, they are:
+//!
+//! - `/shop/prod/env/`, the key of the variables' folder itself. It holds the [`Declaration`], which lists the reserved
+//!   names that the variables may use nevertheless. A name is *reserved* if it controls how programs run.
+//! - `/_cfgstore/env/declared/shop/prod`, which only the server can write. Its existence lists the environment.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +26,7 @@ use crate::features::descriptions;
 
 const MAX_ENVIRONMENTS: usize = 1_000;
 const MAX_ALLOWED_NAMES: usize = 64;
-/// An estimate of what the declaration and the first encryption key add to the store's size.
+/// An estimate of the bytes that the declaration and the first encryption key add to the store's size.
 pub const COST_BYTES: usize = 2_048;
 
 /// Returns the error for an environment that does not exist. It suggests only those that the caller may see.
@@ -35,6 +37,7 @@ pub fn not_found(state: &State, caller: &Caller, environment: &Name) -> Status {
     errors::refusal(Code::NotFound, message)
 }
 
+/// Returns the server's key that lists an environment.
 pub fn record_key(environment: &Name) -> Bytes {
     format!("{DECLARED_PREFIX}{environment}").into()
 }
@@ -69,7 +72,7 @@ pub fn declare(
     }
     writes.push(write(folder.into(), Some(declaration.into())));
     writes.push(write(record_key(environment), Some("1".into())));
-    command(state, environment, writes).map(Some)
+    guarded_command(state, environment, writes).map(Some)
 }
 
 /// Returns the reserved names that an environment allows once the request has been applied.
@@ -116,19 +119,21 @@ pub fn delete(state: &State, caller: &Caller, environment: &Name) -> Result<Comm
         import::record_key(environment),
         super::exported::record_key(environment),
     ]);
+    // A write without a value is a deletion.
     let mut writes = Vec::from_iter(keys.into_iter().map(|key| write(key, None)));
     writes.push(descriptions::delete_below(environment.folder().as_bytes()));
-    command(state, environment, writes)
+    guarded_command(state, environment, writes)
 }
 
-/// Wraps writes in a command that fails if a variable, or a gradual release's candidate for one, was written since
-/// `state`.
-fn command(state: &State, environment: &Name, writes: Vec<TxnOp>) -> Result<Command, Status> {
+/// Wraps writes in a command that fails if a variable was written since `state`, or a *candidate* for one: the value
+/// that a gradual release tries out. It returns an error at once if such a release runs.
+fn guarded_command(state: &State, environment: &Name, writes: Vec<TxnOp>) -> Result<Command, Status> {
     let folder = environment.folder().into_bytes();
     state
         .check_not_frozen(KeyRange::new(&folder, &prefix_range_end(&folder)))
         .map_err(|error| errors::of_command(error.into()))?;
 
+    // For both prefixes, require that every key's revision is below the next revision of `state`.
     let compare = [cfgstore_releases::canary_key(&folder), folder].map(|prefix| Compare {
         range_end: prefix_range_end(&prefix),
         result: CompareResult::Less,

@@ -1,4 +1,5 @@
-//! Gives the reviewer of a change set, which is a proposed write, the warnings that its author got about the variables.
+//! Gives the reviewer of a *change set*, which is a proposed write, the warnings that its author got about the
+//! variables of environments.
 //!
 //! They are computed from the proposed values, so they depend neither on the author's program nor on its honesty.
 
@@ -35,9 +36,10 @@ pub fn warnings(ctx: &Context, hosts: &Hosts, view: &ChangeSetView<'_>) -> Vec<p
         examined += writes.len();
 
         let writer = ctx.writer(view.state, view.caller, environment);
-        warnings.extend(of_values(view, &writer, &writes));
+        warnings.extend(value_warnings(view, &writer, &writes));
 
         let is_written = |name: &str| writes.iter().any(|(key, _)| name_of(key) == Some(name));
+        // A host can override a variable locally, and would then not see the change.
         let hosts = hosts.overriding(environment, is_written);
         if !hosts.is_empty() {
             warnings.push(without_key(ReviewWarning::Overridden { environment, hosts }));
@@ -54,12 +56,14 @@ fn without_key(warning: ReviewWarning<'_>) -> pb::VariableWarning {
     }
 }
 
+/// Returns the name of the variable that a key holds.
 fn name_of(key: &[u8]) -> Option<&str> {
     let (_environment, name) = Name::of_key(key)?;
     str::from_utf8(name).ok()
 }
 
-fn of_values(
+/// Returns the warnings about single proposed values in the environment of `writer`. Deletions get none.
+fn value_warnings(
     view: &ChangeSetView<'_>,
     writer: &VariableWriter<'_>,
     writes: &[Write<'_>],
@@ -72,7 +76,8 @@ fn of_values(
             Some((name, Stored::parse(record.value()).ok()?))
         })
         .collect();
-    let left_out = import::left_out(writer);
+    // An import of `.env` files has kept these variables out of the store on purpose.
+    let left_out_by_import = import::left_out(writer);
 
     let mut warnings = Vec::new();
     for (key, proposed) in writes {
@@ -80,6 +85,7 @@ fn of_values(
         let (Some(name), Some(proposed)) = (name_of(key), proposed) else {
             continue;
         };
+        // The checks get the value as an author would type it: literal text, or with its `${NAME}` references.
         let mut texts = match writer.open(name, proposed) {
             Ok(text) => TypedVariable {
                 name,
@@ -89,7 +95,7 @@ fn of_values(
             .warnings(),
             Err(_) => vec![ReviewWarning::Undecryptable { name }.into_text()],
         };
-        if left_out.contains(name) && !stored.contains_key(name) {
+        if left_out_by_import.contains(name) && !stored.contains_key(name) {
             texts.push(ReviewWarning::LeftOutByImport { name }.into_text());
         }
         warnings.extend(texts.into_iter().map(|text| pb::VariableWarning {

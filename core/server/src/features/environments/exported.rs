@@ -2,8 +2,8 @@
 //!
 //! A container starts from such a copy if it cannot reach the cluster, and would then get any secret in its old form.
 //!
-//! `/_cfgstore/env/exported/NAME` holds an [`Export`] as JSON. Like a key's description, it needs no feature level of
-//! its own.
+//! `/_cfgstore/env/exported/NAME` holds an [`Export`] as JSON. Older members can ignore it, so it needs no feature
+//! level of its own.
 
 use std::collections::BTreeSet;
 
@@ -25,8 +25,8 @@ pub fn record_key(environment: &Name) -> Bytes {
     format!("/_cfgstore/env/exported/{environment}").into()
 }
 
-/// Returns the write that notes a copy. A copy with the same secrets as the last one needs no write, and so makes no
-/// revision.
+/// Returns the command that records a copy made at `revision`. It returns `None` if the environment is gone, or if no
+/// secret has changed since the last copy, so that a repeated export creates no revision.
 pub fn note(state: &State, environment: &Name, revision: i64) -> Option<Command> {
     let is_known = last_export(state, environment)
         .is_some_and(|last| last.changed_secrets(state, environment).is_empty());
@@ -65,10 +65,12 @@ fn last_export(state: &State, environment: &Name) -> Option<Export> {
 }
 
 impl Export {
+    /// Returns the secrets that were added, written or removed since this copy.
     fn changed_secrets(&self, state: &State, environment: &Name) -> BTreeSet<String> {
+        // Start with all secrets of the copy, and take out the unchanged ones. The removed secrets thus remain.
         let mut changed = self.secrets.clone();
-        for (name, written) in secrets(state, environment) {
-            if written > self.revision {
+        for (name, mod_revision) in secrets(state, environment) {
+            if mod_revision > self.revision {
                 changed.insert(name);
             } else {
                 changed.remove(&name);
@@ -80,12 +82,12 @@ impl Export {
 
 /// Returns the name of each secret, and the revision that wrote it.
 fn secrets(state: &State, environment: &Name) -> impl Iterator<Item = (String, i64)> {
-    let start = environment.folder().len();
+    let name_start = environment.folder().len();
     let variables = state.variables(environment).into_iter();
     variables
         .filter(|record| is_managed(record.value()))
         .map(move |record| {
-            let name = String::from_utf8_lossy(&record.key()[start..]).into_owned();
+            let name = String::from_utf8_lossy(&record.key()[name_start..]).into_owned();
             (name, record.mod_revision())
         })
 }

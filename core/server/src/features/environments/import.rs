@@ -1,4 +1,4 @@
-//! Remembers what an application's `.env` files held at the last `cfgctl env import`.
+//! Records the values that an application's `.env` files had at the last `cfgctl env import` into an environment.
 //!
 //! Variables may be edited in the store between two imports. With this record, the next import can tell those edits
 //! from changes of the files, as a three-way merge does.
@@ -10,6 +10,9 @@
 //!
 //! The record is a JSON object with an [`ImportedVariable`] for each name. It contains secrets, so the environment's
 //! key encrypts it.
+//!
+//! An import either writes its values, or proposes them for review in a *change set*. The *live* value of a variable is
+//! the one that the store has now.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,7 +49,7 @@ pub struct FileLine {
     pub is_secret: bool,
 }
 
-/// What the record knows about one variable. An import may write it directly, or propose it in a change set for review.
+/// The record's entry for one variable.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct ImportedVariable {
     /// The line that was last imported.
@@ -84,6 +87,7 @@ impl ImportedVariable {
         let live = live_template(writer, name);
         let live_record = writer.state.get(writer.environment.key(name).as_bytes());
 
+        // An earlier proposal counts only if it has written the live value, because the record lacks its template.
         let wrote_live_value = |proposal: &mut EarlierProposal| {
             published(proposal.change_set)
                 .zip(live_record)
@@ -109,6 +113,7 @@ impl ImportedVariable {
         self.proposed_earlier.clear();
     }
 
+    /// Records `line` as proposed in the change set `id`. A pending proposal moves to the earlier ones.
     fn propose(&mut self, id: i64, line: FileLine) {
         if let Some((change_set, replaced)) = self.proposed.replace((id, line)) {
             let earlier = EarlierProposal {
@@ -140,7 +145,8 @@ pub fn left_out(writer: &VariableWriter<'_>) -> BTreeSet<String> {
 }
 
 /// Returns the write that takes the old values of some variables out of the record, when their history is erased. They
-/// keep their precedence, and a file that still has such a value conflicts at its next import.
+/// keep their precedence, and a file that still has such a value conflicts at its next import. `None` means that the
+/// record needs no change.
 pub fn redaction(
     writer: &VariableWriter<'_>,
     is_redacted: impl Fn(&str, &FileLine) -> bool,
@@ -174,6 +180,7 @@ pub fn redaction(
     encode(&keyring, &key, &variables).map(Some)
 }
 
+/// Decrypts and parses the record. Returns `None` if either fails.
 fn decode(keyring: &Keyring, key: &[u8], sealed: &[u8]) -> Option<VariablesByName> {
     serde_json::from_slice(&keyring.open(key, sealed).ok()?).ok()
 }
@@ -187,11 +194,12 @@ fn encode(keyring: &Keyring, key: &Bytes, variables: &VariablesByName) -> Result
     Ok(records::write(key.clone(), Some(sealed.into())))
 }
 
-/// What an import does with one variable.
+/// The result of the merge for one variable.
 pub enum ImportVerdict {
     /// The file's value wins, and is recorded as imported.
     Take,
-    /// A lower file happens to have the stored value. That is not recorded, or the file could change the value later.
+    /// A file of lower precedence happens to have the stored value. That is not recorded, or the file could change the
+    /// value later.
     Coincides,
     /// The store stays as it is, for this reason.
     Keep(ResultKind),
@@ -322,7 +330,8 @@ impl ImportRecord {
         self.imported(name).is_some_and(|line| line.is_secret)
     }
 
-    /// Returns whether a variable has its value from a higher place than a file of this precedence.
+    /// Returns whether a variable's value comes from a source of higher precedence than `precedence`. `exists` says
+    /// whether the store has the variable.
     pub fn outranks(&self, name: &str, precedence: u32, exists: bool) -> bool {
         match self.imported(name) {
             Some(line) => precedence < line.precedence,
@@ -330,7 +339,8 @@ impl ImportRecord {
         }
     }
 
-    /// Compares a file's line with the last import, and with `live`, the template that the store has now.
+    /// Merges one variable: it compares a file's line with the last import, and with `live`, the template that the
+    /// store has now, if any. `overwrites` lets the file win a conflict.
     pub fn judge(&self, name: &str, line: &FileLine, live: Option<&str>, overwrites: bool) -> ImportVerdict {
         let last_imported = self.imported(name).map(|last| last.template.as_str());
         let is_outranked = self.outranks(name, line.precedence, live.is_some());
@@ -343,6 +353,7 @@ impl ImportRecord {
 
         // The file and the store agree.
         if live == Some(&line.template) {
+            // A file of defaults must not adopt a value that somebody has set by hand.
             let is_default = line.precedence < PRECEDENCE_OF_EDITS;
             if is_outranked || (is_default && live != last_imported) {
                 return ImportVerdict::Coincides;
@@ -350,7 +361,7 @@ impl ImportRecord {
             return ImportVerdict::Take;
         }
 
-        // Neither a lower file nor a secret's placeholder replaces a value.
+        // A value is replaced neither by a file of lower precedence, nor by a secret that is empty or `null`.
         let is_placeholder = line.is_secret && matches!(&*line.template, "" | "null");
         if is_outranked || (is_placeholder && live.is_some()) {
             return ImportVerdict::Keep(ResultKind::KeptValue);

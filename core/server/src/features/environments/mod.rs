@@ -3,6 +3,10 @@
 //!
 //! An environment, such as `shop/prod`, is an application's set of variables, and each variable is a key in the store.
 //! This service encrypts and decrypts the secrets among them. Its writes then take the same paths as any others.
+//!
+//! A write can also be proposed for review as a *change set*. A *mirror* is a read-only copy of the store in shared
+//! memory, from which local programs read. Planning and decryption can take long, so they run on the worker threads of
+//! `short_work`.
 
 mod declaration;
 mod examine;
@@ -33,6 +37,11 @@ use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
 use crate::{auth, errors};
 use plan::VariablesPlan;
+
+/// The values of the argument `is_read` of [`bounded`], which limits the size of a response. When memory is short, a
+/// large response to a read may be refused, but never that to a write.
+const READ_ONLY: bool = true;
+const HAS_WRITTEN: bool = false;
 
 pub(crate) struct Environments {
     ctx: Arc<Context>,
@@ -85,6 +94,7 @@ fn check_and_describe<'a, T>(
     Ok(environment)
 }
 
+/// Returns the error for a call that has lost its race with other writes.
 fn contention() -> Status {
     errors::contention("other writes came first; nothing was changed, try again")
 }
@@ -127,7 +137,7 @@ impl Environments {
                 may_reveal: secrets.may_reveal(&state, &caller, environment),
             };
             let environments = visible(&state, &caller)?.into_iter().map(describe).collect();
-            bounded(pb::ListEnvironmentsResponse { environments }, true)
+            bounded(pb::ListEnvironmentsResponse { environments }, READ_ONLY)
         };
         self.ctx.short_work.run(list).await?
     }
@@ -160,12 +170,14 @@ impl Environments {
                 has_other_keys: !asked.other_keys.is_empty() || !asked.bases.is_empty(),
                 overriding_hosts: self.hosts.overriding(&environment, is_written),
             };
+            // Check the values against their schemas, also in a dry run.
             self.ctx.validator.allow(&state, command.clone()).await?;
             if asked.dry_run || plan.is_empty() {
-                return bounded(response, true);
+                return bounded(response, READ_ONLY);
             }
 
-            // The environment is created only now that the plan has shown that it will not stay empty.
+            // The environment is created, or its reserved names allowed, only now that the plan has proved valid and
+            // not empty. The next round plans again with the environment's real encryption key.
             if !state.has_environment(&environment) || !plan.to_allow.is_empty() {
                 let declaration = pb::DeclareEnvironmentRequest {
                     allow: plan.to_allow,
@@ -181,15 +193,16 @@ impl Environments {
                 let propose =
                     move |state: &State, caller: &Caller| plan.proposal(&ctx, state, caller, &description);
                 response.change_set = self.change_sets.run_in_turn(&caller, propose).await?.id;
-                return bounded(response, false);
+                return bounded(response, HAS_WRITTEN);
             }
 
             if command.grows() {
                 self.ctx.check_quota(plan.cost_bytes()).await?;
             }
+            // No header means that another write came first, so the next round plans again.
             response.header = self.commit(&request, &command).await?;
             if response.header.is_some() {
-                return bounded(response, false);
+                return bounded(response, HAS_WRITTEN);
             }
         }
         Err(contention())
@@ -208,6 +221,7 @@ impl Environments {
         if !ctx.secrets.may_reveal(&state, &caller, &environment) {
             return Err(may_not_reveal("reading a secret", &environment));
         }
+        // The caller exports a copy for outages. Record that, so that the status can say when the copy is outdated.
         if asked.exported_revision > 0
             && let Some(command) = exported::note(&state, &environment, asked.exported_revision)
         {
@@ -224,7 +238,7 @@ impl Environments {
         if !templates.is_empty() {
             self.reveals.record(&call.caller, record).await;
         }
-        bounded(pb::RevealResponse { templates }, true)
+        bounded(pb::RevealResponse { templates }, READ_ONLY)
     }
 
     /// Returns the warnings about the variables in a change set.
@@ -239,7 +253,7 @@ impl Environments {
             let caller = request.caller();
             let view = ChangeSetView::find(&state, &caller, request.get_ref().change_set)?;
             let warnings = examine::warnings(&ctx, &hosts, &view);
-            bounded(pb::ExamineResponse { warnings }, true)
+            bounded(pb::ExamineResponse { warnings }, READ_ONLY)
         };
         self.ctx.short_work.run(examine).await?
     }
@@ -273,7 +287,7 @@ impl Environments {
         self.ctx.short_work.run(make_plan).await?
     }
 
-    /// Creates an environment with its first data key, or changes the reserved names that it allows.
+    /// Creates an environment with its first encryption key, or changes the reserved names that it allows.
     async fn create<T>(
         &self,
         request: &Request<T>,

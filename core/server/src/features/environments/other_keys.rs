@@ -1,7 +1,10 @@
-//! Checks the keys that a write changes together with its variables: flags, settings, and stored forms of variables.
+//! Checks the *other keys* of a request that writes an environment's variables.
 //!
-//! The write is a transaction of the server, which may do more than a client's. So these keys get the checks of an
-//! ordinary put here. The request may also have *bases*: keys that it does not write, but that must not have changed.
+//! These are keys that change in the same transaction: the application's feature flags and settings, and variables that
+//! the client supplies in their stored form. The server proposes that transaction with its own rights, which exceed a
+//! client's. So these keys get the checks of an ordinary put here.
+//!
+//! The request may also have *bases*: keys that it does not write, but that must not have changed.
 
 use std::collections::BTreeSet;
 
@@ -30,6 +33,7 @@ pub fn describe(writes: &[pb::KeyWrite]) -> String {
     format!(", keys ({}) {}", writes.len(), keys.join(" "))
 }
 
+/// Checks all other keys and bases of a request.
 pub fn check(writer: &VariableWriter<'_>, request: &pb::WriteVariablesRequest) -> Result<(), Status> {
     if request.other_keys.len() > MAX_KEYS || request.bases.len() > MAX_KEYS {
         return Err(WriteRefusal::TooManyOtherKeys { limit: MAX_KEYS }.into());
@@ -55,6 +59,7 @@ pub fn check(writer: &VariableWriter<'_>, request: &pb::WriteVariablesRequest) -
     writer.check_first_values(&stored_forms)
 }
 
+/// Checks one other key. `is_repeated` says that the request has named it before, perhaps as a variable.
 fn check_write(writer: &VariableWriter<'_>, write: &pb::KeyWrite, is_repeated: bool) -> Result<(), Status> {
     let VariableWriter {
         state, environment, ..
@@ -73,6 +78,8 @@ fn check_write(writer: &VariableWriter<'_>, write: &pb::KeyWrite, is_repeated: b
         }
         .into())
     };
+    // The key must lie below the environment's prefix, such as `/shop/prod/`. It must be neither one of cfgstore's own
+    // keys, nor a variable of another environment nested there.
     let is_inside = write.key.starts_with(environment.prefix().as_bytes())
         && !is_reserved(&write.key)
         && state.environment_of(key).is_none_or(|owner| owner == environment);
@@ -93,6 +100,7 @@ fn check_write(writer: &VariableWriter<'_>, write: &pb::KeyWrite, is_repeated: b
         .map_err(errors::of_command)
 }
 
+/// Fails unless the caller may read a base, and it still has the expected revision. An absent key has revision 0.
 fn check_base(writer: &VariableWriter<'_>, base: &pb::Base) -> Result<(), Status> {
     auth::check(writer.state, writer.caller, |access| {
         access.check_read(KeyRange::Single(&base.key))

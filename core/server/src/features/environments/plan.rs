@@ -1,10 +1,13 @@
 //! Plans a write of an environment's variables: which of them change, and which are encrypted.
 //!
 //! One kind of request serves `cfgctl env set`, `unset`, `import` and `copy`. Planning changes nothing. The plan
-//! becomes either a transaction or a change set for review, and both fail if a key on which it rests has changed in the
-//! meantime.
+//! becomes either a transaction or a change set for review, and both fail if a key on which it depends has changed in
+//! the meantime.
 //!
 //! A *template* is the text of a value with its references, such as `${HOST}`, unresolved.
+//!
+//! A *change set* is a proposed write. An import merges `.env` files with the store, by means of a record of the last
+//! import; see [`super::import`]. The request's *other keys* are described in [`other_keys`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,16 +33,16 @@ use crate::features::change_sets::{self, records};
 use crate::secrets::LackingKeys;
 use crate::{auth, errors};
 
-/// What one request would write.
+/// The writes that one request would make, and their preconditions.
 #[derive(Default)]
 pub struct VariablesPlan {
-    /// What happens to each variable of the request.
+    /// The outcome for each variable of the request.
     pub results: Vec<pb::VariableResult>,
-    /// The reserved names that must be allowed first.
+    /// The reserved names, which control how programs run, that the environment must allow before the write.
     pub to_allow: Vec<String>,
     /// The new value of each key that changes, or `None` for a deletion.
     writes: BTreeMap<Bytes, Option<Bytes>>,
-    /// The revision of each key on which the plan rests.
+    /// The revision of each key on which the plan depends. It is 0 for a key that must stay absent.
     revisions: Vec<(Bytes, i64)>,
     /// Only an import or a copy has this record.
     import_record: Option<ImportRecord>,
@@ -102,7 +105,7 @@ impl VariablesPlan {
         }
 
         let mut plan = VariablesPlan::default();
-        plan.rest_on(state, declaration::record_key(environment));
+        plan.depend_on(state, declaration::record_key(environment));
         if request.import {
             plan.import_record = Some(ImportRecord::read(&writer, request)?);
         } else if let Some(source) = source {
@@ -110,7 +113,7 @@ impl VariablesPlan {
             writer.to_allow.clone_from(&plan.to_allow);
         }
         if plan.import_record.is_some() {
-            plan.rest_on(state, import::record_key(environment));
+            plan.depend_on(state, import::record_key(environment));
         }
 
         for variable in &request.variables {
@@ -122,13 +125,13 @@ impl VariablesPlan {
     }
 
     /// Makes the plan fail if a key changes after `state`.
-    fn rest_on(&mut self, state: &State, key: Bytes) {
+    fn depend_on(&mut self, state: &State, key: Bytes) {
         let revision = revision_of(state, &key);
         self.revisions.push((key, revision));
     }
 
-    /// Gives a copy what its source knows about imports. If root makes the copy, it also allows the same reserved
-    /// names.
+    /// Copies the source's record of imports into the plan. If root makes the copy, the plan also allows those of the
+    /// source's reserved names that the request writes.
     fn inherit_from(
         &mut self,
         source: &VariableWriter<'_>,
@@ -194,8 +197,9 @@ impl VariablesPlan {
             };
             self.writes.insert(key.clone(), value);
         }
+        // The plan depends only on keys that the caller may read. A write-only caller simply overwrites the variable.
         if may_read {
-            self.rest_on(state, key);
+            self.depend_on(state, key);
         }
         self.results.push(result);
         Ok(())
@@ -212,10 +216,10 @@ impl VariablesPlan {
             if writer.state.get(key).map(Record::value) != value.as_deref() {
                 self.writes.insert(key.clone(), value.clone());
             }
-            self.rest_on(writer.state, key.clone());
+            self.depend_on(writer.state, key.clone());
         }
         for base in &request.bases {
-            self.rest_on(writer.state, base.key.clone());
+            self.depend_on(writer.state, base.key.clone());
         }
         Ok(())
     }
@@ -349,6 +353,7 @@ impl VariablesPlan {
             Some(record) if request.import => record,
             _ => return Ok(ImportStep::Proceed),
         };
+        // A merge compares values. A caller who may not see the old value therefore leaves it as it is.
         if !comparison.may_compare {
             let is_outranked = record.outranks(name, variable.precedence, comparison.old.is_some());
             let reason = if is_outranked {
@@ -367,7 +372,8 @@ impl VariablesPlan {
         let live_template = comparison.old_text.as_ref().map(Text::template);
         match record.judge(name, &line, live_template.as_deref(), request.overwrite) {
             ImportVerdict::Take => {
-                // A caller who may not see secrets could never import this variable again, and has not asked for that.
+                // Refuse to encrypt an existing value automatically if the caller may not see secrets. Its later
+                // imports could never change the variable again.
                 let has_value = comparison.old.as_ref().is_some_and(|old| !old.is_empty());
                 let is_encrypted_unasked = comparison.is_secret && variable.secrecy() == Secrecy::Automatic;
                 if has_value && is_encrypted_unasked && !writer.may_reveal {
@@ -380,6 +386,7 @@ impl VariablesPlan {
                 }
             }
             ImportVerdict::Keep(reason) => {
+                // The stored value stays, but is encrypted if the caller explicitly asks for a secret.
                 let is_to_be_encrypted = variable.secrecy() == Secrecy::Secret && !comparison.was_secret();
                 return Ok(match &comparison.old_text {
                     Some(kept) if is_to_be_encrypted => ImportStep::Encrypt(kept.clone()),
@@ -498,7 +505,8 @@ impl VariablesPlan {
         Ok(draft.into_plan())
     }
 
-    /// Returns a transaction with the conditions of the plan, and the put of the import's record.
+    /// Returns a transaction with the conditions of the plan, and the put of the import's record. `change_set` is the
+    /// id of the proposal, or `None` for a direct write.
     fn transaction(&self, change_set: Option<i64>) -> Result<Txn, Status> {
         let compare = (self.revisions.iter())
             .map(|(key, revision)| records::unchanged(key.clone(), *revision))
@@ -547,7 +555,8 @@ fn check_request(writer: &VariableWriter<'_>, request: &pb::WriteVariablesReques
             auth::check(writer.state, writer.caller, |access| access.check_read(key))?;
         }
         let is_repeated = !names.insert(name);
-        if is_repeated || variable.template.is_some() == variable.delete {
+        let has_value_or_deletion = variable.template.is_some() != variable.delete;
+        if is_repeated || !has_value_or_deletion {
             return Err(WriteRefusal::AmbiguousVariable { name }.into());
         }
     }
@@ -579,5 +588,6 @@ fn check_creation(writer: &VariableWriter<'_>, request: &pb::WriteVariablesReque
     if !is_root {
         return Err(WriteRefusal::CreationNeedsRoot { environment }.into());
     }
+    // Only the errors matter here. The caller creates the environment later.
     declaration::declare(state, environment, &Default::default()).map(drop)
 }

@@ -1,4 +1,7 @@
-//! Decrypts secrets for a caller who may see them, and notes which ones they were, because each reveal is recorded.
+//! Decrypts an environment's secrets for a caller, which is called a *reveal*, and builds the audit record of it.
+//!
+//! The client sends the encrypted values, which may also come from the history, a proposal or a backup. The service has
+//! already checked the caller's permission.
 
 use std::collections::BTreeSet;
 use std::iter::successors;
@@ -20,6 +23,7 @@ pub struct RevealedSecrets {
     pub record: Reveal,
 }
 
+/// Decrypts the values. `writer` only supplies the state, the environment and its keys.
 pub fn open(
     writer: &VariableWriter<'_>,
     variables: &[pb::SealedVariable],

@@ -1,4 +1,7 @@
 //! Puts the refusals and warnings of the `Environments` service into sentences. Nothing here decides anything.
+//!
+//! An *environment*, such as `shop/prod`, is one application's set of variables. A *reserved* name is one that controls
+//! how programs run. A *change set* is a write that is proposed for review.
 
 use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
@@ -74,6 +77,7 @@ pub enum WriteRefusal<'a> {
         environment: &'a Name,
         names: &'a [String],
     },
+    /// The variable `name` refers to `target`, which an earlier import has kept out of the store on purpose.
     RefersToLeftOut {
         name: &'a str,
         target: &'a str,
@@ -93,6 +97,7 @@ pub enum WriteRefusal<'a> {
     },
 }
 
+/// Why a key may not change together with the variables.
 pub enum OtherKeyFault {
     OutsideEnvironment,
     Repeated,
@@ -169,11 +174,12 @@ impl From<WriteRefusal<'_>> for Status {
     }
 }
 
-/// What the reviewer of a change set should know, beside the warnings about single values.
+/// A warning for the reviewer of a change set, beside those about the content of single values.
 pub enum ReviewWarning<'a> {
     TooLargeToCheck {
         environment: &'a Name,
     },
+    /// These hosts replace a written variable with a local value.
     Overridden {
         environment: &'a Name,
         hosts: Vec<String>,
