@@ -5,6 +5,10 @@
 //! A grant is a role's permission on exactly one reserved key, which never exists. A range that contains the key does
 //! not count, so a role for all keys implies no grant. Because grants are ordinary permissions, they end with their
 //! users and roles, and backups contain them.
+//!
+//! An environment's *data keys* decrypt its secrets. A *member* has the store, and an *agent* serves a host without
+//! one. An *access rule* limits some local processes to some roles. A *site* is a directory of PHP scripts, whose unix
+//! user gets a built-in role for its environment.
 
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
@@ -66,6 +70,8 @@ impl Grant {
 /// Returns whether a caller may see an environment's secrets without having its keys.
 pub(crate) fn is_granted_reveal(state: &State, caller: &Caller, environment: &Name) -> bool {
     let auth = state.auth();
+    // Without authentication, everybody counts as root, so only local callers qualify. With it, a remote caller must
+    // act as a user, and not with the member's own rights.
     let is_identified = is_local(caller) || (auth.is_enabled() && !caller.internal);
     if !is_identified {
         return false;
@@ -96,6 +102,7 @@ pub(crate) fn is_offered(auth: &Auth, role: &str, environment: &Name, needs_gran
             .iter()
             .any(|grant| grant.is_held(auth, &[role], environment));
     }
+    // This caller has the member's own rights, narrowed to the one role.
     let caller = Caller {
         roles: Some(vec![role.to_owned()]),
         ..Caller::internal()
@@ -115,6 +122,8 @@ pub(crate) fn group_may_read(auth: &Auth, host_user: Option<&str>) -> bool {
 }
 
 /// Returns whether a member's main mirror gets the data keys of an environment, in a cluster where grants are needed.
+/// `host_user` is the user of the member's host, if it has joined with a token. `has_rules` says that the host has
+/// access rules, which close the main mirror to the server's group.
 pub(crate) fn member_decrypts(
     auth: &Auth,
     host_user: Option<&str>,

@@ -6,6 +6,9 @@
 //! copy of the master keys. [`cfgstore_client::seal::master`] describes the formats.
 //!
 //! A member can lack a master key, for example after a restore. The secrets that depend on it are then *locked*.
+//!
+//! An *environment*, such as `shop/prod`, is one application's set of variables. A *mirror* is a read-only copy of the
+//! store in shared memory, from which local programs read. It also carries the data keys for its readers.
 
 pub(crate) mod grants;
 
@@ -37,6 +40,7 @@ pub(crate) const MAX_KEY_WAIT: Duration = Duration::from_secs(30);
 /// How long a call waits for a new master key.
 const FETCH_WAIT: Duration = Duration::from_secs(2);
 
+/// The remedy for locked secrets.
 const UNLOCK: &str = "run `cfgctl env unlock FILE` with the recovery key. If that is lost, run `cfgctl env rotate ENV \
     --recovery-key-lost`, and set the secrets again";
 
@@ -64,6 +68,7 @@ pub(crate) fn current_check(state: &State) -> &[u8] {
     lines(value(state, CHECKS_KEY)).next_back().unwrap_or_default()
 }
 
+/// Returns whether the store has had more than one master key.
 fn has_replaced_master(state: &State) -> bool {
     lines(value(state, CHECKS_KEY)).nth(1).is_some()
 }
@@ -111,18 +116,19 @@ struct HeldKeys {
 #[derive(Clone, Default)]
 struct OpenedDataKeys {
     revision: i64,
+    /// The keys that this member can decrypt, or `None` if it can decrypt none.
     keyring: Option<Arc<Keyring>>,
     lacking: LackingKeys,
 }
 
-/// The data keys of an environment for which a member has no master key.
+/// Which data keys of an environment a member cannot decrypt, because it lacks their master key.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum LackingKeys {
     #[default]
     Nothing,
     /// The member can encrypt, but it cannot decrypt some older secrets.
     Earlier,
-    /// The member must not encrypt, because a replaced master key opens the data keys that it has.
+    /// The member lacks the newest data key. It must not encrypt with an older one, which a replaced master key opens.
     Newest,
 }
 
@@ -322,6 +328,7 @@ impl Secrets {
 
     /// Returns whether the host on which a caller runs has the data keys of an environment.
     fn host_has_keys(&self, state: &State, caller: &Caller, environment: &Name) -> bool {
+        // A site's user on this member acts with the member's own rights, narrowed to the site's role.
         if caller.internal {
             return grants::is_local(caller)
                 && self
@@ -330,6 +337,7 @@ impl Secrets {
                     .ignore_poison()
                     .contains(environment.as_str());
         }
+        // Otherwise the call comes through an agent. Without the narrowing roles, the caller is that agent's own user.
         let host = Caller {
             roles: None,
             ..caller.clone()
@@ -350,6 +358,7 @@ impl Secrets {
     ) -> pb::HostKeys {
         let offer = |environment: &Name| {
             let without_rule = decide(environment)?;
+            // A site's role gets the keys only if the processes without an access rule get them too.
             let is_offered = |role: &&String| {
                 grants::is_offered(state.auth(), role, environment, needs_grants)
                     && (without_rule || SiteRole::parse(role).is_none())

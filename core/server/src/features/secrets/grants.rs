@@ -2,6 +2,9 @@
 //!
 //! A [grant](crate::secrets::grants) is a permission on a reserved key, so each change is an ordinary change of users
 //! and roles. A role gets that permission directly. A user gets the grant's own role, which is created on first use.
+//!
+//! There are three grants. *Decrypt* gives a host's agent the environment's encryption keys. *Offer* passes them on to
+//! the local processes whose access rule names a role. *Reveal* lets a user have a member decrypt values.
 
 use bytes::Bytes;
 use cfgstore_client::cause;
@@ -44,6 +47,7 @@ pub(super) fn list(auth: &Auth, environment: &Name) -> SecretGrants {
 /// Fails unless each named user and role exists, and can keep a grant.
 fn check_names(auth: &Auth, wanted: &SecretGrants) -> Result<(), Status> {
     for user in wanted.agents.iter().chain(&wanted.reveal_users) {
+        // A user from single sign-on would lose the grant's role at the next login.
         if user.starts_with(USER_PREFIX) {
             let message = cause!("each sign-in replaces the roles of {user:?}").hint("use --reveal-role");
             return Err(errors::refusal(Code::InvalidArgument, message));
@@ -83,10 +87,11 @@ pub(super) async fn change(
         for role in roles {
             let role = role.clone();
             let key = grant.key(environment);
+            // An empty end limits the permission to this one key.
             let range_end = Bytes::new();
             if revokes {
                 let command = AuthCommand::RoleRevokePermission { role, key, range_end };
-                propose_once(ctx, caller, command).await?;
+                propose_idempotent(ctx, caller, command).await?;
             } else {
                 permit_reading(ctx, caller, role, key, range_end).await?;
             }
@@ -101,7 +106,7 @@ pub(super) async fn change(
             let name = user.clone();
             let role = grant.role(environment);
             if revokes {
-                propose_once(ctx, caller, AuthCommand::UserRevokeRole { name, role }).await?;
+                propose_idempotent(ctx, caller, AuthCommand::UserRevokeRole { name, role }).await?;
             } else {
                 ensure_role(ctx, caller, grant, environment).await?;
                 change_auth(ctx, caller.clone(), AuthCommand::UserGrantRole { name, role }).await?;
@@ -113,8 +118,11 @@ pub(super) async fn change(
 
 /// After a revocation, fails if a user or an access rule still reaches the secrets in another way.
 pub(super) fn check_revoked(auth: &Auth, environment: &Name, revoked: &SecretGrants) -> Result<(), Status> {
-    let needs_no_grant = |role: &&String| !auth.is_enabled() && is_offered(auth, role, environment, false);
-    if let Some(role) = revoked.rule_roles.iter().find(needs_no_grant) {
+    // While authentication is off, a role that may read the variables gets the keys without any grant.
+    let needs_grant = false;
+    let still_gets_keys =
+        |role: &&String| !auth.is_enabled() && is_offered(auth, role, environment, needs_grant);
+    if let Some(role) = revoked.rule_roles.iter().find(still_gets_keys) {
         let message = cause!("the role {role:?} can still read the secrets of {environment}, because authentication is disabled")
             .hint(format!("take away its permission to read {}", environment.folder()));
         return Err(errors::refusal(Code::FailedPrecondition, message));
@@ -166,7 +174,7 @@ async fn permit_reading(
     key: Bytes,
     range_end: Bytes,
 ) -> Result<(), Status> {
-    propose_once(ctx, caller, AuthCommand::RoleAdd { role: role.clone() }).await?;
+    propose_idempotent(ctx, caller, AuthCommand::RoleAdd { role: role.clone() }).await?;
     let permission = Permission {
         kind: PermissionKind::Read,
         key,
@@ -177,7 +185,7 @@ async fn permit_reading(
 }
 
 /// Proposes a command that the store refuses if it has had its effect already. That refusal counts as success.
-async fn propose_once(ctx: &Context, caller: &Caller, command: AuthCommand) -> Result<(), Status> {
+async fn propose_idempotent(ctx: &Context, caller: &Caller, command: AuthCommand) -> Result<(), Status> {
     let is_refused = || ctx.member.state().auth().after(&command).is_err();
     match change_auth(ctx, caller.clone(), command.clone()).await {
         Err(error) if error.code() == Code::FailedPrecondition && is_refused() => Ok(()),
@@ -185,8 +193,9 @@ async fn propose_once(ctx: &Context, caller: &Caller, command: AuthCommand) -> R
     }
 }
 
-/// Prepares for authentication to be enabled. From then on, this member's programs need grants for the data keys that
-/// they have now, so this gives them those grants. A cluster with join tokens has had its grants from the start.
+/// Grants this member's own programs the encryption keys that they have now, because they need grants once
+/// authentication is enabled. `node` is this host's identity, if it has one. Nothing is to do in a cluster of several
+/// members with join tokens, which has had its grants from the start.
 pub(crate) async fn keep_local_keys(
     ctx: &Context,
     mirror: &Mirror,
@@ -197,15 +206,17 @@ pub(crate) async fn keep_local_keys(
         return Ok(());
     }
 
+    let needs_grant = false;
+    let revokes = false;
     for environment in Vec::from_iter(state.environments()) {
         let mut rule_roles = mirror.rule_roles();
-        rule_roles.retain(|role| is_offered(state.auth(), role, environment, false));
+        rule_roles.retain(|role| is_offered(state.auth(), role, environment, needs_grant));
         let wanted = SecretGrants {
             agents: Vec::from_iter(node.map(Node::host_user)),
             rule_roles,
             ..SecretGrants::default()
         };
-        change(ctx, &Caller::internal(), environment, &wanted, false).await?;
+        change(ctx, &Caller::internal(), environment, &wanted, revokes).await?;
     }
     Ok(())
 }

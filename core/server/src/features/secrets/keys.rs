@@ -35,13 +35,14 @@ use crate::secrets::{
     LackingKeys, SAVED_KEY, VERSION_KEY, current_check, data_keys_key, locked, record, value,
 };
 
-/// Weekly rotations reach this after 19 years.
+/// The limit for one environment. Weekly rotations reach it after 19 years.
 const MAX_DATA_KEYS: usize = 1_000;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_FETCH_PAUSE: Duration = Duration::from_secs(30);
 const POLL_PAUSE: Duration = Duration::from_millis(50);
+/// The wait for members with join tokens to fetch a master key.
 const MAJORITY_TIMEOUT: Duration = Duration::from_secs(20);
-/// Members without tokens fetch nothing, so they only have to answer.
+/// The wait for members without join tokens. They fetch nothing, so they only have to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 /// Once a majority has the master key, the other members get this much longer.
 const GRACE: Duration = Duration::from_secs(1);
@@ -51,7 +52,8 @@ pub fn contention() -> Status {
     errors::contention("the encryption keys were changed at the same time; try again")
 }
 
-/// Writes records about keys, and a new version. Returns `false` if they or the master key have changed since `state`.
+/// Writes records about keys together with [`VERSION_KEY`], whose new revision tells all members that keys have
+/// changed. Returns `false`, and writes nothing, if those records or the master key have changed since `state`.
 pub async fn commit(ctx: &Context, state: &State, puts: Vec<(&str, Vec<u8>)>) -> Result<bool, Status> {
     let unchanged = |key: &str| {
         let revision = record(state, key).map_or(0, Record::mod_revision);
@@ -59,7 +61,8 @@ pub async fn commit(ctx: &Context, state: &State, puts: Vec<(&str, Vec<u8>)>) ->
     };
     let put = |(key, value): (&str, Vec<u8>)| TxnOp::Put(Put::new(key.to_owned().into(), value.into()));
 
-    // A new master key rests on the absence of data keys, and any new data key would have changed the version.
+    // A new master key is valid only if no data key was added meanwhile, which would have changed the version. Any
+    // other write is valid only under the same master key.
     let adds_master_key = puts.iter().any(|(key, _)| *key == CHECKS_KEY);
     let guard_key = if adds_master_key { VERSION_KEY } else { CHECKS_KEY };
     let written_keys = puts.iter().map(|(key, _)| *key);
@@ -87,16 +90,24 @@ impl Context {
     pub(crate) async fn ensure_data_key(&self, environment: &Name) -> Result<(), Status> {
         match self.secrets.data_keys(&self.member.state(), environment) {
             (Ok(_), LackingKeys::Nothing | LackingKeys::Earlier) => Ok(()),
-            _ => add_data_key(self, environment, false).await,
+            _ => {
+                let recovery_key_is_lost = false;
+                add_data_key(self, environment, recovery_key_is_lost).await
+            }
         }
     }
 }
 
-/// Gives an environment a new data key, which encrypts its secrets from then on. [`ensure_master`] explains `is_lost`.
-pub async fn add_data_key(ctx: &Context, environment: &Name, is_lost: bool) -> Result<(), Status> {
+/// Gives an environment a new data key, which encrypts its secrets from then on. [`ensure_master`] explains
+/// `recovery_key_is_lost`.
+pub async fn add_data_key(
+    ctx: &Context,
+    environment: &Name,
+    recovery_key_is_lost: bool,
+) -> Result<(), Status> {
     let key = data_keys_key(environment);
     for _ in 0..MAX_PROPOSAL_ATTEMPTS {
-        let state = ensure_master(ctx, is_lost).await?;
+        let state = ensure_master(ctx, recovery_key_is_lost).await?;
         if lines(value(&state, &key)).count() >= MAX_DATA_KEYS {
             let message = cause!("{environment} has {MAX_DATA_KEYS} encryption keys, which is the limit")
                 .hint("move to a new environment with `cfgctl env copy`");
@@ -119,8 +130,8 @@ pub async fn add_data_key(ctx: &Context, environment: &Name, is_lost: bool) -> R
 /// Returns a state whose current master key this member and a majority have.
 ///
 /// If no member supplies the key, a new one is created. That would leave the existing secrets unreadable, so once there
-/// are environments, it needs `is_lost`: the administrator's word that the recovery key is gone.
-pub async fn ensure_master(ctx: &Context, is_lost: bool) -> Result<Arc<State>, Status> {
+/// are environments, it needs `recovery_key_is_lost`: the administrator's word that the recovery key is gone.
+pub async fn ensure_master(ctx: &Context, recovery_key_is_lost: bool) -> Result<Arc<State>, Status> {
     for _ in 0..MAX_PROPOSAL_ATTEMPTS {
         ctx.linearizable().await?;
         let state = ctx.member.state();
@@ -130,6 +141,7 @@ pub async fn ensure_master(ctx: &Context, is_lost: bool) -> Result<Arc<State>, S
         }
 
         if is_held() {
+            // A warning means that a rotation of the master key is unfinished, which may need more holders.
             let holders = match ctx.secrets.rotation_warning(&state) {
                 Some(_) => Holders::of_rotation(ctx),
                 None => Holders::Majority,
@@ -138,7 +150,7 @@ pub async fn ensure_master(ctx: &Context, is_lost: bool) -> Result<Arc<State>, S
             return Ok(state);
         }
 
-        if !is_lost && state.environments().next().is_some() {
+        if !recovery_key_is_lost && state.environments().next().is_some() {
             return Err(locked());
         }
         create_master(ctx, &state).await?;
@@ -157,7 +169,8 @@ async fn create_master(ctx: &Context, state: &State) -> Result<(), Status> {
     }
 
     check_distribution(ctx)?;
-    // Older members refuse these commits, and each attempt would leave a key's file. So the first commit has no key.
+    // Older members refuse these commits, and each attempt would leave a key's file behind. So the first commit only
+    // tests that, and the caller's next round creates the key.
     if record(state, VERSION_KEY).is_none() {
         return commit(ctx, state, Vec::new()).await.map(drop);
     }
@@ -224,6 +237,7 @@ pub async fn await_holders(ctx: &Context, check: &[u8], wanted: Holders) -> Resu
         Holders::All => total,
     };
 
+    // Each future ends when its member has the key. This member has it already.
     let mut holders = FuturesUnordered::from_iter(members.into_iter().map(wait_until_held));
     while let Ok(Some(member)) = timeout_at(deadline, holders.next()).await {
         if is_counted(&member) {
@@ -257,6 +271,7 @@ async fn fetch(ctx: &Context) -> Result<bool, Status> {
     let missing_checks = || ctx.secrets.missing(&ctx.member.state());
     let can_fetch = ctx.config.node.is_some();
     let mut sources = ctx.member.members();
+    // Without join tokens there are no sources, so the loop below returns `false` if a key is missing.
     sources.retain(|member| can_fetch && member.id != ctx.member_id);
 
     let mut answers = FuturesUnordered::from_iter(sources.into_iter().map(|member| fetch_from(ctx, member)));

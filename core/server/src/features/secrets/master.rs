@@ -8,6 +8,9 @@
 //! 3. Each environment gets a new data key. So does a deleted one, because it uses its keys again if its name returns.
 //!
 //! No key is ever removed, so no step can make a secret unreadable.
+//!
+//! A *data key* encrypts one environment's secrets. The store has a *check* for each master key, but never the key
+//! itself. The *recovery key* is the administrator's file with all master keys.
 
 use cfgstore_client::seal::MAX_KEYS;
 use cfgstore_client::seal::master::{CHECKS_KEY, MasterKeys, lines};
@@ -50,15 +53,18 @@ pub async fn propose(ctx: &Context) -> Result<MasterKeys, Status> {
         return Err(key_comes_from_file());
     }
     check_distribution(ctx)?;
-    let state = ensure_master(ctx, false).await?;
+    let recovery_key_is_lost = false;
+    let state = ensure_master(ctx, recovery_key_is_lost).await?;
     check_limit(&state)?;
     let mut all = ctx.secrets.masters(value(&state, CHECKS_KEY));
     all.extend(MasterKeys::generate()?);
     Ok(all)
 }
 
-/// Runs the remaining steps for the keys of a saved file.
+/// Runs those of the three steps that remain. `saved` has the keys of the administrator's file.
 pub async fn replace(ctx: &Context, state: &State, saved: MasterKeys) -> Result<(), Status> {
+    // The file must have the current master key, every other key of the store that this member holds, and at most one
+    // new key.
     let checks = value(state, CHECKS_KEY);
     let is_held_but_not_saved =
         |check: &[u8]| saved.matching(check).is_empty() && !ctx.secrets.masters(check).is_empty();
@@ -77,6 +83,8 @@ pub async fn replace(ctx: &Context, state: &State, saved: MasterKeys) -> Result<
     let missing_here = saved.matching(&ctx.secrets.missing(state));
     ctx.secrets.add(missing_here).await?;
 
+    // Step 1. `SAVED_KEY` records that the administrator has saved the new key. If the file has no new key and no work
+    // is left, only the message remains to be chosen.
     let puts = if !new.is_empty() {
         let check = adopt(ctx, state, new).await?;
         vec![appended(state, CHECKS_KEY, &check), (SAVED_KEY, check)]
@@ -98,7 +106,7 @@ pub async fn replace(ctx: &Context, state: &State, saved: MasterKeys) -> Result<
     renew_data_keys(ctx).await
 }
 
-/// Makes sure that this member has a new key, and returns its check.
+/// Saves the new key on this member, unless it has it already, and returns its check.
 async fn adopt(ctx: &Context, state: &State, new: MasterKeys) -> Result<Vec<u8>, Status> {
     check_limit(state)?;
     let check = new.check()?;
@@ -113,7 +121,8 @@ async fn adopt(ctx: &Context, state: &State, new: MasterKeys) -> Result<Vec<u8>,
     Ok(check)
 }
 
-/// Waits until enough members have the new master key, and then adds a data key under it to each record that lacks one.
+/// Runs steps 2 and 3: waits until enough members have the new master key, and then adds a data key under it to each
+/// environment's record that lacks one.
 async fn renew_data_keys(ctx: &Context) -> Result<(), Status> {
     let check = current_check(&ctx.member.state()).to_vec();
     await_holders(ctx, &check, Holders::of_rotation(ctx)).await?;
@@ -125,11 +134,11 @@ async fn renew_data_keys(ctx: &Context) -> Result<(), Status> {
             return Err(contention());
         }
 
-        let outdated = ctx.secrets.outdated_data_keys(&state);
+        let outdated_records = ctx.secrets.outdated_data_keys(&state);
         let master = ctx.secrets.masters(&check);
         let mut puts = Vec::new();
         let mut batch_bytes = 0;
-        for key in &outdated {
+        for key in &outdated_records {
             let (key, data_keys) = appended(&state, key, &master.new_data_key(key.as_bytes())?);
             batch_bytes += key.len() + data_keys.len();
             puts.push((key, data_keys));

@@ -2,6 +2,10 @@
 //!
 //! Its calls grant the rights to secrets, list who has them, and replace keys. They also hand out and take back the
 //! *recovery key*, which is a copy of the members' master keys. [`crate::secrets`] explains the kinds of keys.
+//!
+//! An *environment*, such as `shop/prod`, is one application's set of variables. Its *data keys* encrypt its secrets,
+//! and a master key encrypts those. The store has only a *check* of each master key, by which members recognise it. A
+//! *mirror* is a read-only copy of the store in shared memory, from which local programs read.
 
 pub(crate) mod grants;
 mod keys;
@@ -32,7 +36,7 @@ use crate::secrets::grants::is_local;
 use crate::secrets::{SAVED_KEY, SeenKeys, current_check, value};
 use crate::tasks::Tasks;
 
-/// Keeps a busy store from waking [`announce`] for every write.
+/// Keeps a busy store from waking [`signal_key_changes`] for every write.
 const ANNOUNCE_PAUSE: Duration = Duration::from_millis(10);
 
 pub(crate) struct SecretsService {
@@ -48,7 +52,7 @@ pub(super) fn start(
     (hosts, reveals): (&Arc<Hosts>, &Arc<Reveals>),
     tasks: &mut Tasks,
 ) -> SecretsService {
-    tasks.spawn(announce(ctx.clone()));
+    tasks.spawn(signal_key_changes(ctx.clone()));
     if ctx.config.node.is_some() {
         tasks.spawn(keys::keep_complete(ctx.clone()));
     }
@@ -62,10 +66,11 @@ pub(super) fn start(
 
 /// Signals each change of the encryption keys, the grants or the list of environments, so that hosts get their keys
 /// anew.
-async fn announce(ctx: Arc<Context>) {
+async fn signal_key_changes(ctx: Arc<Context>) {
     let mut applied = ctx.member.applied();
     let mut seen_keys = SeenKeys::default();
     let mut redaction = None;
+    // Run once at the start too.
     applied.mark_changed();
     while applied.changed().await.is_ok() {
         // Agents learn of a redaction from the report that has their keys, so a new redaction counts as a change too.
@@ -92,13 +97,15 @@ pub(super) fn declared(state: &State, name: &str) -> Result<Name, Status> {
 impl SecretsService {
     /// Gives or revokes grants, if the request has any, and returns the resulting ones.
     pub async fn grant(&self, request: Request<pb::GrantSecretsRequest>) -> Reply<pb::GrantSecretsResponse> {
-        let state = self.admit(&request).await?;
+        let state = self.check_administrator(&request).await?;
         let asked = request.get_ref();
 
         // Grants outlive their environment, like the permissions on its prefix. So they can be revoked after its
         // deletion.
         let environment: Name = asked.environment.parse().map_err(refusal)?;
-        if !asked.revoke || grants::list(state.auth(), &environment) == pb::SecretGrants::default() {
+        let revokes_existing_grants =
+            asked.revoke && grants::list(state.auth(), &environment) != pb::SecretGrants::default();
+        if !revokes_existing_grants {
             declared(&state, &asked.environment)?;
         }
 
@@ -106,7 +113,8 @@ impl SecretsService {
             let verb = if asked.revoke { "revoke" } else { "grant" };
             request.describe(|_| format!("environment {environment}, {verb} {wanted:?}"));
             grants::change(&self.ctx, &request.caller(), &environment, wanted, asked.revoke).await?;
-            // This only creates a revision for which the host can wait, and a full store must not prevent a revocation.
+            // A change of roles creates no revision, so an empty commit adds one for which the host can wait. Its error
+            // is ignored, because a full store must not prevent a revocation.
             let _ = keys::commit(&self.ctx, &state, Vec::new()).await;
             if asked.revoke {
                 grants::check_revoked(self.ctx.member.state().auth(), &environment, wanted)?;
@@ -126,37 +134,41 @@ impl SecretsService {
 
     /// Gives an environment a new data key.
     pub async fn rotate(&self, request: Request<pb::RotateDataKeyRequest>) -> Reply<pb::SecretsResponse> {
-        let state = self.admit(&request).await?;
+        let state = self.check_administrator(&request).await?;
         let environment = declared(&state, &request.get_ref().environment)?;
         request.describe(|_| format!("environment {environment}"));
         keys::add_data_key(&self.ctx, &environment, request.get_ref().recovery_key_lost).await?;
         self.respond(&request, &state).await
     }
 
+    /// Returns the store's master keys, and creates the first one if necessary.
     pub async fn get_recovery_key(
         &self,
         request: Request<pb::MasterKeysRequest>,
     ) -> Reply<pb::MasterKeysFile> {
-        self.admit(&request).await?;
-        let state = keys::ensure_master(&self.ctx, false).await?;
+        self.check_administrator(&request).await?;
+        let recovery_key_is_lost = false;
+        let state = keys::ensure_master(&self.ctx, recovery_key_is_lost).await?;
         let content = self.ctx.secrets.export(&state);
-        self.hand_out(&request, content).await
+        self.respond_with_recovery_key(&request, content).await
     }
 
+    /// Returns the master keys with a new one, which the administrator saves before the rotation.
     pub async fn propose_master_key(
         &self,
         request: Request<pb::MasterKeysRequest>,
     ) -> Reply<pb::MasterKeysFile> {
-        self.admit(&request).await?;
+        self.check_administrator(&request).await?;
         let content = master::propose(&self.ctx).await?.to_text().to_string();
-        self.hand_out(&request, content).await
+        self.respond_with_recovery_key(&request, content).await
     }
 
+    /// Makes the new key in that file the current master key. A malformed file counts as empty, and is refused.
     pub async fn rotate_master_key(
         &self,
         request: Request<pb::MasterKeysFile>,
     ) -> Reply<pb::SecretsResponse> {
-        let state = self.admit(&request).await?;
+        let state = self.check_administrator(&request).await?;
         let saved = MasterKeys::parse(request.get_ref().content.as_bytes()).unwrap_or_default();
         master::replace(&self.ctx, &state, saved).await?;
         self.respond(&request, &state).await
@@ -164,13 +176,14 @@ impl SecretsService {
 
     /// Lists everybody who can read an environment's secrets.
     pub async fn readers(&self, request: Request<pb::ListReadersRequest>) -> Reply<pb::SecretReaders> {
-        let state = self.admit(&request).await?;
+        let state = self.check_administrator(&request).await?;
         let environment = declared(&state, &request.get_ref().environment)?;
         let ctx = self.ctx.clone();
         let hosts = self.hosts.clone();
         let list = move || {
             let reports = hosts.with_local_readers(Instant::now());
-            bounded(readers::list(&ctx, &state, &environment, &reports), true)
+            let is_read = true;
+            bounded(readers::list(&ctx, &state, &environment, &reports), is_read)
         };
         self.ctx.short_work.run(list).await?
     }
@@ -178,7 +191,7 @@ impl SecretsService {
     /// Takes the master keys that this member lacks from a recovery key, for example after a restore.
     pub async fn unlock(&self, request: Request<pb::MasterKeysFile>) -> Reply<pb::SecretsResponse> {
         let ctx = &self.ctx;
-        let state = self.admit(&request).await?;
+        let state = self.check_administrator(&request).await?;
         let given = MasterKeys::parse(request.get_ref().content.as_bytes()).unwrap_or_default();
         if given.matching(value(&state, CHECKS_KEY)).is_empty() {
             let message = cause!("this is not the recovery key of this store, and nothing was changed")
@@ -189,7 +202,7 @@ impl SecretsService {
         let recovered = given.matching(&ctx.secrets.missing(&state));
         ctx.secrets.add(recovered.clone()).await?;
 
-        // The store notes whether the administrator has a complete recovery key.
+        // `SAVED_KEY` records whether the administrator has a complete recovery key. It holds the current check if so.
         let check = current_check(&state);
         let is_given = |check: &[u8]| !given.matching(check).is_empty();
         let mut held_checks =
@@ -215,7 +228,7 @@ impl SecretsService {
 impl SecretsService {
     /// Returns the present state if the caller may manage keys. It must be root, and local while authentication is
     /// disabled.
-    async fn admit<T>(&self, request: &Request<T>) -> Result<Arc<State>, Status> {
+    async fn check_administrator<T>(&self, request: &Request<T>) -> Result<Arc<State>, Status> {
         let state = self.ctx.read_as_root(&request.caller()).await?;
         if state.auth().is_enabled() || is_local(&request.caller()) {
             return Ok(state);
@@ -237,7 +250,11 @@ impl SecretsService {
     }
 
     /// Responds with a recovery key. That opens every secret, so it is recorded as a reveal.
-    async fn hand_out<T>(&self, request: &Request<T>, content: String) -> Reply<pb::MasterKeysFile> {
+    async fn respond_with_recovery_key<T>(
+        &self,
+        request: &Request<T>,
+        content: String,
+    ) -> Reply<pb::MasterKeysFile> {
         let reveal = Reveal {
             revision: self.ctx.member.state().revision(),
             ..Reveal::default()

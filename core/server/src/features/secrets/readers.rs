@@ -3,6 +3,9 @@
 //! Beside administrators and members, these are the unix users that each host has reported, and the tokens and
 //! invitations with which somebody could still get access. The list asks the same functions that decide each real
 //! access.
+//!
+//! A host's programs read from a *mirror*, a copy of the store in shared memory, which may also carry the *data keys*
+//! that decrypt the secrets. An *access rule* gives a unix user or group a mirror of its own, limited to some roles.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +23,7 @@ use crate::features::join::records::JoinRecords;
 use crate::features::status::processes::Processes;
 use crate::secrets::grants::{Grant, group_may_read, is_granted_reveal, is_offered, member_decrypts};
 
-/// `entries` has the last report of each host.
+/// Returns all readers of an environment's secrets. `entries` has the last report of each host.
 pub fn list(
     ctx: &Context,
     state: &State,
@@ -41,6 +44,7 @@ pub fn list(
         .iter()
         .filter(|(_, token)| token.check_usable().is_ok())
         .filter(|(_, token)| match token.kind {
+            // A member gets the master key. A host's token has roles of its own, and a login has those of its user.
             Kind::Member => true,
             Kind::Host => gives_secrets(&token.roles),
             Kind::User => {
@@ -100,6 +104,7 @@ struct ReadersOnHosts {
     unreported_hosts: BTreeSet<String>,
 }
 
+/// Collects the readers that the hosts have reported. `expected_hosts` names those that should have reported.
 fn readers_on_hosts(
     ctx: &Context,
     state: &State,
@@ -112,6 +117,7 @@ fn readers_on_hosts(
     let mut incomplete_hosts = Vec::new();
     let processes = Processes::new(ctx, entries);
     for entry in entries {
+        // Skip a report from before a host's restart.
         if processes.state(entry) == HostState::Replaced {
             continue;
         }
@@ -148,6 +154,7 @@ struct ReportedHost<'a> {
     /// The user as which its programs act.
     user: Option<String>,
     is_member: bool,
+    /// The unix users and groups that may use its socket and mirrors.
     local: pb::LocalReaders,
 }
 
@@ -199,7 +206,8 @@ impl<'a> ReportedHost<'a> {
         Grant::Decrypt.admits(auth, &self.caller(&[]), self.environment)
     }
 
-    /// Returns the caller of a local process that has a rule with these roles, or no rule.
+    /// Returns the caller as which a local process acts. `roles` are those of its access rule, and are empty if it has
+    /// none. On a member, the process uses the unix socket, and a rule narrows the member's own rights.
     fn caller(&self, roles: &[String]) -> Caller {
         Caller {
             user: self.user.clone(),
@@ -222,6 +230,8 @@ impl<'a> ReportedHost<'a> {
             return self.has_keys() && (!self.is_member || group_may_read(auth, self.user.as_deref()));
         }
 
+        // Under an access rule, one role must be entitled to the keys and usable by this host. An agent can pass on
+        // only keys that it has, and a site's role on a member also gets only those of the main mirror.
         let gets_keys = |role: &String| {
             let needs_keys_of_host = !self.is_member || SiteRole::parse(role).is_some();
             is_offered(auth, role, self.environment, auth.is_enabled())
