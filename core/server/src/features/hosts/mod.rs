@@ -5,6 +5,10 @@
 //!
 //! Reports change neither the store nor the log: members keep them in memory and share a [`roster`]. A member
 //! that may be missing hosts says so, because a client must not take that for success.
+//!
+//! An *application host* has no store. Its server, the *agent*, keeps a *mirror*: a copy of the store in shared memory.
+//! A member has a mirror for its own host too, and reports about it without a user. An *entry* is a report with its
+//! user and its time of arrival.
 
 mod availability;
 mod roster;
@@ -47,16 +51,19 @@ pub(crate) const MAX_MESSAGE_BYTES: usize = 2 * cfgstore_client::MAX_KEY_BYTES +
 /// Limits the prompts that clients can cause on one stream.
 const PROMPT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What a member knows about hosts.
+/// The reports that one member has of all hosts.
 pub(crate) struct Hosts {
     ctx: Arc<Context>,
     mirror: Mirror,
+    /// Builds the reports of this member's own host.
     pub(super) own: HostIdentity,
+    /// The last report of each process on the other hosts.
     table: Mutex<Table>,
     traffic: Mutex<ClusterTraffic>,
     urgent: UrgentReports,
     /// The highest revision that a client has waited for.
     awaited: watch::Sender<i64>,
+    /// When this member was able to accept reports.
     availability: Mutex<Availability>,
 }
 
@@ -71,7 +78,7 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         awaited: watch::Sender::new(0),
         availability: Mutex::default(),
     });
-    tasks.spawn(hosts.clone().note_readiness());
+    tasks.spawn(hosts.clone().track_availability());
     tasks.spawn_awaited(roster::share(hosts.clone()));
     hosts
 }
@@ -84,7 +91,8 @@ impl Hosts {
         request: Request<Streaming<pb::HostReport>>,
     ) -> Reply<Streaming<pb::ReportPrompt>> {
         let call = request.call();
-        // A process under a local access rule must not speak for its agent.
+        // A caller with `roles` is limited to those, like a process under a local access rule. It must not report in
+        // its agent's name.
         if call.caller.roles.is_some() {
             return Err(errors::of_auth(AuthError::PermissionDenied));
         }
@@ -97,6 +105,8 @@ impl Hosts {
             usage: None,
             prompted: None,
         };
+        // Any admitted caller may report, so the guard gets no further permission check. The first report must arrive
+        // before the response begins.
         let guard = Guard::new(&self.ctx, call, |_| Ok(())).await?;
         guard.run(session.receive()).await??;
 
@@ -117,7 +127,8 @@ impl Hosts {
             self.count_traffic(&own);
         }
         let traffic = self.traffic.lock().ignore_poison().sums(last_step());
-        self.respond(traffic, true, |entry| Some(entry.report.clone()))
+        let with_states = true;
+        self.respond(traffic, with_states, |entry| Some(entry.report.clone()))
             .await
     }
 
@@ -140,6 +151,7 @@ impl Hosts {
             .await?;
 
         self.prompt(revision.min(state.revision()));
+        // Have the other members prompt their agents too.
         if self.relays() && revision > 0 {
             self.urgent.checked.notify_one();
         }
@@ -164,6 +176,7 @@ impl Hosts {
             let state = self.ctx.member.state();
             let members = self.ctx.member.members();
             entries.retain(|entry| match &entry.user {
+                // A joined host counts while its user exists. A report without a user is a member's.
                 Some(user) => !user.starts_with(HOST_USER_PREFIX) || state.auth().user(user).is_some(),
                 None => {
                     !state.auth().is_enabled()
@@ -280,7 +293,7 @@ impl Hosts {
     }
 
     /// Records when the member accepts reports, until it stops.
-    async fn note_readiness(self: Arc<Self>) {
+    async fn track_availability(self: Arc<Self>) {
         self.ctx.member.ready().await;
         loop {
             if self.ctx.member.has_leader() {
@@ -293,7 +306,8 @@ impl Hosts {
         }
     }
 
-    /// Builds a response from the reports that `select` returns.
+    /// Builds a response from the reports that `select` returns. It returns `None` for a host to leave out.
+    /// `with_states` adds each host's state, such as current or behind.
     async fn respond(
         &self,
         traffic: Option<pb::Traffic>,
@@ -329,7 +343,8 @@ impl Hosts {
                 relays,
                 awaited: 0,
             };
-            bounded(response, true)
+            let is_read = true;
+            bounded(response, is_read)
         };
         self.ctx.short_work.run(build).await?
     }
@@ -346,8 +361,8 @@ pub(super) fn why_incomplete(has_overflowed: bool, is_settled: bool) -> &'static
     }
 }
 
-/// Returns the caller with a host's rights. A host without a user is a member's own, or it reported while everybody
-/// could read everything.
+/// Returns a caller with a host's rights. A host without a user gets all rights, because it is a member's own, or has
+/// reported while authentication was off.
 pub(super) fn caller_of(user: Option<String>) -> Caller {
     Caller {
         internal: user.is_none(),
@@ -370,7 +385,7 @@ struct AgentSession {
     reports: Streaming<pb::HostReport>,
     /// Whether the last report named a pool. `None` before the first.
     had_pools: Option<bool>,
-    /// The essence of what the last report said about the host's processes.
+    /// The summary of the last report's part about the host's processes, by which a change is noticed.
     usage: Option<UsageGist>,
     /// The revision that the agent was asked for and has not reported yet.
     prompted: Option<i64>,

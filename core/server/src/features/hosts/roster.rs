@@ -9,9 +9,9 @@
 //! that knew it crashed before that. A client that cannot reach a member sees its hosts up to 10 seconds late, and they
 //! can count as lost that much earlier.
 //!
-//! While a release runs, a host also reports about 200 ms after a failed or slow request, at most five times a second.
-//! Its member passes such reports on in one message every 100 ms, so that any leader can judge. The same happens when a
-//! host gets its first PHP pool, and when it signs off.
+//! While a *release* tries out new values on some requests, a host also reports about 200 ms after a failed or slow
+//! request, at most five times a second. Its member passes such reports on in one message every 100 ms, so that any
+//! leader can judge. The same happens when a host gets its first PHP pool, and when it signs off.
 
 use std::collections::HashSet;
 use std::io::Write;
@@ -67,7 +67,7 @@ impl UrgentReports {
     }
 }
 
-/// What the reports of one notice have used of its room.
+/// The bytes that the reports of one notice have used so far, for each of the three limits.
 #[derive(Default)]
 struct NoticeBudget {
     detailed_bytes: usize,
@@ -76,7 +76,8 @@ struct NoticeBudget {
 }
 
 impl NoticeBudget {
-    /// Returns as much of a report as is worth sending and fits.
+    /// Returns the part of a report that goes into the notice. A recent report goes in whole while there is room.
+    /// Otherwise it is reduced to its summary, plus those details whose own limits are not yet reached.
     fn part_of(&mut self, entry: &ReceivedReport, now: Instant) -> pb::HostReport {
         if now - entry.received <= 2 * REPORT_INTERVAL && self.detailed_bytes < MAX_DETAILED_BYTES {
             self.detailed_bytes += entry.report.encoded_len();
@@ -100,10 +101,13 @@ impl NoticeBudget {
     }
 }
 
-/// What a member sends next.
+/// The content of the next notice.
 enum Sending {
     WholeRoster,
-    UrgentReports { with_own: bool },
+    /// Only the urgent reports, and with `with_own` also that of this member's own host.
+    UrgentReports {
+        with_own: bool,
+    },
 }
 
 /// Sends, receives, saves and restores the roster. Encoding and files take time, so that work runs on a thread of its
@@ -124,12 +128,17 @@ pub(super) async fn share(hosts: Arc<Hosts>) {
         () = roster.send() => {}
         () = roster.hosts.ctx.stop.stopped() => {}
     }
-    if let Some(Some(sent)) = roster.on_worker(|roster| roster.publish(true)).await {
+
+    // Send a last roster that signs this host off, and give it a moment to leave.
+    let stopped = true;
+    let published = roster.on_worker(move |roster| roster.publish(stopped)).await;
+    if let Some(sent) = published.flatten() {
         let _ = timeout(LAST_NOTICE_TIMEOUT, sent).await;
     }
 }
 
 impl Roster {
+    /// Runs `work` on the roster's thread. Returns `None` if that fails.
     async fn on_worker<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Roster) -> T + Send + 'static,
@@ -167,7 +176,8 @@ impl Roster {
             };
             self.on_worker(move |roster| match sending {
                 Sending::WholeRoster => {
-                    roster.publish(false);
+                    let stopped = false;
+                    roster.publish(stopped);
                 }
                 Sending::UrgentReports { with_own } => roster.forward(with_own),
             })
@@ -191,6 +201,7 @@ impl Roster {
         self.post(&self.reports(entries));
     }
 
+    /// Builds the content of a notice from these reports, within the limits on its size.
     fn reports(&self, entries: Vec<Arc<ReceivedReport>>) -> pb::HostsResponse {
         let now = Instant::now();
         let mut budget = NoticeBudget::default();
@@ -203,7 +214,8 @@ impl Roster {
     }
 
     /// Saves and sends the whole roster. This member's own host is sent but not saved, because only the others need to
-    /// remember it. `stopped` signs that host off.
+    /// remember it. `stopped` signs that host off. Returns the task that sends the notice, or `None` if there is
+    /// nothing to send.
     fn publish(&self, stopped: bool) -> Option<JoinHandle<()>> {
         let now = Instant::now();
         let mut entries = self.hosts.table.lock().ignore_poison().entries(now);
@@ -240,6 +252,7 @@ impl Roster {
     fn save(&self, roster: &pb::HostsResponse) -> io::Result<()> {
         let path = self.hosts.ctx.config.data_dir.join(HOSTS);
         let new = path.with_extension("new");
+        // A crash may have left the temporary file.
         let _ = fs::remove_file(&new);
         // Only the root role may list hosts, and other unix users may have access to the directory.
         let mut file = fs::File::options()

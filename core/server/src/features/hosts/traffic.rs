@@ -5,8 +5,9 @@
 //! 64, and those with names of over 128 bytes, are combined as `other`. The sums are only in memory, so a restart
 //! begins them again.
 //!
-//! A member shares the traffic of 4 MiB of reports, and beyond that the sums of the other members are too low. Any user
-//! can report invented requests. `/v3/hosts/list` returns the sums as `traffic`, which ends at most 20 seconds ago.
+//! A member passes the traffic on to the others in its [roster](super::roster), but only that of 4 MiB of reports.
+//! Beyond that, their sums are too low. Any user can report invented requests. `/v3/hosts/list` returns the sums as
+//! `traffic`, which ends at most 20 seconds ago.
 
 use std::collections::HashMap;
 
@@ -15,6 +16,7 @@ use cfgstore_proto::cfgstore::v1 as pb;
 use super::table::{MAX_HOSTS, ReceivedReport};
 use crate::host::pools::series::{REPORTED_STEPS, STEP_SECS, Series};
 
+/// The number of steps in half an hour.
 const KEPT_STEPS: u64 = 30 * 60 / STEP_SECS;
 /// A report that is further from the member's clock does not count.
 const MAX_SKEW_STEPS: u64 = 60 / STEP_SECS;
@@ -71,6 +73,8 @@ impl ClusterTraffic {
     /// Returns the sums. It omits the steps that a busy host has yet to report, which would look like a drop.
     pub fn sums(&mut self, now: u64) -> Option<pb::Traffic> {
         self.sweep(now);
+        // A host is busy if it has reported requests within the last few steps. The sums end with the slowest such
+        // host.
         let last_of_busy_hosts = self
             .counted
             .values()
@@ -86,6 +90,7 @@ impl ClusterTraffic {
             return;
         }
         self.swept = now;
+        // The upper bound matters if the clock was set back.
         self.first = self.first.clamp(now.saturating_sub(KEPT_STEPS - 1), now);
         self.series.retain(self.first, now + MAX_SKEW_STEPS);
         // A host is remembered for longer than its reports count, because with a slow clock its next report still

@@ -39,6 +39,7 @@ pub(super) async fn watch(ctx: Arc<Context>, hosts: Arc<Hosts>, address: Address
     }
 }
 
+/// Returns whether the machine once had the address, has it no longer, and is not reachable there either.
 async fn has_lost(ctx: &Context, address: &Address) -> bool {
     let folder = IdentityFolder::of_host(&ctx.config.data_dir);
     let tracked = address.clone();
@@ -53,6 +54,8 @@ async fn has_lost(ctx: &Context, address: &Address) -> bool {
     !is_called_by_leader && dial(&address.endpoint()).await.is_err()
 }
 
+/// If this member leads, offers the leadership to each other voter until one takes it.
+///
 /// A leader without its address must step down by itself. Its heartbeats still arrive, and the followers ask for
 /// another leader only if they are a majority.
 async fn give_up_leadership(ctx: &Context) {

@@ -22,7 +22,8 @@ pub(super) enum PortFault {
     Clock(u64),
 }
 
-/// Returns a fault if the port is closed, or if the member there shows why this one has no leader.
+/// Returns a fault if the port is closed, or if the member there shows why this one has no leader. `None` means that no
+/// fault was found, also if a step of the check fails.
 pub(super) async fn check(ctx: &Context, member: &MemberInfo) -> Option<PortFault> {
     ctx.config.node.as_ref()?;
     let folder = IdentityFolder::of_host(&ctx.config.data_dir);
@@ -47,15 +48,18 @@ pub(super) async fn check(ctx: &Context, member: &MemberInfo) -> Option<PortFaul
         .authorities
         .certificates()
         .any(|known| known == newest_ca);
-    if other.is_writable && other.cluster_id == ctx.cluster_id() && !is_known {
+    let is_own_working_cluster = other.is_writable && other.cluster_id == ctx.cluster_id();
+    if is_own_working_cluster && !is_known {
         return Some(PortFault::NewerAuthority);
     }
     None
 }
 
-/// Asks a silent member for its time. The answer cannot be verified, and so only chooses a message.
+/// Asks a silent member for its time, and returns a fault if that differs too much from this member's.
 pub(super) async fn check_clock(ctx: &Context, member: &MemberInfo) -> Option<PortFault> {
     ctx.config.node.as_ref()?;
+    // With a wrong clock, the certificate would be rejected, so it is not verified. That is safe because no credentials
+    // are sent, and the answer only chooses a message.
     let tls = TlsOptions {
         skip_verify: true,
         ..TlsOptions::default()

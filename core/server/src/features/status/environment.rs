@@ -3,6 +3,10 @@
 //! Each host reports a fingerprint of the values that it has, and names the processes that still run with older ones. A
 //! host is current only by its own recent report, so one that should have reported and has not is listed too. None of
 //! this concerns the cluster's health.
+//!
+//! A *finding* says why a host may not be current, and a *laggard* is a process or cause behind one. A *remark* is an
+//! observation that does not affect the host's state. A container's *worker* is a long-running program that uses the
+//! variables.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,6 +52,7 @@ pub(super) async fn status(
         .parse()
         .map_err(|error| Status::invalid_argument(format!("cfgstore: {error}")))?;
 
+    // The folder's own key holds the environment's declaration, so the variables begin just after it.
     let first_key = name.key("\0").into_bytes();
     let range_end = prefix_range_end(name.folder().as_bytes());
     let state = ctx
@@ -74,7 +79,8 @@ pub(super) async fn status(
             state: &state,
             name,
         };
-        bounded(query.answer(&worker_ctx, &hosts, absent), true)
+        let is_read = true;
+        bounded(query.answer(&worker_ctx, &hosts, absent), is_read)
     };
     ctx.short_work.run(judge).await?
 }
@@ -117,7 +123,7 @@ struct EnvironmentQuery<'a> {
     lost_after: Option<Duration>,
 }
 
-/// What one host's last report says about the environment.
+/// The facts about the environment in one host's last report.
 struct HostEvidence<'a> {
     entry: &'a ReceivedReport,
     /// The report's part about this environment. A host that does not use the environment has none.
@@ -214,7 +220,8 @@ impl EnvironmentQuery<'_> {
 
         let mut absent = Vec::new();
         for (_, node) in records.nodes() {
-            // The report of a container that has signed off is forgotten sooner than its identity.
+            // A permanent host is always expected. One that the cluster forgets by itself, such as a container, is
+            // expected only if it was seen recently, because its report is dropped sooner than its identity.
             let may_run = node.forget_after_secs.is_none() || now() < node.seen + OVERDUE.as_secs();
             if may_run
                 && is_unreported_host(&node.name)
@@ -241,6 +248,7 @@ impl EnvironmentQuery<'_> {
         Some(wording::outdated_copy(&self.name, &secrets))
     }
 
+    /// Returns the name of a host's state. A host that has been silent beyond the caller's limit is lost.
     fn state_of(&self, findings: &[pb::UsageFinding], silence: Duration) -> String {
         if self.lost_after.is_some_and(|limit| silence > limit) {
             return LOST.into();
@@ -339,6 +347,7 @@ impl EnvironmentQuery<'_> {
         if !evidence.is_reporting {
             return Progress::Unknown(UnknownBecause::Silent { secs });
         }
+        // An older host sends neither part. A current one lacks only `usage`, until its first scan.
         if report.usage.is_none() && report.local_readers.is_none() {
             return Progress::Unknown(UnknownBecause::OldHost);
         }
@@ -352,6 +361,7 @@ impl EnvironmentQuery<'_> {
         if evidence.is_scan_stuck() {
             return Progress::UnseenProcesses;
         }
+        // The fingerprint is 0 if the host could not read the values. Its laggards then say why.
         let has_other_values = usage.values != 0 && Fingerprint(usage.values) != self.stored;
         if has_other_values {
             return Progress::Arriving;

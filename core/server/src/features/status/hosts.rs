@@ -4,6 +4,9 @@
 //! An application host has no replica of the store. Its agent follows the members, and reports to them every few
 //! seconds. A host that has joined with a token also has an *identity* in the store, so it is missed even if it has
 //! never reported.
+//!
+//! A *finding* is one message of the status, with its remedy. A *link* gives an environment's variables to the PHP
+//! scripts in a directory, and an *override* replaces some of them on one host.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -36,7 +39,7 @@ struct ListedHost<'a> {
 /// Adds the hosts to the status, and a finding for each state that needs attention. The members must be there already.
 pub(super) fn judge(
     records: &JoinRecords,
-    known: &Hosts,
+    host_reports: &Hosts,
     processes: &Processes,
     status: &mut pb::ClusterStatus,
 ) {
@@ -47,10 +50,11 @@ pub(super) fn judge(
     };
     hosts.sort_by_key(|host| host.name);
 
-    let is_settled = known.is_settled(Instant::now());
+    let is_settled = host_reports.is_settled(Instant::now());
     let mut names_by_state = BTreeMap::<NodeState, Vec<String>>::new();
     for host in hosts {
         let state = host.state(processes, is_settled);
+        // A host that may come and go gets a finding only if it runs and is behind.
         if state == NodeState::Behind || host.is_permanent() {
             names_by_state.entry(state).or_default().push(host.name.clone());
         }
@@ -120,6 +124,8 @@ impl ListedHost<'_> {
             self.identity
                 .is_some_and(|identity| now() < identity.seen + OVERDUE.as_secs())
         };
+        // Bad news counts only once this member has listened long enough, and the host has had time to catch up or
+        // report.
         match self.entry.map(|entry| processes.state(entry)) {
             Some(HostState::Stopped) => NodeState::Gone,
             Some(HostState::Current | HostState::Updating) => NodeState::Up,
@@ -172,7 +178,9 @@ pub(super) fn faults(state: &State, processes: &Processes, only: Option<&str>) -
 /// The hosts that have each fault.
 #[derive(Default)]
 struct FaultyHosts<'a> {
+    /// Several machines report under the host's identity.
     cloned: Vec<HostKey<'a>>,
+    /// Several machines did so, and only one is left.
     hidden_by_clone: Vec<HostKey<'a>>,
     failing_to_decrypt: Vec<HostKey<'a>>,
     unable_to_save: Vec<HostKey<'a>>,
@@ -192,7 +200,9 @@ impl<'a> FaultyHosts<'a> {
         let report = &entry.report;
 
         let ran_together = |pair: &[&ReceivedReport]| overlap(pair[1], pair[0]);
-        if host.manual.is_none() && machines.windows(2).any(ran_together) {
+        // Only a host that has joined with a token has a unique identity that a copy could share.
+        let has_joined = host.manual.is_none();
+        if has_joined && machines.windows(2).any(ran_together) {
             if running.next().is_some() {
                 self.cloned.push(host);
             } else {

@@ -2,6 +2,9 @@
 //!
 //! A member is a server that replicates the store. This one has asked each of the others for a report. If answers are
 //! missing, the fault may well be its own, so it first judges the cluster as a whole, and only then each member.
+//!
+//! A *voter* counts toward the majority, and a *learner* does not yet. A *finding* is one message of the status, with
+//! its remedy.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,11 +20,12 @@ use super::wording::{MajorityFault, MemberFault, MemberSituation};
 use crate::context::Context;
 use crate::features::join::records::{Identity, JoinRecords};
 
-/// What came of asking a member about itself.
+/// The result of asking a member about itself.
 #[derive(Clone)]
 pub(super) struct MemberAnswer {
     /// `None` if the member is unreachable. A report without a version means that it was reached, but did not answer.
     pub report: Option<pb::MemberReport>,
+    /// A fault that a test of its client port has found.
     pub port_fault: Option<PortFault>,
 }
 
@@ -62,6 +66,7 @@ pub(super) fn judge(
         let name = name_of(info, identity);
         let condition = cluster.condition_of(info, &name, &answer);
         let state = condition.state();
+        // A member in an unknown state gets the benefit of the doubt.
         let is_working = cluster.leader.is_some() && matches!(state, NodeState::Up | NodeState::Unknown);
         if is_working && !info.is_learner {
             working_voters += 1;
@@ -123,7 +128,8 @@ fn name_of(member: &MemberInfo, identity: Option<&Identity>) -> String {
     }
 }
 
-/// It is enough that one member follows a piece of advice, so this keeps only what all that `answered` have reported.
+/// Returns the advice that all `answered` members have reported, once for each topic. Other advice is dropped, because
+/// it is enough that one member follows it, as with copying backups.
 fn shared_advice(mut advice: Vec<Finding>, answered: usize) -> Vec<Finding> {
     advice.sort_by_key(|finding| finding.topic.clone());
     advice
@@ -200,10 +206,11 @@ impl MemberCondition {
     }
 }
 
-/// What this member concludes from all answers together.
+/// This member's conclusions from all answers together.
 struct ClusterView<'a> {
     ctx: &'a Context,
     processes: &'a Processes<'a>,
+    /// Raft's statistics of each other member, by its id.
     peers: BTreeMap<u64, Arc<PeerCounters>>,
     leader: Option<u64>,
     majority_size: usize,
@@ -233,6 +240,7 @@ impl<'a> ClusterView<'a> {
         let answered = reports(members)
             .filter(|report| !report.version.is_empty())
             .count();
+        // The one report is this member's own.
         let hears_nobody = answered == 1;
         let has_moved = ctx.config.node.iter().any(|node| processes.has_moved(&node.name)) && hears_nobody;
         // Answers come on the others' connections, so a member that they cannot reach must not blame them.

@@ -1,7 +1,9 @@
 //! Decides whether the cluster is healthy, and what its operator should do.
 //!
-//! `cfgctl cluster status`, the console and the health metric all show the *findings* that are collected here. Any
-//! member can answer, also without a leader: it asks the other members about themselves, and has the last report of
+//! `cfgctl cluster status`, the console and the health metric all show the *findings* that are collected here. Each is
+//! a message with a topic, a level and a remedy.
+//!
+//! Any member can answer, also without a leader: it asks the other members about themselves, and has the last report of
 //! each host.
 
 mod address;
@@ -52,6 +54,7 @@ pub(crate) struct StatusService {
     /// The last answer of each other member. A scrape of the metrics cannot wait for new answers, so it uses these, and
     /// has them renewed for the next scrape.
     answers: Mutex<HashMap<u64, MemberAnswer>>,
+    /// Signals a scrape of the metrics.
     scraped: Notify,
 }
 
@@ -105,6 +108,7 @@ impl StatusService {
         let user = request.caller().user.clone().unwrap_or_default();
         let judge = move || {
             let mut status = pb::ClusterStatus::default();
+            // Any other caller gets the empty name, which matches no host.
             let name = Some(user.strip_prefix(HOST_USER_PREFIX).unwrap_or_default());
             status.findings = hosts::faults(&ctx.member.state(), &Processes::new(&ctx, &entries), name);
             status.findings.extend(ctx.superseded_finding());
@@ -113,6 +117,7 @@ impl StatusService {
         self.ctx.short_work.run(judge).await
     }
 
+    /// Renews the other members' answers after each scrape of the metrics.
     async fn follow_scrapes(self: Arc<Self>) {
         loop {
             self.scraped.notified().await;
@@ -138,7 +143,8 @@ impl StatusService {
         own_report: pb::MemberReport,
     ) -> Vec<AskedMember<'a>> {
         let mut answers = self.answers.lock().ignore_poison().clone();
-        // Nothing is known against a member that has not been asked yet.
+        // A member that has not been asked yet counts as healthy. It needs a version for that, because a report without
+        // one means that the member did not answer.
         let unasked = MemberAnswer {
             report: Some(pb::MemberReport {
                 version: own_report.version.clone(),
@@ -159,6 +165,7 @@ impl StatusService {
         members.iter().map(with_answer).collect()
     }
 
+    /// Builds the whole status from the last answers and reports. It asks nobody.
     fn judge(&self, own_report: pb::MemberReport) -> pb::ClusterStatus {
         let ctx = &*self.ctx;
         let entries = self.hosts.entries(Instant::now());
@@ -180,7 +187,10 @@ impl StatusService {
         };
         members::judge(ctx, &records, &processes, asked_members, &mut status);
         hosts::judge(&records, &self.hosts, &processes, &mut status);
-        status.findings.extend(hosts::faults(&state, &processes, None));
+        let all_hosts = None;
+        status
+            .findings
+            .extend(hosts::faults(&state, &processes, all_hosts));
 
         let mut faults = alarms(&state, &members);
         faults.extend(ca_fault(&records, &status));
@@ -225,6 +235,7 @@ impl Collector for StatusService {
             let is_about_topic =
                 |finding: &&Finding| Topic::of(&finding.topic).unwrap_or(Topic::Member) == *topic;
             let worst = findings.iter().find(is_about_topic);
+            // Advice is the lowest level, and also stands for no finding.
             let level = worst
                 .and_then(|finding| Level::of(&finding.level))
                 .unwrap_or(Level::Advice);
@@ -271,8 +282,8 @@ fn ca_fault<'a>(records: &JoinRecords, status: &pb::ClusterStatus) -> Option<Clu
     None
 }
 
-/// A join token has only the addresses of the members that existed when it was created. This finds the reusable tokens
-/// that no longer have those of a majority.
+/// Finds the reusable join tokens that no longer have the addresses of a majority. A token has only those of the
+/// members that existed when it was created.
 fn outdated_tokens(records: &JoinRecords) -> Option<ClusterFault<'_>> {
     let addresses = records.nodes().filter_map(|(_, node)| node.address.as_ref());
     let endpoints = Vec::from_iter(addresses.map(|address| address.endpoint()));

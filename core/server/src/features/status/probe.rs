@@ -2,6 +2,8 @@
 //!
 //! Both travel as *notices*: messages between members that are neither stored nor repeated. They thus need no leader,
 //! and an idle cluster sends none.
+//!
+//! A report has the member's *findings*, which are messages for the status with their remedies.
 
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -44,6 +46,7 @@ pub(super) fn finding(code: ErrorCode, message: impl Into<String>, remedy: &str)
     }
 }
 
+/// Returns this member's report about itself. A time of 0 in it means unknown or never.
 pub(super) fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
     let status = ctx.member.status();
     let backups = match &ctx.config.supervisor {
@@ -54,6 +57,7 @@ pub(super) fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
     let mut findings = backup_findings(&backups);
     findings.extend(server_findings(ctx, mirror, &state));
 
+    // Name the master keys that this member has, by their checks in the store.
     let master_checks = lines(secrets::value(&state, CHECKS_KEY));
     let held_checks = master_checks.filter(|check| !ctx.secrets.masters(check).is_empty());
 
@@ -100,7 +104,8 @@ fn backup_findings(backups: &BackupState) -> Vec<Finding> {
 /// Returns the findings about this member's mirror, certificates, authentication, console and secrets.
 fn server_findings(ctx: &Context, mirror: &Mirror, state: &State) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let mut warnings = ctx.certificates.warnings(false);
+    let with_users = false;
+    let mut warnings = ctx.certificates.warnings(with_users);
     warnings.extend(ctx.transport_warnings.iter().cloned().map(Into::into));
 
     let mirror_status = mirror.status(&ctx.config.data_dir, &LocalAccess::Owner);
@@ -131,6 +136,7 @@ fn server_findings(ctx: &Context, mirror: &Mirror, state: &State) -> Vec<Finding
     findings
 }
 
+/// Encodes an answer, or a question if `report` is `None`.
 fn notice(ctx: &Context, report: Option<pb::MemberReport>) -> bytes::Bytes {
     let sender = ctx.member_id;
     Notice { sender, report }.encode_to_vec().into()
@@ -140,6 +146,8 @@ fn notice(ctx: &Context, report: Option<pb::MemberReport>) -> bytes::Bytes {
 pub(super) async fn respond(ctx: Arc<Context>, mirror: Mirror) {
     let mut notices = ctx.member.notices().subscribe();
     loop {
+        // Skipped notices, undecodable ones and answers are ignored. So is a sender that is no member, such as the 0
+        // that a list of hosts decodes to.
         if let Ok(Ok(Notice { sender, report: None })) = notices.recv().await.map(Notice::decode)
             && ctx.member.members().iter().any(|member| member.id == sender)
         {
@@ -149,7 +157,8 @@ pub(super) async fn respond(ctx: Arc<Context>, mirror: Mirror) {
     }
 }
 
-/// Returns `None` if the member is unreachable, and an empty report if it ignores the question, as older ones do.
+/// Returns the report of the member `id`. It is `None` if the member is unreachable. It is empty if the question was
+/// delivered but no answer came, as with an older member.
 pub(crate) async fn ask(ctx: &Context, mirror: &Mirror, id: u64) -> Option<pb::MemberReport> {
     if id == ctx.member_id {
         return Some(own_report(ctx, mirror));

@@ -3,6 +3,9 @@
 //! A member keeps the last report of each process for a while, so one host may have several. An older one can be from
 //! before a restart, and is then *replaced*. It can also be from another machine with the same identity, such as a
 //! copied virtual machine, and is then kept so that the status can warn.
+//!
+//! A report's `instance` is a random number for its process. Its `machine` is a hash of the boot id and the data
+//! directory's inode, which a restart keeps and a copy does not. It is 0 if unknown.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -85,6 +88,7 @@ pub(super) fn overlap(old: &ReceivedReport, new: &ReceivedReport) -> bool {
 
     let old_reported = old.report.time_unix_ms;
     let new_started = new.report.time_unix_ms.saturating_sub(new.report.uptime_ms);
+    // A time of 0 is unknown, and leaves the decision to the member's clock.
     let by_host_clock = old_reported == 0 || old_reported > new_started;
     by_member_clock && by_host_clock
 }
@@ -110,8 +114,10 @@ impl<'a> Processes<'a> {
             let report = &entry.report;
             let host = HostKey::of(ctx, entry);
 
-            // Another identity replaces only a process that has signed off, so that no user can hide a dead host.
-            // Containers that follow each other get the same device and inode numbers, but are different hosts.
+            // A younger process on the same machine replaces this one. Normally it must also be of the same host, so
+            // that no user can hide a dead host. Any identity will do if this process has signed off, unless it ran in
+            // a container: containers that follow each other get the same device and inode numbers, but are different
+            // hosts.
             let has_younger_on_machine = if report.stopped && report.container == 0 {
                 seen_machines.contains(&report.machine)
             } else {
@@ -121,6 +127,7 @@ impl<'a> Processes<'a> {
             seen_hosts_on_machines.insert((report.machine, host));
             let has_restarted = has_younger_on_machine && report.machine != 0;
 
+            // A silent process that never ran beside the host's youngest one is also replaced, as after a reboot.
             let younger = by_host.entry(host).or_default();
             let ended_before_youngest =
                 !is_reporting(entry) && younger.first().is_some_and(|youngest| !overlap(entry, youngest));

@@ -16,7 +16,7 @@ const INTERVAL: Duration = Duration::from_millis(250);
 /// An old or half-broken member never answers, and must not keep this one out of service.
 const MAX_WAIT_FOR_FOLLOWERS: Duration = Duration::from_secs(120);
 
-/// Sets `was_reached` once the others reach this member. It sends nothing before the first such probe, and never
+/// Sets `was_reached` once the others reach this member. It starts only at the first such readiness probe, and never
 /// returns.
 pub(super) async fn confirm(ctx: Arc<Context>) {
     ctx.reachability_wanted.notified().await;

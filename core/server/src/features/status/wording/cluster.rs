@@ -4,7 +4,7 @@ use cfgstore_client::health::{Finding, Level, Topic};
 use cfgstore_join::Kind as TokenKind;
 use cfgstore_store::AlarmKind;
 
-/// Something that concerns no single machine's state.
+/// A fault of the whole cluster. It becomes a *finding*, which is a message of the status with its remedy.
 pub enum ClusterFault<'a> {
     /// A member has raised an alarm, which stops all writes.
     Alarm {
@@ -21,6 +21,7 @@ pub enum ClusterFault<'a> {
     OutdatedTokens {
         ids: String,
     },
+    /// A reusable token expires soon, or has expired.
     ExpiringToken {
         id: &'a str,
         kind: TokenKind,

@@ -1,4 +1,5 @@
-//! Words what `cfgctl env status` says about an environment and about whole hosts.
+//! Builds the messages of `cfgctl env status` about an environment and about whole hosts. That command shows whether
+//! each host's processes have the stored values of an environment's variables.
 //!
 //! The sentences about single processes are in [`cfgstore_link_usage::wording`].
 
@@ -14,6 +15,7 @@ pub enum UnknownBecause<'a> {
     UnheardSinceRestore {
         name: &'a str,
     },
+    /// The host is expected, but no member has a report of it.
     NoReport,
     /// A container's worker failed with the stored values.
     WorkerFailed {
@@ -30,6 +32,8 @@ pub enum UnknownBecause<'a> {
 }
 
 impl UnknownBecause<'_> {
+    /// Returns the finding, which has a code for scripts, a message and the next step. `machine` adapts that step to a
+    /// host or a container.
     pub fn into_finding(self, machine: Machine) -> UsageFinding {
         match self {
             UnknownBecause::UnheardSinceRestore { name } => unknown(

@@ -1,4 +1,5 @@
-//! Words the findings of the status about application hosts. Hosts with the same fault share one finding.
+//! Builds the *findings* of the status about application hosts, which use the store without replicating it. A finding
+//! is a message with a remedy. Hosts with the same fault share one.
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::health::{Finding, NodeState, Topic};
@@ -6,14 +7,15 @@ use cfgstore_common::listed;
 
 use crate::features::status::processes::HostKey;
 
-const FOLLOW: &str = "If it has missed a restore to other addresses, instead run `cfgctl token create` here and \
-                      `cfgctl join TOKEN --keep-rights` there";
-const RESTART: &str = "restart cfgstored and run `cfgctl doctor`";
-const RENAME: &str = "run `cfgctl token create host` with the rights that it needs on a member, and `cfgctl join TOKEN \
-    --name NEW` on the copy. If only one machine is left and should keep the name, restart its cfgstored";
-const FREE: &str = "free space on that disk, or read the log there. Until then, a restart may end locks, and a reboot \
-    during an outage may bring back old values";
-const KEYRING: &str =
+const REMEDY_AFTER_RESTORE: &str = "If it has missed a restore to other addresses, instead run \
+    `cfgctl token create` here and `cfgctl join TOKEN --keep-rights` there";
+const REMEDY_FOR_GONE: &str = "restart cfgstored and run `cfgctl doctor`";
+const REMEDY_FOR_CLONE: &str = "run `cfgctl token create host` with the rights that it needs on a member, and \
+    `cfgctl join TOKEN --name NEW` on the copy. If only one machine is left and should keep the name, \
+    restart its cfgstored";
+const REMEDY_FOR_DISK: &str = "free space on that disk, or read the log there. Until then, a restart may end locks, \
+    and a reboot during an outage may bring back old values";
+const REMEDY_FOR_KEYS: &str =
     "run `sudo cfgctl doctor` there, which names the programs that lack a keyring or a grant";
 /// Limits the hosts that a suggested `cfgctl env grant` names.
 const MAX_HOSTS_IN_COMMAND: usize = 10;
@@ -31,16 +33,17 @@ pub fn hosts_in_state(state: NodeState, names: Vec<String>, is_restored: bool) -
     let or_remove = |first| format!("{first} there, or remove it with `cfgctl cluster remove {name}`");
     match state {
         NodeState::Behind => Some(Topic::Host.problem(message, "run `cfgctl doctor` there")),
-        NodeState::Gone if is_restored => {
-            Some(Topic::Host.problem(message, &format!("{}. {FOLLOW}", or_remove(RESTART))))
-        }
-        NodeState::Gone => Some(Topic::Host.problem(message, &or_remove(RESTART))),
+        NodeState::Gone if is_restored => Some(Topic::Host.problem(
+            message,
+            &format!("{}. {REMEDY_AFTER_RESTORE}", or_remove(REMEDY_FOR_GONE)),
+        )),
+        NodeState::Gone => Some(Topic::Host.problem(message, &or_remove(REMEDY_FOR_GONE))),
         NodeState::Joining => Some(Topic::Host.warning(message, &or_remove("repeat `cfgctl join`"))),
         _ => None,
     }
 }
 
-/// Something that is wrong on hosts that run.
+/// A fault that running hosts report.
 pub enum HostFault<'a> {
     /// Several machines report under one host's identity.
     Cloned,
@@ -62,6 +65,7 @@ pub enum HostFault<'a> {
     LinkWithoutKeys {
         environment: &'a Name,
     },
+    /// A site is linked to an environment that does not exist.
     LinkToNothing {
         environment: Name,
     },
@@ -74,17 +78,25 @@ impl HostFault<'_> {
         let warn =
             |topic: Topic, what: &str, remedy: &str| topic.warning(format!("{what} {host_names}"), remedy);
         match self {
-            HostFault::Cloned => warn(Topic::Clone, "cloned machines share the identity of", RENAME),
+            HostFault::Cloned => warn(
+                Topic::Clone,
+                "cloned machines share the identity of",
+                REMEDY_FOR_CLONE,
+            ),
             HostFault::HiddenByClone => warn(
                 Topic::Clone,
                 "a machine is gone, but a clone of it still reports as",
-                RENAME,
+                REMEDY_FOR_CLONE,
             ),
             HostFault::FailsToDecrypt => {
                 let what = "PHP has failed to decrypt a sealed value in the last minute on";
-                warn(Topic::Secrets, what, KEYRING)
+                warn(Topic::Secrets, what, REMEDY_FOR_KEYS)
             }
-            HostFault::CannotSave => warn(Topic::Host, "the data directory is full or not writable on", FREE),
+            HostFault::CannotSave => warn(
+                Topic::Host,
+                "the data directory is full or not writable on",
+                REMEDY_FOR_DISK,
+            ),
             HostFault::Overridden { environment, names } => {
                 let names = if names.is_empty() { "variables" } else { &names };
                 let what = format!("an override outranks the stored {names} of {environment} on");
@@ -136,7 +148,8 @@ fn command_for_role(role: &str, grant_to: Option<&str>) -> String {
     }
 }
 
-/// Returns the option of `cfgctl env grant` that names a host, with a space before it.
+/// Returns the option of `cfgctl env grant` that names a host, with a space before it. A host that was set up by hand
+/// is named by its user, and yields an empty string if it has none.
 fn grant_option(host: &HostKey<'_>) -> String {
     match host.manual {
         None => format!(" --host {}", host.name),

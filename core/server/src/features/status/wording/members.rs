@@ -1,4 +1,5 @@
-//! Words the findings of the status about the members, which are the servers that replicate the store.
+//! Builds the *findings* of the status about the members, which are the servers that replicate the store. A finding is
+//! a message with a remedy. The remedies differ between a cluster with join tokens and one that is set up by hand.
 
 use cfgstore_client::health::{Finding, Topic, UNSTALL};
 use cfgstore_join::Address;
@@ -58,7 +59,7 @@ impl MajorityFault {
     }
 }
 
-/// What is wrong with one member.
+/// A fault of one member.
 pub enum MemberFault {
     NotStarted,
     /// Its machine no longer has the address at which the others know it.
@@ -106,19 +107,22 @@ impl MemberSituation<'_> {
                 } else {
                     START
                 };
-                Topic::Member.problem(about("has not finished joining"), &self.or_remove(finish))
+                Topic::Member.problem(
+                    about("has not finished joining"),
+                    &self.with_removal_advice(finish),
+                )
             }
             MemberFault::LostAddress => {
                 let what = format!("no longer has its address {peer_urls}");
-                Topic::Address.problem(about(&what), &self.after_dns(&self.relocation()))
+                Topic::Address.problem(about(&what), &self.with_dns_advice(&self.relocation_advice()))
             }
             MemberFault::Unreachable => {
                 let what = format!("reaches the others, but they cannot reach it at {peer_urls}");
                 let remedy = format!(
                     "open that port. If the address has changed, {}",
-                    self.relocation()
+                    self.relocation_advice()
                 );
-                Topic::Address.problem(about(&what), &self.after_dns(&remedy))
+                Topic::Address.problem(about(&what), &self.with_dns_advice(&remedy))
             }
             MemberFault::MissedCaRotation => {
                 let what = "has missed a rotation of the CA, and the others work without it";
@@ -141,9 +145,10 @@ impl MemberSituation<'_> {
                 let remedy = "correct the wrong one, for example with `timedatectl set-ntp true`";
                 Topic::Member.problem(about(&what), remedy)
             }
-            MemberFault::Down => {
-                Topic::Member.problem(about("is down"), &self.after_dns(&self.or_remove(START)))
-            }
+            MemberFault::Down => Topic::Member.problem(
+                about("is down"),
+                &self.with_dns_advice(&self.with_removal_advice(START)),
+            ),
             MemberFault::Stalled { reason } => {
                 Topic::Stall.problem(about(&format!("is stalled: {reason}")), UNSTALL)
             }
@@ -160,7 +165,7 @@ impl MemberSituation<'_> {
     }
 
     /// Adds how to remove the member, which is possible only with a leader.
-    fn or_remove(&self, first: &str) -> String {
+    fn with_removal_advice(&self, first: &str) -> String {
         if !self.has_leader {
             first.to_owned()
         } else if self.identity.is_some() {
@@ -174,8 +179,8 @@ impl MemberSituation<'_> {
         }
     }
 
-    /// Advises patience first if the member's address is a name.
-    fn after_dns(&self, remedy: &str) -> String {
+    /// Puts the advice to wait for DNS before a remedy, if the member's address is a name.
+    fn with_dns_advice(&self, remedy: &str) -> String {
         let address = self.identity.and_then(|identity| identity.address.as_ref());
         if address.is_some_and(Address::is_name) {
             format!("if it has just started, wait a minute for the caches of DNS. Otherwise {remedy}")
@@ -185,7 +190,7 @@ impl MemberSituation<'_> {
     }
 
     /// Says how the member gets a new address.
-    fn relocation(&self) -> String {
+    fn relocation_advice(&self) -> String {
         let MemberInfo { id, name, .. } = self.member;
         if self.identity.is_none() {
             return format!("run `cfgctl member update {id:x} --peer-urls URL` on another member");
