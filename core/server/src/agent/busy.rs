@@ -3,9 +3,9 @@
 //! An agent forwards the calls of its host's processes to one member. If that is a follower, each write takes a detour
 //! through it to the leader and back.
 //!
-//! The watch that feeds the host's mirror moves along, because a write also waits for the mirror, and a follower learns
-//! of a commit later. The open watches of local processes stay, because a watch of a quiet key could not resume after a
-//! compaction.
+//! The watch that feeds the host's *mirror*, its copy of the store in shared memory, moves along. A write also waits
+//! for the mirror, and a follower learns of a commit later. The open watches of local processes stay, because a watch
+//! of a quiet key could not resume after a compaction.
 //!
 //! Agents that seldom write stay at their endpoints, and so do all agents once the leader serves many watches.
 
@@ -43,6 +43,7 @@ pub(super) async fn move_to_leader_when_busy(client: Client, writes: Arc<Notify>
     }
 }
 
+/// Waits until [`BUSY_WRITES`] writes have arrived within one [`WINDOW`].
 async fn until_busy(writes: &Notify) {
     loop {
         writes.notified().await;

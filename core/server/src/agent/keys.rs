@@ -1,8 +1,9 @@
-//! Holds the data keys that the members have granted to an agent, with which its host decrypts the secrets of
+//! Holds the *data keys* that the members have granted to an agent, with which its host decrypts the secrets of
 //! environments.
 //!
-//! The keys arrive in reports from a member, and are *offered* to the host's mirrors, from which local processes take
-//! them. A file keeps them for a reboot during an outage.
+//! An agent is the server of a host without a store. The keys arrive in reports from a member. The agent *offers* them
+//! to the host's *mirrors*, the copies of the store in shared memory, from which local processes take them. A file
+//! keeps the keys for a reboot during an outage.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -20,6 +21,8 @@ use crate::secrets::MAX_KEY_WAIT;
 
 pub(super) struct GrantedKeys {
     path: PathBuf,
+    /// The keys of each granted environment, and the store's revision up to which they are complete. That revision is 0
+    /// before the first report.
     held: HostKeys,
     /// Whether the file has the `held` keys.
     is_saved: bool,
@@ -28,7 +31,8 @@ pub(super) struct GrantedKeys {
 }
 
 impl GrantedKeys {
-    /// Offers the keys in the file. If there is none, the mirrors keep their keys until a member responds.
+    /// Loads the saved keys, and offers them. If there is no readable file, the mirrors keep their keys until a member
+    /// responds.
     pub fn load(path: PathBuf, mirrors: &mut Mirrors) -> GrantedKeys {
         let saved = std::fs::read(&path)
             .ok()
@@ -94,6 +98,7 @@ impl GrantedKeys {
 
     /// Writes the file unless it is current.
     pub fn save(&mut self) -> std::io::Result<()> {
+        // The file must also be written again if somebody has deleted it.
         let is_current = self.is_saved && (self.held.environments.is_empty() || self.path.exists());
         if !is_current {
             cfgstore_os::replace_file(&self.path, &self.held.encode_to_vec(), 0o600)?;
@@ -114,19 +119,22 @@ impl GrantedKeys {
         false
     }
 
+    /// Returns whether the unpublished data, a full copy or single changes, has a secret whose key may still arrive.
+    /// That is a secret which is newer than the last report of keys, and which none of the held keys decrypts.
     fn has_secret_before_its_key(&self, backlog: &Backlog) -> bool {
         let is_early = |revision: i64, key: &[u8], value: &[u8]| {
-            revision > self.held.revision && self.opens(key, value) == Some(false)
+            revision > self.held.revision && self.has_key_for(key, value) == Some(false)
         };
-        let mut copied = backlog.copy.iter().flat_map(|copy| copy.mirrored(true));
+        let has_releases = true;
+        let mut copied = backlog.copy.iter().flat_map(|copy| copy.mirrored(has_releases));
         let mut changes = backlog.changes.iter().flat_map(|batch| &batch.changes);
         copied.any(|entry| is_early(entry.mod_revision, &entry.key, &entry.value))
             || changes.any(|change| is_early(change.revision, &change.key, &change.value))
     }
 
-    /// Returns whether the held keys decrypt a value, or `None` if it is no secret of an environment that the host was
-    /// granted.
-    fn opens(&self, key: &[u8], value: &[u8]) -> Option<bool> {
+    /// Returns whether the held keys include the one that has encrypted a value. `None` means that the value is no
+    /// secret, or belongs to an environment for which the host has no grant.
+    fn has_key_for(&self, key: &[u8], value: &[u8]) -> Option<bool> {
         // A gradual release keeps the value that it tries out under another key, in a wrapper.
         let (key, value) = match key.strip_prefix(CANARY_PREFIX) {
             Some(key) => (key, Candidate::decode(value)?.value?),

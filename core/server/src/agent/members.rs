@@ -20,11 +20,14 @@ use super::rights::Standing;
 /// The list is read this often, because a new member must be known before the last old one is removed.
 const INTERVAL: Duration = Duration::from_secs(3);
 
+/// The members that an agent knows besides its endpoints.
 pub(super) struct MemberList {
+    /// The state that the agent's clients share about their cluster, including the list in use.
     cluster: ClusterPin,
     path: PathBuf,
     /// The first line of the file. Other endpoints make the saved members obsolete.
-    heading: String,
+    endpoints_line: String,
+    /// The list that was last read from the file or written to it. A failed write is not repeated.
     saved: Vec<MemberAddress>,
 }
 
@@ -32,10 +35,10 @@ impl MemberList {
     /// Gives the saved members to the clients of `cluster`.
     pub fn load(config: &AgentConfig, cluster: &ClusterPin) -> MemberList {
         let path = config.paths().last_members();
-        let heading = config.upstream.urls().join(",") + "\n";
+        let endpoints_line = config.upstream.urls().join(",") + "\n";
         let text = std::fs::read_to_string(&path).unwrap_or_default();
         let saved = text
-            .strip_prefix(&heading)
+            .strip_prefix(&endpoints_line)
             // A line without its end was cut off, and its last address may be another one.
             .and_then(|urls| urls.strip_suffix('\n'))
             .and_then(|urls| AgentConfig::parse_members(urls).ok())
@@ -44,12 +47,13 @@ impl MemberList {
         MemberList {
             cluster: cluster.clone(),
             path,
-            heading,
+            endpoints_line,
             saved,
         }
     }
 
-    /// Keeps the list and the file current, for as long as `standing` has a sender.
+    /// Keeps the list and the file current. `standing` says whether the cluster admits the agent, and this returns when
+    /// its sender is dropped.
     pub async fn follow(mut self, client: Client, mut standing: watch::Receiver<Standing>) {
         // The agent asks only while the cluster admits it, because a refused agent would cause further logins.
         while standing
@@ -77,7 +81,7 @@ impl MemberList {
             "the agent uses these members besides its endpoints"
         );
 
-        let content = format!("{}{urls}\n", self.heading);
+        let content = format!("{}{urls}\n", self.endpoints_line);
         if let Err(error) = super::small_file::replace(&self.path, content.as_bytes()) {
             tracing::warn!(%error, "the member list was not saved, so a restarted agent knows only its endpoints");
         }

@@ -1,4 +1,5 @@
-//! Writes the small files in which an agent remembers what the members have told it.
+//! Writes the small files in which an agent, the server of a host without a store, saves information from the cluster's
+//! members for its next start.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -14,8 +15,8 @@ pub(super) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
         .mode(0o600)
         .open(path)?;
 
-    // The file is overwritten and then cut, because on a full disk another program would take a block that truncating
-    // frees.
+    // Overwrite first and truncate afterwards. Truncating first would free the file's block, which another program
+    // could take on a full disk. After a failed write, the file is emptied before the error is returned.
     let written = file.write_all(content);
     let length = if written.is_ok() { content.len() as u64 } else { 0 };
     file.set_len(length)?;

@@ -1,25 +1,27 @@
 //! Notices that the programs of this host cannot decrypt their secrets, so that the host's report can say so.
 //!
-//! There are two signs. A site may be linked to an environment whose keys this host does not get, and PHP's workers
-//! count each value that they fail to decrypt.
+//! There are two signs. A directory of PHP scripts may be *linked* to an environment, from which it gets its variables,
+//! although this host does not get that environment's keys. And PHP's workers count each value that they fail to
+//! decrypt.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use cfgstore_links::Link;
 
-/// A failure is reported for this long. A keyring belongs to a program, so the host sees its failures, but never its
-/// repair.
+/// How long a failure is reported. It must expire by itself, because the host sees a program's failures, but never
+/// learns that its keys were repaired.
 const FAILURE_MEMORY: Duration = Duration::from_secs(60);
 /// Bounds the list of links in a report.
 const MAX_LINKS_BYTES: usize = 256;
 
 #[derive(Default)]
 pub(crate) struct Decryption {
-    /// The environments whose keys any mirror has. `None` until the grants are known.
+    /// The environments whose keys the host offers to any of its programs. `None` until the grants are known.
     pub offered: Option<BTreeSet<String>>,
     /// The linked environments that are not among those, separated by spaces.
     pub keyless_links: String,
+    /// The number of failures at the last observation.
     failures: u64,
     last_failure: Option<Instant>,
 }

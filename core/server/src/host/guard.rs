@@ -5,10 +5,12 @@
 //!
 //! The same holds if only the file `lock`, the log's directory `wal` or its newest segment is *displaced* in that way.
 //! The server then stops within about 0.1 seconds and exits with status 1, and a member reports its locks as lost. An
-//! `embedded:` member stops without ending its application, and starts again when the store is next opened.
+//! `embedded:` member (one that runs inside an application) stops without ending that application, and starts again
+//! when the store is next opened.
 //!
 //! Other lost files are restored within about a second. A socket is bound again, unless another program listens there
-//! or its directory is missing. A mirror is published again, and PHP's first read waits up to 3 seconds for that.
+//! or its directory is missing. A mirror, the copy of the store in shared memory, is published again, and PHP's first
+//! read waits up to 3 seconds for that.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -24,15 +26,17 @@ use crate::placed::{CHECK_INTERVAL, Placed, Repair};
 use crate::stop::Stop;
 use crate::sys;
 
-/// This bounds the time in which two servers can both have a holder of the same lock. inotify would be faster, but
-/// closing it stalls the exit of a killed server, whose connections then still accept writes.
+/// The time between two checks of the lock file and the log. It bounds the time in which two servers can both have a
+/// holder of the same lock. inotify would be faster, but closing it stalls the exit of a killed server, whose
+/// connections then still accept writes.
 const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Watches the lock, and the log of `member`, and stops the server when one of them is displaced.
+/// Watches the lock file and the write-ahead log of `member`, and stops the server when one of them is displaced. An
+/// agent has no such log, and passes `None`. [`Placed`] remembers which file a path named.
 pub(crate) async fn run(paths: HostPaths, lock: Placed, member: Option<Member>, stop: &Stop) {
     let mut log_file = LogFile::of_stderr(&paths);
-    let mut checks = tokio::time::interval(CHECK_INTERVAL);
-    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut log_file_checks = tokio::time::interval(CHECK_INTERVAL);
+    log_file_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
     let displaced = loop {
         if lock.is_displaced() {
@@ -43,9 +47,9 @@ pub(crate) async fn run(paths: HostPaths, lock: Placed, member: Option<Member>, 
         }
         tokio::select! {
             () = tokio::time::sleep(LOCK_CHECK_INTERVAL) => {}
-            _ = checks.tick(), if log_file.is_some() => {
+            _ = log_file_checks.tick(), if log_file.is_some() => {
                 if let Some(log_file) = &mut log_file {
-                    log_file.follow(&lock);
+                    log_file.reopen_if_displaced(&lock);
                 }
             }
         }
@@ -64,6 +68,7 @@ pub(crate) async fn run(paths: HostPaths, lock: Placed, member: Option<Member>, 
 /// The file to which a client that starts the server redirects stderr.
 struct LogFile {
     file: Placed,
+    /// Decides when to try to restore the file.
     repair: Repair,
 }
 
@@ -82,7 +87,7 @@ impl LogFile {
     }
 
     /// Continues in a new file after the old one was removed or rotated.
-    fn follow(&mut self, lock: &Placed) {
+    fn reopen_if_displaced(&mut self, lock: &Placed) {
         // After a failure, the old file stays in use until the next attempt.
         if self.repair.is_due(&self.file, Some(lock)) && self.reopen().is_ok() {
             tracing::info!("the log file was removed or rotated, and continues here");

@@ -6,6 +6,8 @@
 //!
 //! The file [`HELD_LOCKS`] lists the locks as JSON. It counts only while their holders run, so it is not synced. It is
 //! not cleared at the start, in case this server crashes.
+//!
+//! The next server *adopts* the listed locks: it renews those that are still marked, and releases the others.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -30,36 +32,39 @@ const LONG_HOLD: Duration = Duration::from_millis(200);
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct HeldLock {
     pub name: Vec<u8>,
+    /// The lock's fencing token.
     pub token: i64,
     pub cluster_id: u64,
     /// The name of the access rule whose roles limit the holder.
     pub rule: Option<String>,
 }
 
-/// Says where the marks were made: the boot id, and the device and inode of [`LOCK_HOLDERS`].
-type MarksPlace = (String, u64, u64);
+/// Identifies the file on which the marks were made: the boot id, and the device and inode of [`LOCK_HOLDERS`].
+type HoldersFileId = (String, u64, u64);
 
 /// The content of [`HELD_LOCKS`].
 #[derive(Default, Serialize, Deserialize)]
 struct SavedLocks {
-    place: MarksPlace,
+    place: HoldersFileId,
     locks: BTreeMap<i64, HeldLock>,
 }
 
+/// The locks that pass between two servers of a host. The default value has no files, and so passes on nothing.
 #[derive(Default)]
 pub(crate) struct Handover {
     pub data_dir: String,
     /// By lease, the locks whose holders have no stream to this server.
     pub locks: watch::Sender<BTreeMap<i64, HeldLock>>,
     /// The locks that are listed in case of a crash, while their streams last.
-    kept: Mutex<Vec<Weak<(i64, HeldLock)>>>,
-    /// Each stream has a receiver until its lock is released or left here.
+    crash_listed: Mutex<Vec<Weak<(i64, HeldLock)>>>,
+    /// Counts the streams that hold a lock. Each has a receiver until its lock is released or left here, so a stopping
+    /// server can wait for all of them.
     pub streams: watch::Sender<()>,
-    place: MarksPlace,
+    place: HoldersFileId,
     /// [`LOCK_HOLDERS`], unless it could not be opened.
     holders: Option<File>,
     /// [`HELD_LOCKS`], unless it could not be opened.
-    list: Option<File>,
+    list_file: Option<File>,
 }
 
 impl Handover {
@@ -84,17 +89,19 @@ impl Handover {
         let handover = Handover {
             data_dir: std::path::absolute(data_dir)?.display().to_string(),
             locks: Default::default(),
-            kept: Default::default(),
+            crash_listed: Default::default(),
             streams: Default::default(),
             place: (boot.to_owned(), holders_file.dev(), holders_file.ino()),
             holders: Some(holders),
-            list: Some(options.open(data_dir.join(HELD_LOCKS))?),
+            list_file: Some(options.open(data_dir.join(HELD_LOCKS))?),
         };
 
         let SavedLocks { place, mut locks } =
             serde_json::from_slice(&fs::read(data_dir.join(HELD_LOCKS))?).unwrap_or_default();
-        // An adopted lock without a mark is released. But a copy of the disk sees no marks, and must not release the
-        // original's locks. A copy looks like a reboot, so a reboot counts only if no other machine shares the store.
+        // A saved lock without a mark is adopted only to be released. That is safe if the marks were made on this very
+        // file since this boot. A copy of the disk sees no marks either, and must not release the original's locks. It
+        // looks like a reboot, so after a reboot, locks are released only if no other machine shares the store.
+        // Otherwise the unmarked locks are dropped from the list, and left to their leases.
         let (saved_boot, ..) = &place;
         let has_rebooted = saved_boot != boot;
         let may_release = !boot.is_empty() && (place == handover.place || (is_standalone && has_rebooted));
@@ -121,6 +128,7 @@ impl Handover {
     /// In a container, whose entrypoint restarts a crashed server at once, this lists a long lock in case of such a
     /// crash. The lock stays listed until the future is dropped.
     pub async fn keep_listed(&self, lease: i64, lock: &HeldLock) -> std::convert::Infallible {
+        // The list has only a weak reference, so the entry ends with this variable.
         let listed;
         if std::env::var_os(RUN_VARIABLE).is_some() {
             tokio::time::sleep(LONG_HOLD).await;
@@ -128,12 +136,16 @@ impl Handover {
                 tokio::time::sleep(LONG_HOLD).await;
             }
             listed = Arc::new((lease, lock.clone()));
-            self.kept.lock().ignore_poison().push(Arc::downgrade(&listed));
+            self.crash_listed
+                .lock()
+                .ignore_poison()
+                .push(Arc::downgrade(&listed));
             self.save();
         }
         std::future::pending().await
     }
 
+    /// Removes a lock from the adopted ones.
     pub fn forget(&self, lease: i64) {
         (self.locks).send_if_modified(|locks| locks.remove(&lease).is_some());
     }
@@ -148,18 +160,23 @@ impl Handover {
 
     /// Writes [`HELD_LOCKS`].
     pub fn save(&self) {
-        let Some(list) = &self.list else { return };
+        let Some(list_file) = &self.list_file else { return };
         let place = self.place.clone();
         let mut locks = self.locks.borrow().clone();
-        let mut kept = self.kept.lock().ignore_poison();
-        kept.retain(|listed| listed.strong_count() > 0);
-        locks.extend(kept.iter().filter_map(Weak::upgrade).map(Arc::unwrap_or_clone));
+        let mut crash_listed = self.crash_listed.lock().ignore_poison();
+        crash_listed.retain(|listed| listed.strong_count() > 0);
+        locks.extend(
+            crash_listed
+                .iter()
+                .filter_map(Weak::upgrade)
+                .map(Arc::unwrap_or_clone),
+        );
 
         let mut json = serde_json::to_vec(&SavedLocks { place, locks }).expect("JSON takes integers as keys");
         json.resize(json.len().max(RESERVED_BYTES), b' ');
-        if let Err(error) = list
+        if let Err(error) = list_file
             .write_all_at(&json, 0)
-            .and_then(|()| list.set_len(json.len() as u64))
+            .and_then(|()| list_file.set_len(json.len() as u64))
         {
             tracing::warn!(%error, "cannot write {HELD_LOCKS}; a restart may end locks");
         }

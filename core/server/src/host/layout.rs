@@ -2,6 +2,9 @@
 //!
 //! A *mirror* is a read-only copy of the store in shared memory. The main one is for the server's own user and perhaps
 //! its unix group. Each access [`Rule`] has a further one, with only the keys that its roles may read.
+//!
+//! A *site* is a directory of PHP scripts that is *linked* to an environment, from which it gets its variables. The
+//! unix user of a site gets a rule too. A *release* tries out new values on a part of the requests.
 
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
@@ -28,12 +31,13 @@ use crate::placed::Placed;
 
 /// Whether the server's unix group may use the main mirror. An administrator allows that with the mode of a directory.
 pub(super) struct GroupAccess {
-    /// A host with access rules admits nobody by mode.
+    /// Whether the host has access rules. If so, the mode admits nobody.
     has_rules: bool,
     /// In a container, every unix user is admitted like the group.
     pub admits_all_users: bool,
     pub socket_dir: PathBuf,
-    /// The mode of `--mirror-dir` counts only at the start, because the server sets it afterwards.
+    /// Whether the mode of `--mirror-dir` admitted the group at the start. Later it does not count, because the server
+    /// itself sets it.
     by_mirror_dir: bool,
 }
 
@@ -47,7 +51,7 @@ impl GroupAccess {
 pub(crate) struct MirrorLayout {
     pub(super) paths: HostPaths,
     options: PublisherOptions,
-    /// The data directory's lock file. Once it is displaced, this server must leave the directory alone.
+    /// The data directory's lock file. Once it is removed or replaced, this server must leave the directory alone.
     pub(super) lock: Placed,
     pub(super) group: GroupAccess,
     /// The channels of the main mirror.
@@ -55,7 +59,7 @@ pub(crate) struct MirrorLayout {
     pub rules: Rules,
     /// The open mirrors of the rules.
     pub(super) filtered: Mutex<Vec<(Arc<Rule>, Reports)>>,
-    /// The digest of the list of the sites' users, and why the mirrors do not follow it yet.
+    /// The digest of the list of the sites' users, and the error that keeps the mirrors from following it, if any.
     pub(super) site_status: Mutex<(u64, Option<String>)>,
     accounts: Accounts,
     pub metrics: Arc<HostMetrics>,
@@ -76,7 +80,9 @@ pub(crate) struct MirrorLayout {
     pub missing_role: Mutex<String>,
     /// The variables to which this host gives other values than the store.
     pub overrides: Mutex<Vec<HostOverride>>,
+    /// Whether the last attempt to save the linked environments on disk has failed.
     pub fails_to_save_copies: AtomicBool,
+    /// Which values this host's processes have, as of the last scan.
     pub usage: Usage,
 }
 
@@ -159,7 +165,8 @@ impl MirrorLayout {
         self.mirrors().map(|reports| *reports.progress.borrow())
     }
 
-    /// Returns when a process last confirmed the main mirror, so that a restart does not reset its age.
+    /// Returns when a server last confirmed that the main mirror is current, in milliseconds since the boot, so that a
+    /// restart does not reset its age. A time of 0 or in the future counts as unknown.
     pub(super) fn confirmed_boot_ms(&self) -> Option<u64> {
         let reader = Reader::open(self.main.directory.borrow().as_ref()?).ok()?;
         Some(reader.heartbeat_boot_ms()).filter(|time| (1..=boot_ms()).contains(time))
@@ -168,7 +175,7 @@ impl MirrorLayout {
     /// Returns the options of the main mirror, whose directory admits the server's group or nobody.
     pub(super) fn main_options(&self) -> PublisherOptions {
         let (Location::Linked { link: dir, .. } | Location::Directory(dir)) = &self.options.location;
-        // An existing mirror keeps its readers until the rights are known.
+        // An existing mirror keeps its present mode until the server has loaded the roles and can decide anew.
         let is_shared = if dir.exists() {
             acl::group_may_search(dir)
         } else {
@@ -189,7 +196,8 @@ impl MirrorLayout {
         }
     }
 
-    /// Returns the options of a rule's mirror, which only that rule's user or group may read.
+    /// Returns the options of a rule's mirror, which only that rule's user or group may read. Without a `rule`, no
+    /// further reader is admitted.
     pub(super) fn rule_options(&self, link: PathBuf, rule: Option<&Rule>) -> PublisherOptions {
         let root = match &self.options.location {
             Location::Linked { root, .. } => root.clone(),

@@ -10,7 +10,7 @@ use cfgstore_common::IgnorePoison;
 
 use super::mirrors::Mirrors;
 
-/// The place where the mirrors lie while the mirror thread does not need them. Clones share it.
+/// A shared slot that holds the mirrors while the mirror thread is idle, and `None` while that thread uses them.
 #[derive(Clone, Default)]
 pub(crate) struct Lender(Arc<Mutex<Option<Box<Mirrors>>>>);
 

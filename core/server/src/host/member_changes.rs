@@ -1,7 +1,7 @@
 //! Copies a member's state into its host's mirrors, the read-only copies of the store in shared memory.
 //!
-//! Usually only the changes since the last publish are written. Most reserved keys, such as those of locks, are in no
-//! mirror.
+//! Usually only the changes since the last publish are written. Most of cfgstore's own keys below `/_cfgstore/`, such
+//! as those of locks, are in no mirror.
 
 use std::time::SystemTime;
 
@@ -22,20 +22,21 @@ const MAX_SCANNED_CHANGES: usize = 64;
 /// restored cluster.
 pub(super) fn publish(mirrors: &mut Mirrors, cluster_id: u64, state: &State, full: bool) {
     let main = &mirrors.main;
-    let published = main.progress().borrow().revision;
+    let published_revision = main.progress().borrow().revision;
     let is_of_this_store = main
         .current()
         .is_some_and(|current| current.cluster_id() == cluster_id);
 
     if !full
-        && published != 0
+        && published_revision != 0
         && is_of_this_store
-        && let Some(records) = changed_records(state, published)
+        && let Some(records) = changed_records(state, published_revision)
     {
-        if state.revision() == published && !main.is_failing() {
+        if state.revision() == published_revision && !main.is_failing() {
             return;
         }
         let is_published = publish_records(mirrors, state, &records);
+        // After a failure, a full copy follows only if the mirror asks for one.
         if is_published || !mirrors.main.needs_full_copy() {
             return;
         }
@@ -45,14 +46,15 @@ pub(super) fn publish(mirrors: &mut Mirrors, cluster_id: u64, state: &State, ful
 
 /// Publishes `records`, which lead from the mirrors' revision to that of `state`. Returns whether that succeeded.
 pub(super) fn publish_records(mirrors: &mut Mirrors, state: &State, records: &[Record]) -> bool {
-    let published = mirrors.main.progress().borrow().revision;
-    let changes: Vec<Change<'_>> = records.iter().map(change).collect();
+    let published_revision = mirrors.main.progress().borrow().revision;
+    let changes: Vec<Change<'_>> = records.iter().map(to_change).collect();
     if !mirrors.publish_changes(state.revision(), &changes) {
         return false;
     }
 
-    // The metrics show how long the oldest of these changes took to reach the mirror.
-    if let Some(oldest) = state.logged_changes_after((published, u32::MAX)).next() {
+    // The metrics show how long the oldest of these changes took to reach the mirror. The position with `u32::MAX` lies
+    // after all changes of the published revision.
+    if let Some(oldest) = state.logged_changes_after((published_revision, u32::MAX)).next() {
         mirrors
             .metrics
             .record_change(oldest.commit.time_unix_ms, SystemTime::now());
@@ -82,7 +84,7 @@ fn publish_full(mirrors: &mut Mirrors, cluster_id: u64, state: &State) {
     let entries: Vec<Entry<'_>> = records
         .iter()
         .filter(|record| is_mirrored(state, record))
-        .map(entry)
+        .map(to_entry)
         .collect();
     mirrors.publish_full(origin, &KeyRanges::all(), &entries);
 }
@@ -118,18 +120,18 @@ fn is_mirrored(state: &State, record: &Record) -> bool {
     mirror_writer::is_mirrored(record.key(), state.auth().has_releases())
 }
 
-fn change(record: &Record) -> Change<'_> {
+fn to_change(record: &Record) -> Change<'_> {
     if record.is_tombstone() {
         Change::Delete {
             key: record.key(),
             mod_revision: record.mod_revision(),
         }
     } else {
-        Change::Put(entry(record))
+        Change::Put(to_entry(record))
     }
 }
 
-fn entry(record: &Record) -> Entry<'_> {
+fn to_entry(record: &Record) -> Entry<'_> {
     Entry {
         key: record.key(),
         value: record.value(),

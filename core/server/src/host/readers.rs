@@ -1,6 +1,10 @@
 //! Describes which unix users and groups may use this host's socket and mirrors.
 //!
 //! The host's report carries that list to the members, and `cfgctl env access` shows from it who can read a secret.
+//!
+//! A *mirror* is a read-only copy of the store in shared memory, from which local programs read. An *access rule* gives
+//! roles to a unix user, a group or a PHP pool. The user of a *site*, which is a directory of PHP scripts, gets such a
+//! rule automatically.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -21,7 +25,7 @@ pub(crate) struct Accounts(Mutex<KnownAccounts>);
 struct KnownAccounts {
     /// The server's own user. It is empty before the first look-up.
     owner: String,
-    /// Whom the socket's mode admits without an access rule.
+    /// Whom the socket's mode admits without an access rule: the server's group, everybody, or nobody (`None`).
     without_rule: Option<ReaderKind>,
     groups: BTreeMap<u32, UnixGroup>,
     /// The present names of the sites' users. A new user may have the id of a deleted one.
@@ -127,6 +131,7 @@ fn all_members(gid: u32) -> Vec<String> {
     let mut members = group_members(gid);
     let passwd = std::fs::read("/etc/passwd").unwrap_or_default();
     for line in String::from_utf8_lossy(&passwd).lines() {
+        // The server's own user is left out, because it is listed as the owner.
         if let [name, _password, uid, primary_group, ..] = Vec::from_iter(line.split(':'))[..]
             && primary_group.parse() == Ok(gid)
             && uid.parse() != Ok(effective_user_id())

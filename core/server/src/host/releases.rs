@@ -1,11 +1,13 @@
 //! Counts the requests of this host in each running release, so that the leader can withdraw a bad one.
 //!
 //! A gradual *release* gives new values, its *candidates*, to a growing share of requests in *steps*. The requests that
-//! get them are the *canary* group, and the others the *stable* one. A *subject* is a hash of whom a request served.
+//! get them are the *canary* group, and the others the *stable* one. A *subject* is a hash of the visitor whom a
+//! request served, and a *mark* records how a subject has fared.
 //!
-//! PHP's workers count their requests in a shared [page](cfgstore_mirror::releases) beside their mirror, and this file
-//! adds up those pages for the host's report. The readers of a mirror can write anything into its page. A page
-//! therefore counts only for the releases of which its mirror has a candidate. Without a release, nothing here runs.
+//! PHP's workers count their requests in a shared [page](cfgstore_mirror::releases) beside their *mirror*, the copy of
+//! the store in shared memory. This file adds up those pages for the host's report. The readers of a mirror can write
+//! anything into its page. A page therefore counts only for the releases of which its mirror has a candidate. Without a
+//! release, nothing here runs.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -34,9 +36,9 @@ const MAX_REPORT_PAUSE: Duration = Duration::from_millis(900);
 /// releases fit into a report.
 const MAX_OVERDUE_SUBJECTS: usize = 16;
 
-/// What the steps have gained in a scan.
+/// The requests, marks and responses that one scan has newly found, each with its step.
 #[derive(Default)]
-struct Gains {
+struct NewCounts {
     counts: Vec<(StepId, Tally)>,
     marks: Vec<(StepId, Mark)>,
     responses: Vec<(StepId, Response)>,
@@ -68,7 +70,7 @@ impl Releases {
         }
     }
 
-    /// Notes the generation that the mirror shows now.
+    /// Records the running steps of the snapshot that the mirror shows now. `None` means that it shows no data.
     pub(super) fn show(&self, published: Option<&Arc<Snapshot>>) {
         let former_cluster_id = self.shown.borrow().cluster_id;
         let steps = published
@@ -92,16 +94,19 @@ impl Releases {
     }
 
     /// Adds the new requests of the steps for which this mirror counts. This blocks.
-    fn scan(&self, mut gains: Gains) -> Gains {
+    fn scan(&self, mut new_counts: NewCounts) -> NewCounts {
         let steps = self.shown.borrow().steps.clone();
         if let Some(page) = &mut *self.page.lock().ignore_poison()
             && steps.iter().any(|(_, has_candidate)| *has_candidate)
         {
-            gains.counts.extend(page.scan(|id| steps.contains(&(id, true))));
-            gains.marks.extend(page.new_marks());
-            gains.responses.extend(page.new_responses());
+            // Only steps of which this mirror has a candidate count.
+            new_counts
+                .counts
+                .extend(page.scan(|id| steps.contains(&(id, true))));
+            new_counts.marks.extend(page.new_marks());
+            new_counts.responses.extend(page.new_responses());
         }
-        gains
+        new_counts
     }
 }
 
@@ -124,6 +129,7 @@ fn add_overdue(layout: &MirrorLayout, releases: &mut [ReleaseCounts]) {
                 step: counts.step,
             };
             for overdue in page.overdue(step) {
+                // A request with a subject is reported by that, and any other only as a number in its group.
                 match overdue {
                     (Group::Stable, None) => counts.overdue_stable += 1,
                     (Group::Canary, None) => counts.overdue_canary += 1,
@@ -142,7 +148,8 @@ fn insert_subject(subjects: &mut Vec<u32>, subject: u32) {
     }
 }
 
-/// What this process has counted. A step may leave the mirror and return, so ended ones stay for a while.
+/// The sums of all scans since this process started. A step may leave the mirror and return, so ended steps stay until
+/// there are too many.
 #[derive(Default)]
 struct Totals {
     cluster_id: u64,
@@ -157,8 +164,8 @@ struct StepTotals {
 }
 
 impl Totals {
-    /// Adds `gains`, and returns whether they include a failed or slow request.
-    fn add(&mut self, shown: &ShownSteps, gains: Gains) -> bool {
+    /// Adds `new_counts`, and returns whether they include a failed or slow request.
+    fn add(&mut self, shown: &ShownSteps, new_counts: NewCounts) -> bool {
         if self.cluster_id != shown.cluster_id {
             self.cluster_id = shown.cluster_id;
             self.steps.clear();
@@ -170,15 +177,15 @@ impl Totals {
 
         let is_troubled = |counts: Counts| counts.failed > 0 || counts.slow > 0;
         let mut is_urgent = false;
-        for (id, gain) in gains.counts {
+        for (id, gain) in new_counts.counts {
             let totals = self.steps.entry(id).or_default();
             totals.tally = totals.tally + gain;
             is_urgent |= is_troubled(gain.stable) || is_troubled(gain.canary);
         }
-        for (id, mark) in gains.marks {
+        for (id, mark) in new_counts.marks {
             is_urgent |= self.steps.entry(id).or_default().marks.add(mark);
         }
-        for (id, response) in gains.responses {
+        for (id, response) in new_counts.responses {
             self.steps.entry(id).or_default().responses.add(response);
         }
         is_urgent
@@ -234,14 +241,16 @@ pub(super) async fn count_requests(layout: Arc<MirrorLayout>) {
         let scan = move || {
             scanned
                 .mirrors()
-                .fold(Gains::default(), |gains, mirror| mirror.releases.scan(gains))
+                .fold(NewCounts::default(), |new_counts, mirror| {
+                    mirror.releases.scan(new_counts)
+                })
         };
-        let Ok(gains) = tokio::task::spawn_blocking(scan).await else {
+        let Ok(new_counts) = tokio::task::spawn_blocking(scan).await else {
             return;
         };
 
         let shown = main.borrow().clone();
-        is_urgent |= totals.add(&shown, gains);
+        is_urgent |= totals.add(&shown, new_counts);
         let mut counts = totals.to_wire(&shown);
         add_overdue(&layout, &mut counts);
         layout.release_counts.send_replace(counts);
@@ -278,9 +287,9 @@ mod tests {
         let counts = vec![(shown.steps[0].0, gain)];
         let is_urgent = totals.add(
             shown,
-            Gains {
+            NewCounts {
                 counts,
-                ..Gains::default()
+                ..NewCounts::default()
             },
         );
         (is_urgent, totals.to_wire(shown)[0].canary.unwrap().requests)

@@ -1,7 +1,8 @@
 //! An access rule, which limits some processes of this host to the rights of some roles.
 //!
 //! An administrator writes one as `--local-access user:NAME=ROLE,…`, and may name a unix group or a PHP pool instead of
-//! a user. The unix user of a linked site gets a rule too, whose roles change while the server runs.
+//! a user. The unix user of a *site*, a directory of PHP scripts that is linked to an environment, gets a rule too. Its
+//! roles change while the server runs.
 
 use std::fmt;
 
@@ -16,6 +17,7 @@ const SYNTAX: &str = "use user:NAME=ROLES, group:NAME=ROLES or pool:NAME@USER=RO
 
 /// An access rule, or the rule of a [site's user](super::site_users).
 pub(crate) struct Rule {
+    /// The unix user, group or PHP pool to which the rule applies.
     pub subject: Subject,
     /// The subject's name in the change log and the audit log.
     pub name: String,
@@ -47,7 +49,8 @@ impl Rule {
         [&self.roles[..], &self.site_roles.borrow()].concat()
     }
 
-    /// Completes when the rule loses a role that it has now, or gains later.
+    /// Returns a future that completes when the rule loses a site's role, including one that it gains only after this
+    /// call.
     pub fn withdrawal(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut changes = self.site_roles.subscribe();
         let mut known = changes.borrow().clone();
@@ -56,6 +59,7 @@ impl Rule {
                 let former = std::mem::replace(&mut known, present.clone());
                 former.iter().any(|role| !present.contains(role))
             };
+            // An error means that the rule was dropped, which withdraws no role.
             if changes.wait_for(has_lost).await.is_err() {
                 std::future::pending().await
             }
@@ -66,6 +70,7 @@ impl Rule {
     pub fn parse(text: &str) -> Result<Rule, String> {
         let (subject, roles) = text.split_once('=').ok_or(SYNTAX)?;
         let (subject, name) = parse_subject(subject)?;
+        // A rule could not limit these two users.
         if [0, effective_user_id()].map(Subject::User).contains(&subject) {
             return Err(
                 "root and the user of cfgstored can read all its files; run the program as another user"

@@ -32,7 +32,8 @@ const MAX_DELAY: Duration = Duration::from_millis(5);
 /// of a site.
 const MAX_MIRRORS: usize = 4;
 
-/// The users, roles and keys that the mirror thread has given to the mirrors. Clones share them.
+/// The users, roles and keys that the mirror thread has given to the mirrors, or `None` while no value may be
+/// published. The shortcut publishes only under these same rights. Clones share them.
 #[derive(Clone, Default)]
 pub(super) struct SettledRights(Arc<Mutex<Option<Rights>>>);
 
@@ -63,7 +64,7 @@ impl SettledRights {
     }
 }
 
-/// The task that stands between the member and the mirror thread.
+/// The task that sees each new revision first, and either publishes it or passes it on to the mirror thread.
 pub(super) struct Shortcut {
     member: Member,
     applied: watch::Receiver<i64>,
@@ -83,8 +84,9 @@ enum Urgency {
     Now,
 }
 
-/// What has become of the member's newest revision.
+/// The outcome of an attempt to publish the member's newest revision.
 enum Publication {
+    /// The mirrors show it.
     Shown,
     /// It changes no key of the mirror, and waits for further revisions.
     Delayed,
@@ -113,10 +115,11 @@ impl Shortcut {
 
     /// Runs until the mirror thread has ended.
     pub async fn run(mut self, lender: Lender) {
-        while let Some(urgency) = self.next_turn().await {
+        while let Some(urgency) = self.wait_for_work().await {
             let state = self.member.state();
             let publication = lender.borrow(|mirrors| self.publish(&state, urgency, mirrors));
 
+            // `None` means that the mirror thread is using the mirrors.
             match publication.unwrap_or(Publication::LeftOver) {
                 Publication::Shown => self.due = None,
                 Publication::Delayed => {
@@ -130,8 +133,8 @@ impl Shortcut {
         }
     }
 
-    /// Waits until there is something to publish. Returns `None` at the end.
-    async fn next_turn(&mut self) -> Option<Urgency> {
+    /// Waits until there is something to publish. Returns `None` once the member or the mirror thread has ended.
+    async fn wait_for_work(&mut self) -> Option<Urgency> {
         tokio::select! {
             biased;
             () = self.left_over.closed() => return None,

@@ -1,12 +1,15 @@
 //! Admits the [unix users of sites](cfgstore_links::site_users) while the server runs.
 //!
-//! `cfgctl env link` lists a site's user in a file, so that its PHP can read the linked environment. This module
-//! follows that file. It gives each listed user a role for its environment, and opens the socket to it with access
-//! control lists.
+//! A *site* is a directory of PHP scripts. `cfgctl env link` gives it the variables of an environment, and lists its
+//! unix user in a file, so that its PHP can read them. This module follows that file. It gives each listed user a role
+//! for its environment, and opens the socket to it with access control lists.
 //!
 //! A listed user only gains rights. If it has an [access rule](super::rules), it has its sites' roles beside that
 //! rule's. Any other user gets a rule of its own, which applies unless the process is admitted through the server's
 //! unix group. No failure here stops the server.
+//!
+//! A *mirror* is a read-only copy of the store in shared memory, from which local programs read. The *main* one is for
+//! the server's own user and perhaps its group, and each rule has another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -26,12 +29,15 @@ use tokio::sync::watch;
 use super::rule::Rule;
 use crate::config::HostConfig;
 
+/// The permissions that connecting to a unix socket needs.
 const CONNECT: u16 = acl::READ | acl::WRITE;
 
+/// The roles and file permissions of the sites' users on this host.
 #[derive(Debug)]
 pub(crate) struct SiteAccess {
     paths: HostPaths,
     socket: PathBuf,
+    /// Whether every unix user is admitted like the server's group, as in a container.
     admits_all_users: bool,
     /// The host's access rules from `--local-access`, which never change.
     access_rules: Arc<[Arc<Rule>]>,
@@ -59,6 +65,8 @@ struct State {
 impl SiteAccess {
     pub fn load(config: &HostConfig, access_rules: Arc<[Arc<Rule>]>) -> SiteAccess {
         let paths = config.paths();
+        // The links to their mirrors show which users the previous server has admitted, whose access may have to be
+        // revoked.
         let admitted = paths.site_links().into_iter().map(|(uid, _)| uid).collect();
         let sites = SiteAccess {
             socket: config.socket_path(),
@@ -138,12 +146,12 @@ impl SiteAccess {
         let mut state = self.state();
         let listed = state.list.user_ids();
         state.admitted.extend(&listed);
-        let mut former = Vec::from_iter(state.admitted.difference(&listed).copied().map(Grantee::User));
-        former.retain(|user| self.access_rules.iter().all(|rule| rule.grantee() != *user));
+        let mut to_revoke = Vec::from_iter(state.admitted.difference(&listed).copied().map(Grantee::User));
+        to_revoke.retain(|user| self.access_rules.iter().all(|rule| rule.grantee() != *user));
 
         let update = |path: &Path, permissions| -> io::Result<()> {
-            if !former.is_empty() {
-                acl::revoke(path, &former, permissions)?;
+            if !to_revoke.is_empty() {
+                acl::revoke(path, &to_revoke, permissions)?;
             }
             if !listed.is_empty() {
                 acl::grant(path, listed.iter().copied().map(Grantee::User), permissions)?;

@@ -1,9 +1,9 @@
-//! Keeps the result of the last [scan](super::usage_scan) for which values of each environment this host's processes
-//! have.
+//! Keeps the result of the last [scan](super::usage_scan), which finds out whether this host's processes have the
+//! stored values of each environment's variables.
 //!
-//! It goes into the host's metrics, and into its reports to the members, from which `cfgctl env status` answers. A
-//! *laggard* is a process or a cause by which the stored values are not in use. A *remark* is an observation that does
-//! not affect the host's state. A report has little room, so both may be cut.
+//! The result goes into the host's metrics, and into its reports to the members, from which `cfgctl env status`
+//! answers. A *laggard* is a process that has older values, or another reason why the stored values are not in use. A
+//! *remark* is an observation that does not affect the host's state. A report has little room, so both may be cut.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -26,18 +26,19 @@ const MAX_LAGGARDS: usize = 16;
 /// The warnings that a report has for one environment, and as many other remarks.
 const MAX_REMARKS: usize = 8;
 
+/// The last scan's result, and facts that other threads supply for the next scan.
 #[derive(Default)]
 pub(crate) struct Usage {
     last_scan: Mutex<Option<LastScan>>,
     /// The environments that PHP's pools have from the setting `cfgstore.environment`, instead of a link.
     pub of_settings: Mutex<BTreeSet<Name>>,
-    /// The digests of each environment's saved copies.
+    /// The digests of each environment's saved copies, which are the files from which sites start without the server.
     pub saved: Mutex<BTreeMap<Name, BTreeSet<u64>>>,
     /// The values from before a restore, of which the store lacks some.
     pub displaced: Mutex<BTreeMap<Name, Arc<Displaced>>>,
 }
 
-/// What a scan has found, before it is cut to the size of a report.
+/// The findings of a scan, before they are cut to the size of a report.
 pub(crate) struct ScanResult {
     pub environments: Vec<ScannedEnvironment>,
     /// Whether the scan has seen all processes and environments.
@@ -73,7 +74,7 @@ impl Usage {
         })
     }
 
-    /// Says which values of an environment the store lacks since a restore.
+    /// Returns a remark that names the variables whose values a restore has taken from the store, if there are any.
     pub fn remark_on_restore(&self, name: &Name) -> Option<Remark> {
         let displaced = self.displaced.lock().ignore_poison().get(name)?.clone();
         let remaining_ms = displaced.until_unix_ms.saturating_sub(cfgstore_os::now_unix_ms());
@@ -105,7 +106,7 @@ impl Usage {
             remarks.push(std::mem::take(&mut usage.remarks));
             environments.push(usage);
         }
-        let mut report = bounded(environments);
+        let mut report = cut_to_size(environments);
         add_remarks(&mut report, &remarks);
         report.is_cut |= !scan.is_complete;
 
@@ -148,7 +149,9 @@ pub(crate) type UsageGist = Vec<EnvironmentGist>;
 
 #[derive(PartialEq)]
 pub(crate) struct EnvironmentGist {
+    /// The hash of the environment's name.
     tag: u32,
+    /// The hash of its values on this host.
     values: u32,
     /// The cause of each laggard, followed by the kind of each remark. The kinds are negated to tell them apart.
     causes_and_kinds: Vec<i32>,
@@ -190,7 +193,7 @@ fn add_remarks(report: &mut HostUsage, remarks: &[Vec<Remark>]) {
 
 /// Cuts a report to [`MAX_BYTES`] without making any environment look current. It first replaces more and more laggards
 /// with their number. If that is not enough, it drops environments, and marks the report as cut.
-fn bounded(environments: Vec<EnvironmentUsage>) -> HostUsage {
+fn cut_to_size(environments: Vec<EnvironmentUsage>) -> HostUsage {
     let mut usage = HostUsage {
         environments,
         ..HostUsage::default()
@@ -234,7 +237,7 @@ mod tests {
         let mut remarks = vec![vec![served]; 100];
         remarks[99].push(left.clone());
 
-        let mut report = bounded(vec![EnvironmentUsage::default(); 100]);
+        let mut report = cut_to_size(vec![EnvironmentUsage::default(); 100]);
         add_remarks(&mut report, &remarks);
         assert!(report.encoded_len() <= MAX_BYTES);
         assert_eq!(report.environments[0].remarks, remarks[0]);
@@ -255,7 +258,7 @@ mod tests {
             remarks: Vec::new(),
         };
         for (environments, is_cut) in [(1, false), (20, false), (150, false), (256, true)] {
-            let usage = bounded(vec![environment.clone(); environments]);
+            let usage = cut_to_size(vec![environment.clone(); environments]);
             assert!(usage.encoded_len() <= MAX_BYTES);
             assert_eq!(
                 (usage.is_cut, usage.environments.len() < environments),

@@ -3,6 +3,11 @@
 //! Each process records a fingerprint of the values that it has read. A scan compares those with the host's mirror of
 //! the store, and also looks for whatever would give a new process other values, such as an override or an outdated
 //! saved copy. Each such finding is a *laggard*. [`super::usage`] keeps the result for the host's reports.
+//!
+//! An *environment* is one application's set of variables, and its *tag* is the hash of its name. A *link* gives it to
+//! the PHP scripts in a directory. A *mirror* is a read-only copy of the store in shared memory, from which local
+//! programs read. An *override* replaces a variable on this host alone. A *saved copy* is a file that supplies the
+//! values while the server is down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -34,7 +39,7 @@ const MAX_ENVIRONMENTS: usize = 256;
 
 #[derive(Default)]
 pub(super) struct Scanner {
-    /// What the last scan has read, by the hash of each environment's name.
+    /// The values that the last scan has read, by each environment's tag.
     on_host: BTreeMap<Tag, HostValues>,
 }
 
@@ -57,7 +62,7 @@ struct HostValues {
     since: Instant,
 }
 
-/// What the mirrors show at the start of a scan.
+/// The mirrors' data at the start of a scan.
 pub(super) struct MirrorSnapshots {
     pub main: Option<Arc<Snapshot>>,
     /// The directory and the snapshot of each mirror, including the main one.
@@ -91,6 +96,7 @@ impl Scanner {
 
         let survey = survey_processes(layout);
         let used = used_environments(layout, links.iter().map(|(name, _)| name), &survey);
+        // A missing file means that there are no links, but an unreadable one hides them.
         let knows_links = links_text.is_ok() || !layout.links_file.exists();
         let is_complete = knows_links && !survey.is_incomplete && used.len() <= MAX_ENVIRONMENTS;
 
@@ -150,14 +156,15 @@ impl Scanner {
     }
 }
 
-/// What one scan has seen of the host's sites and processes.
+/// One scan's observations of the host's sites and processes.
 struct Observations<'a> {
     layout: &'a MirrorLayout,
     began: Instant,
     /// Each link with the environment that it names.
     links: Vec<(Name, &'a Link)>,
+    /// The running processes, each with the fingerprint of its values.
     survey: Survey,
-    /// What processes have noted to outlast them, such as a served request or a worker's exit.
+    /// The events that processes have recorded to outlast them, such as a served request or a worker's exit.
     notes: Vec<Note>,
 }
 
@@ -213,7 +220,7 @@ impl MirrorSnapshots {
     }
 }
 
-/// Reads what the host's commands and PHP's workers have recorded about their values.
+/// Reads the fingerprints that the host's commands and PHP's workers have recorded.
 fn survey_processes(layout: &MirrorLayout) -> Survey {
     let mut survey = Survey::of(&layout.group.socket_dir);
     if survey.is_incomplete {
@@ -260,6 +267,7 @@ fn used_environments<'a>(
     used
 }
 
+/// Returns whether the host has no keys for an environment's secrets, or does not know its grants yet.
 fn lacks_keys(layout: &MirrorLayout, name: &Name) -> bool {
     let decryption = layout.decryption.lock().ignore_poison();
     decryption
@@ -282,6 +290,7 @@ impl HostValues {
             return None;
         }
 
+        // The digest of a prefix without keys is 0.
         let has_release = digest(snapshot, &canary_key(&folder)).ok()? != 0;
         let digest = digest(snapshot, &folder).ok()?;
         let overrides = SealedOverrides::read(&layout.paths, name).ok()?.digest();
@@ -320,6 +329,7 @@ impl HostValues {
             laggards.push(laggard(Cause::Release, ""));
         }
 
+        // Only the most serious of these three causes is reported.
         let is_saved = self.is_saved(layout, name, is_linked);
         if self.has_secrets && lacks_keys(layout, name) {
             laggards.push(laggard(Cause::Unreadable, ""));
@@ -343,6 +353,7 @@ impl HostValues {
                 let saved_until = *layout.metrics.saved_until.lock().ignore_poison();
                 saved_until.is_none_or(|until| until > self.since)
             }
+            // Only a linked environment must have a copy.
             None => !is_linked,
         }
     }

@@ -22,7 +22,7 @@ pub(crate) fn last_step() -> u64 {
     cfgstore_os::now_unix_ms() / 1000 / STEP_SECS
 }
 
-/// Holds only the steps with requests, so it is empty without PHP.
+/// The counts of all pools. It holds only the steps with requests, so it is empty without PHP.
 #[derive(Default)]
 pub(crate) struct Series {
     /// The numbers of requests and of errors, by pool and step.
@@ -30,11 +30,12 @@ pub(crate) struct Series {
 }
 
 impl Series {
-    /// Adds the numbers of requests and of errors.
+    /// Adds `counts`, which are the numbers of requests and of errors, to one step of a pool.
     pub fn add(&mut self, pool: &str, step: u64, counts: [u32; 2]) {
         if counts == [0, 0] {
             return;
         }
+        // The last place is reserved for `OTHER`.
         let has_room = self.pools.len() + 1 < MAX_SERIES && pool.len() <= MAX_NAME_BYTES;
         let name = if has_room || self.pools.contains_key(pool) {
             pool

@@ -4,6 +4,13 @@
 //! mirror. But it stays if the mirror has less than the copy, as after a power cut or the loss of the store, because
 //! the sites would otherwise lose their last values. It goes when its readers lose their rights. [`fate_of`] decides
 //! that.
+//!
+//! A *site* is a directory of PHP scripts that gets its variables from an *environment*. It reads them from a *mirror*,
+//! a copy of the store in shared memory. A *picture* is a snapshot of those environments in all mirrors. Each mirror
+//! has a folder with one file for each environment, and the folder admits the same readers as the mirror.
+//!
+//! A copy *stands in* for the store if programs are to prefer it even to a current mirror. Its values are *displaced*
+//! when a restore replaces them; see [`super::displaced`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -120,14 +127,14 @@ impl FirstError {
     }
 }
 
-/// What the files are known to hold, so that they need not be read for each picture.
+/// A cache of the files' contents, so that they need not be read for each picture.
 #[derive(Default)]
 struct Disk {
     folders: BTreeMap<SavedFolder, KnownFolder>,
     pictures_since_read: u32,
 }
 
-/// What the folder of one mirror's copies is known to hold.
+/// The cached contents of one mirror's folder.
 #[derive(Default)]
 struct KnownFolder {
     /// Whom the folder admits. `None` means that this must be set again.
@@ -137,7 +144,7 @@ struct KnownFolder {
     displaced: BTreeMap<Name, Arc<Displaced>>,
 }
 
-/// The application of one picture to one folder.
+/// The working state while one folder is brought in line with one picture.
 struct FolderUpdate<'a> {
     paths: &'a HostPaths,
     folder: &'a SavedFolder,
@@ -145,7 +152,7 @@ struct FolderUpdate<'a> {
     picture: &'a Picture,
     /// The environments that had a file when the update began.
     had_file: Vec<Name>,
-    /// Whether a copy stays although it is not what the mirror has.
+    /// Whether a copy stays although it differs from the mirror.
     has_older_copy: bool,
     errors: FirstError,
 }
@@ -168,6 +175,7 @@ impl Disk {
             .collect()
     }
 
+    /// Brings all folders in line with a picture. It goes on after a failure, and returns the first error.
     fn follow(&mut self, layout: &MirrorLayout, picture: &Picture) -> io::Result<()> {
         self.pictures_since_read = (self.pictures_since_read + 1) % PICTURES_BETWEEN_READS;
         let mut errors = FirstError::default();
@@ -182,6 +190,7 @@ impl Disk {
         }
 
         for (folder, mirror) in &picture.mirrors {
+            // A mirror that cannot be opened leaves its folder as it is.
             let Some(mirror) = mirror else { continue };
             let known = self.folders.entry(folder.clone()).or_default();
             if self.pictures_since_read == 0 {
@@ -240,6 +249,7 @@ impl KnownFolder {
         update.errors.into_result()
     }
 
+    /// Keeps, replaces or removes the copy of one environment.
     fn follow_environment(&mut self, update: &mut FolderUpdate<'_>, name: &Name, content: &MirrorContent) {
         let FolderUpdate {
             folder,
@@ -247,6 +257,7 @@ impl KnownFolder {
             picture,
             ..
         } = *update;
+        // An unreadable file counts as no copy.
         let read_file = || folder.read(name).ok().flatten().map(Arc::new);
         let old = self.copies.remove(name).unwrap_or_else(read_file);
 
@@ -278,10 +289,12 @@ impl KnownFolder {
             self.displaced.insert(name.clone(), displaced.into());
         }
         if displacement.needs_old_copy {
-            wanted = old.as_deref().map(behind_the_mirror);
+            wanted = old.as_deref().map(without_standing_in);
             update.has_older_copy = true;
         }
 
+        // The result is the file's new content. An unreadable file is not removed while the mirror's content is
+        // unknown.
         let changed = match wanted {
             Some(new) => self.write_copy(update, name, old, new).map(Some),
             None if update.had_file.contains(name) && !matches!(content, MirrorContent::Unknown) => {
@@ -339,8 +352,8 @@ impl KnownFolder {
     }
 }
 
-/// Notes in a copy from which stores' backups its own store descends. That later tells the restore of an older backup
-/// from the host's move to another cluster.
+/// Sets a copy's *ancestors*: the ids of the stores from whose backups its own store was restored. They later
+/// distinguish the restore of an older backup from the host's move to another cluster. An equal `old` copy is reused.
 fn with_ancestors(
     mut copy: Arc<SavedEnvironment>,
     old: Option<&Arc<SavedEnvironment>>,
@@ -364,15 +377,14 @@ fn with_ancestors(
     copy
 }
 
-/// Returns the same copy without the mark by which it stands in for the store, so that programs prefer a current
-/// mirror.
-fn behind_the_mirror(copy: &SavedEnvironment) -> Arc<SavedEnvironment> {
+/// Returns the same copy, but no longer standing in for the store, so that programs prefer a current mirror.
+fn without_standing_in(copy: &SavedEnvironment) -> Arc<SavedEnvironment> {
     let mut unmarked = copy.clone();
     unmarked.stands_in = None;
     Arc::new(unmarked)
 }
 
-/// What becomes of a copy that is on disk.
+/// The decision about a copy that is on disk.
 enum Fate {
     /// The copy is replaced with what the mirror has, or removed.
     FollowsMirror,
@@ -424,9 +436,11 @@ fn fate_of(
     let is_mirror_newer = picture.is_current || copy.is_reached_by(mirror.cluster_id, mirror.revision);
     match content {
         MirrorContent::Unknown => Fate::Stays,
+        // An empty store has probably lost its data, so the sites go on with the copy.
         MirrorContent::Missing | MirrorContent::Denied if is_store_new => Fate::StandsIn(Lack::Environment),
         MirrorContent::Locked => Fate::StandsIn(Lack::MasterKey),
         MirrorContent::Present(_) | MirrorContent::Missing => stays_if(!is_mirror_newer),
+        // A copy without keys has nothing that its readers may no longer see.
         MirrorContent::Keyless if copy.keys.is_empty() => Fate::Stays,
         // The readers have lost a right. That counts unless the rights may be older than the copy.
         MirrorContent::Denied | MirrorContent::Keyless => {

@@ -4,6 +4,10 @@
 //! Before the restored store replaces that copy, its values move to a file of *displaced* values, which
 //! `cfgctl env export --before-restore` reads. The file goes when it expires, or when the host may no longer have those
 //! values.
+//!
+//! A *saved copy* is a file from which a host's PHP sites get an environment's variables while the server is down. It
+//! normally follows a *mirror*, the host's copy of the store in shared memory, of which a [`Picture`] is a snapshot. A
+//! restore gives the store a new cluster id, and the stores that its backups came from are its *ancestors*.
 
 use std::io::{self, ErrorKind};
 
@@ -14,7 +18,7 @@ use cfgstore_store::State;
 
 use super::{MirrorContent, Picture, SourceOfRights};
 
-/// Tells a host about the restores from which a store comes. Returns `None` if there was none.
+/// Describes the restores from which a store comes, for its hosts. Returns `None` if there was none.
 pub(crate) fn last_restore(state: &State, cluster_id: u64) -> Option<Restore> {
     let last = state.ancestors().last()?;
     let backups = state.ancestors().iter().map(|ancestor| RestoredBackup {
@@ -28,7 +32,7 @@ pub(crate) fn last_restore(state: &State, cluster_id: u64) -> Option<Restore> {
     })
 }
 
-/// What is about to happen to one saved copy.
+/// The pending replacement or removal of one saved copy.
 pub(super) struct Replacement<'a> {
     pub folder: &'a SavedFolder,
     pub name: &'a Name,
@@ -36,6 +40,7 @@ pub(super) struct Replacement<'a> {
     pub old: Option<&'a SavedEnvironment>,
     /// The copy that is to take its place, or `None` if it is to be removed.
     pub wanted: Option<&'a SavedEnvironment>,
+    /// The environment's state in the mirror.
     pub content: &'a MirrorContent,
     pub picture: &'a Picture,
 }
@@ -43,6 +48,7 @@ pub(super) struct Replacement<'a> {
 /// The displaced values of one environment in one folder.
 #[derive(Default)]
 pub(super) struct Displacement {
+    /// The displaced values, or `None` if there are none.
     pub displaced: Option<Displaced>,
     pub error: Option<io::Error>,
     /// Whether the old copy must stay for now, because no other file has its values.
@@ -53,18 +59,21 @@ impl Replacement<'_> {
     /// Creates, updates or removes the file of displaced values. This comes before the copy changes, so that a crash
     /// neither loses values nor misses a revocation.
     pub fn follow(&self) -> Displacement {
-        let doomed = self.old.filter(|old| self.loses_values_of(old));
-        self.try_follow(doomed).unwrap_or_else(|error| Displacement {
+        let endangered = self.old.filter(|old| self.loses_values_of(old));
+        // After an error, the values are unknown, and are assumed to include secrets.
+        let has_secrets = true;
+        self.try_follow(endangered).unwrap_or_else(|error| Displacement {
             displaced: None,
             error: Some(error),
-            needs_old_copy: doomed.is_some() && !self.is_withdrawn(true),
+            needs_old_copy: endangered.is_some() && !self.must_discard(has_secrets),
         })
     }
 
-    /// `doomed` is the old copy, if this replacement would lose its values.
-    fn try_follow(&self, doomed: Option<&SavedEnvironment>) -> io::Result<Displacement> {
+    /// Does the work of [`Replacement::follow`]. `endangered` is the old copy if this replacement would lose its
+    /// values.
+    fn try_follow(&self, endangered: Option<&SavedEnvironment>) -> io::Result<Displacement> {
         let earlier = self.read_unexpired()?;
-        let newly_displaced = match doomed {
+        let newly_displaced = match endangered {
             Some(old) => self.displace(old, earlier.as_ref())?,
             None => None,
         };
@@ -72,7 +81,7 @@ impl Replacement<'_> {
         let Some(mut displaced) = newly_displaced.or(earlier) else {
             return Ok(Displacement::default());
         };
-        if self.is_withdrawn(displaced.has_secrets()) {
+        if self.must_discard(displaced.has_secrets()) {
             self.folder.remove_displaced(self.name)?;
             return Ok(Displacement::default());
         }
@@ -96,8 +105,8 @@ impl Replacement<'_> {
     /// Merges the old copy with the values from an `earlier` restore. Returns `None` if the store has all of them.
     fn displace(&self, old: &SavedEnvironment, earlier: Option<&Displaced>) -> io::Result<Option<Displaced>> {
         let mut displaced = Displaced::of(self.name, old, earlier).map_err(io::Error::other)?;
-        if let Some(present) = self.present() {
-            displaced.note_equal(self.name, present);
+        if let Some(restored_copy) = self.restored_copy() {
+            displaced.note_equal(self.name, restored_copy);
         }
         if displaced.missing.is_empty() {
             return Ok(None);
@@ -125,10 +134,10 @@ impl Replacement<'_> {
     /// now.
     fn note_arrivals(&self, displaced: &mut Displaced) -> bool {
         let before = displaced.missing.len();
-        if let Some(present) = self.present() {
-            displaced.note_equal(self.name, present);
+        if let Some(restored_copy) = self.restored_copy() {
+            displaced.note_equal(self.name, restored_copy);
             if let Some(backup) = self.restore().and_then(|restore| restore.backups.last()) {
-                displaced.note_rewritten(self.name, present, backup.revision);
+                displaced.note_rewritten(self.name, restored_copy, backup.revision);
             }
         }
         displaced.missing.len() < before
@@ -166,8 +175,8 @@ impl Replacement<'_> {
         is_unknown && copy.stands_in != Some(Lack::Environment)
     }
 
-    /// Returns what the restored store has, once the mirror shows it.
-    fn present(&self) -> Option<&SavedEnvironment> {
+    /// Returns the environment as the restored store has it, or `None` until the mirror shows that store.
+    fn restored_copy(&self) -> Option<&SavedEnvironment> {
         match self.content {
             MirrorContent::Present(copy) if self.restore()?.cluster_id == copy.cluster_id => Some(copy),
             _ => None,
@@ -193,7 +202,7 @@ impl Replacement<'_> {
     }
 
     /// Returns whether the folder's readers may no longer have the displaced values.
-    fn is_withdrawn(&self, has_secrets: bool) -> bool {
+    fn must_discard(&self, has_secrets: bool) -> bool {
         // A redaction erases old values on purpose, and these may be among them.
         let has_redaction = self.restore().is_some_and(|restore| restore.has_later_redaction);
         if self.picture.authority == SourceOfRights::Refusal || has_redaction {

@@ -1,7 +1,8 @@
 //! Keeps a [saved copy](cfgstore_link_fallback) on disk of each environment that a site on this host is linked to.
 //!
-//! Sites normally read their variables from a mirror in shared memory, which a reboot empties. The copies let them work
-//! until the server is back. Each mirror has its own folder of copies, with only what that mirror's readers may see.
+//! A *site* is a directory of PHP scripts, and its *environment* is its set of variables. Sites normally read those
+//! from a *mirror* of the store in shared memory, which a reboot empties. The copies let them work until the server is
+//! back. Each mirror has its own folder of copies, with only what that mirror's readers may see.
 //!
 //! The mirror thread takes a [`Picture`] of the mirrors once a second, and after each change of the rights. Another
 //! thread makes the [`disk`] agree, so that no publish waits for a sync. It also keeps the values that a restore has
@@ -33,7 +34,7 @@ const MAX_REPORTED_OVERRIDES: usize = 8;
 /// If the names of an environment's overridden variables are longer than this, the report leaves them out.
 const MAX_REPORTED_NAME_BYTES: usize = 256;
 
-/// What all mirrors show at one moment.
+/// A snapshot of the linked environments in all mirrors.
 #[derive(Clone)]
 struct Picture {
     /// Each mirror, by the folder of its copies. A mirror that cannot be opened has `None`.
@@ -41,7 +42,9 @@ struct Picture {
     /// Whether the data is known to be up to date.
     is_current: bool,
     is_of_container: bool,
+    /// Where the mirrors' rights and keys come from, which decides whether a lost right removes a copy.
     authority: SourceOfRights,
+    /// The store's last restore from a backup, if there was one.
     restore: Option<Restore>,
 }
 
@@ -68,7 +71,7 @@ impl Picture {
     }
 }
 
-/// What one mirror shows.
+/// A snapshot of the linked environments in one mirror.
 #[derive(Clone)]
 struct MirrorPicture {
     /// Who may read the mirror, and so also its copies.
@@ -79,7 +82,7 @@ struct MirrorPicture {
     environments: BTreeMap<Name, MirrorContent>,
 }
 
-/// What a mirror has of one environment.
+/// The state of one environment in one mirror.
 #[derive(Clone)]
 enum MirrorContent {
     /// The mirror's rights, keys or values are not known for sure.
@@ -108,6 +111,7 @@ pub(crate) enum SourceOfRights {
     Refusal,
 }
 
+/// The mirror thread's part of saving the copies. It takes the pictures, and passes them to the [`Saver`].
 pub(crate) struct SavedCopies {
     layout: Arc<MirrorLayout>,
     pub authority: SourceOfRights,
@@ -115,8 +119,9 @@ pub(crate) struct SavedCopies {
     pub restore: Option<Restore>,
     /// The environments that get copies.
     linked: BTreeSet<Name>,
-    /// The copies from before this start that no link names. A PHP pool may use one through `cfgstore.environment`,
-    /// which shows only with a request. So each copy stays until the store could replace it.
+    /// The copies from before this start that no link names. A PHP pool may use one through its setting
+    /// `cfgstore.environment`, which the server learns only when the pool serves a request. So each copy stays until
+    /// the store could replace it.
     unclaimed: BTreeSet<Name>,
     last_picture: Option<Picture>,
     saver: Saver,
@@ -144,6 +149,7 @@ impl SavedCopies {
     ) {
         let had_links = !self.linked.is_empty();
         self.update_linked();
+        // A host that has never had a link takes no pictures, and so starts no thread.
         if !had_links && self.linked.is_empty() && self.last_picture.is_none() {
             return;
         }
@@ -190,6 +196,7 @@ impl SavedCopies {
             let content = self.content(writer, name, last_content);
             (name.clone(), content.unwrap_or(MirrorContent::Unknown))
         };
+        // This is a container, whose programs do not read the copies.
         let readers = if self.layout.group.admits_all_users {
             PRIVATE
         } else {
@@ -203,8 +210,8 @@ impl SavedCopies {
         }
     }
 
-    /// Returns what a mirror has of an environment, or `None` if that is unknown. An unchanged copy is taken from
-    /// `last`.
+    /// Returns the state of an environment in a mirror, or `None` if that is unknown. An unchanged copy is taken from
+    /// `last`, the previous picture's.
     fn content(
         &self,
         writer: &MirrorWriter,
@@ -251,6 +258,7 @@ impl SavedCopies {
             let opened = SealedOverrides::read(paths, &environment)
                 .and_then(|sealed| sealed.open(&environment, keyring.as_ref()));
             let names = Vec::from_iter(opened.unwrap_or_default().into_keys());
+            // Each name counts with two bytes of overhead.
             let fits = names.iter().map(|name| name.len() + 2).sum::<usize>() <= MAX_REPORTED_NAME_BYTES;
             HostOverride {
                 environment: environment.to_string(),
