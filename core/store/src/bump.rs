@@ -8,9 +8,10 @@ use thiserror::Error;
 use crate::log::Log;
 use crate::store::Store;
 
-/// The revisions to skip if nothing says how far the lost store has come.
+/// The number of revisions to skip if the last revision of the lost store is unknown.
 pub const REVISION_BUMP: u64 = 1_000_000_000;
-/// The highest revision after a bump. It leaves room for later revisions, even with the offset of zxids.
+/// The highest revision after a bump. It leaves room for later revisions, even with the offset that turns a revision
+/// into ZooKeeper's transaction id (zxid).
 const MAX_BUMPED_REVISION: i64 = 1 << 60;
 
 /// The revision would become too high.
@@ -35,7 +36,8 @@ impl Store {
             .filter(|revision| *revision <= MAX_BUMPED_REVISION)
             .ok_or(BumpTooLarge)?;
         if state.next_seq() == 1 {
-            // The loader accepts a revision above 1 only if a record has ever been numbered.
+            // The store was never written, so no record has a sequence number. A snapshot with a revision above 1 loads
+            // only if one was used, so skip the first number.
             state.log = Log::starting_at(2);
         }
         let compacted = state.compact(state.revision);

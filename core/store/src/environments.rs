@@ -1,8 +1,9 @@
-//! Keeps the variables of declared environments usable after every write.
+//! Refuses writes that would leave the variables of an environment unusable.
 //!
 //! An environment such as `shop/prod` has a key for each variable in its folder, `/shop/prod/env/`. Variables may refer
 //! to each other, so a write is checked together with the others, and with the candidates, which are the values that a
-//! running release tries out.
+//! running *release* tries out on a part of the requests. A candidate's key is its variable's key after
+//! [`CANARY_PREFIX`].
 //!
 //! These checks depend on other keys, so they run when a command is applied. A store without environments pays nothing.
 
@@ -20,9 +21,11 @@ use crate::key::{KeyRange, prefix_range_end};
 use crate::record::Record;
 use crate::state::State;
 
-/// Followed by the name of each declared environment.
+/// The prefix of the keys that list the environments. Each continues with a name, and makes that environment
+/// *declared*.
 pub const DECLARED_PREFIX: &str = "/_cfgstore/env/declared/";
-/// A request can be in the canary of any of an environment's releases, and each combination is checked.
+/// The most releases that may run in one environment. A request can get the candidates of any of them, and each
+/// combination is checked.
 const MAX_RELEASES: usize = 3;
 
 /// A key with its new value, or `None` if it is deleted.
@@ -82,7 +85,7 @@ impl State {
         self.live.records(KeyRange::new(start.as_bytes(), &end)).collect()
     }
 
-    /// Keeps the writes of variables and of their candidates, and groups them.
+    /// Groups the writes of variables and of their candidates by environment, and drops all other writes.
     pub fn by_environment<'a>(
         &self,
         writes: impl IntoIterator<Item = Write<'a>>,
@@ -163,6 +166,8 @@ impl State {
             Command::DeleteRange(delete) => {
                 return self.check_variables(self.deleted_by(delete)?, Intent::Ordinary);
             }
+            // Root's commands that create or delete an environment must write its declaration, which the checks would
+            // refuse.
             Command::Publish(publication) if publication.manages_environments => return Ok(()),
             Command::Txn(_) => Intent::Ordinary,
             // The server has checked the intent of the request or the proposal.
@@ -191,7 +196,8 @@ impl State {
         Ok(Some((&put.key, Some(&put.value))))
     }
 
-    /// Returns the deletion of a single key. A range must not touch any environment.
+    /// Returns the write that deletes a single key. For a range it returns `None`, and fails if that touches an
+    /// environment.
     fn deleted_by<'a>(&self, delete: &'a DeleteRange) -> Result<Option<Write<'a>>, Error> {
         match KeyRange::new(&delete.key, &delete.range_end) {
             KeyRange::Single(key) => Ok(Some((key, None))),
@@ -232,7 +238,7 @@ struct VariableVersion<'a> {
     value: Option<Stored>,
 }
 
-/// Checks all that a request can see of these variables and candidates.
+/// Checks each set of values that a request can get: the stored variables with the candidates of any of the releases.
 fn check_with_releases(environment: &Name, values: BTreeMap<&[u8], &[u8]>) -> Result<(), Error> {
     let folder_bytes = environment.folder().len();
     let mut versions = Vec::new();

@@ -27,6 +27,7 @@ impl State {
     }
 
     fn first_candidates(&self, keys: KeyRange<'_>, limit: usize) -> Vec<&Record> {
+        // Below this level, any key with that prefix is a client's.
         if self.feature_level < FeatureLevel::Releases {
             return Vec::new();
         }
@@ -67,7 +68,7 @@ impl State {
         })
     }
 
-    /// Checks that a release may freeze `key`.
+    /// Checks that a release may freeze `key`. `consent` names the author and the approvers of its change.
     ///
     /// # Errors
     /// [`CommandError::Protected`] and [`CommandError::CannotFreeze`].
@@ -75,7 +76,8 @@ impl State {
         self.check_not_frozen(KeyRange::Single(key))?;
         self.check_approved(key, consent)?;
         let is_leased = self.get(key).is_some_and(|record| record.lease() != 0);
-        // ZooKeeper's containers and nodes with a time to live are deleted without a request, like keys with a lease.
+        // A key that the store deletes by itself cannot stay as it is. Besides keys with a lease, those are ZooKeeper's
+        // containers and nodes with a time to live.
         let is_reapable = || {
             let Some(tree) = &self.tree else { return false };
             tree.reapable_key(key).is_some_and(|reapable| reapable == key)
@@ -91,6 +93,7 @@ impl State {
     /// Updates what the state caches about releases. Most writes then need no search for a candidate.
     pub(crate) fn load_releases(&mut self) {
         self.has_frozen_keys = !self.first_candidates(KeyRange::From(b""), 1).is_empty();
+        // The permission checks must also know that releases exist.
         if self.feature_level >= FeatureLevel::Releases && !self.auth.has_releases() {
             self.auth = self.auth.with_releases();
         }

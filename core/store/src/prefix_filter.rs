@@ -1,9 +1,9 @@
 //! A Bloom filter that quickly tells that a key begins with none of a set of prefixes, such as the protected ones.
 //!
-//! A binary search over a thousand prefixes misses the CPU cache at each step, which would make a put 7 % dearer. The
-//! filter reads one word for each distinct length.
+//! A binary search over a thousand prefixes misses the CPU cache at each step, which would make a put 7 % slower. The
+//! filter reads one word for each distinct length of the prefixes.
 
-/// With 2,000 prefixes, about one test in a hundred is a false match.
+/// The size of the filter. With 2,000 prefixes, about one test in a hundred is a false match.
 const WORDS: usize = 512;
 
 pub(crate) struct PrefixFilter {
@@ -18,7 +18,7 @@ impl PrefixFilter {
         let mut words = [0; WORDS];
         for prefix in prefixes {
             lengths.push(prefix.len());
-            let (index, bits) = place(extend(0, prefix));
+            let (index, bits) = word_and_bits(extend_hash(0, prefix));
             words[index] |= bits;
         }
         lengths.sort_unstable();
@@ -32,23 +32,23 @@ impl PrefixFilter {
         let mut hashed_bytes = 0;
         let mut lengths = self.lengths.iter().take_while(|length| **length <= key.len());
         lengths.any(|&length| {
-            hash = extend(hash, &key[hashed_bytes..length]);
+            hash = extend_hash(hash, &key[hashed_bytes..length]);
             hashed_bytes = length;
-            let (index, bits) = place(hash);
+            let (index, bits) = word_and_bits(hash);
             self.words[index] & bits == bits
         })
     }
 }
 
 /// Hashes byte by byte, so that the hash of a longer prefix continues that of a shorter one.
-fn extend(hash: u64, bytes: &[u8]) -> u64 {
+fn extend_hash(hash: u64, bytes: &[u8]) -> u64 {
     let step =
         |hash: u64, byte: &u8| (hash.rotate_left(23) ^ u64::from(*byte)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     bytes.iter().fold(hash, step)
 }
 
 /// Chooses a word and three of its bits by the high bits of the hash, which are mixed best.
-fn place(hash: u64) -> (usize, u64) {
+fn word_and_bits(hash: u64) -> (usize, u64) {
     let bit = |shift: u32| 1 << (hash >> shift & 63);
     ((hash >> 55) as usize % WORDS, bit(49) | bit(43) | bit(37))
 }

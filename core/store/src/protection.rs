@@ -1,11 +1,13 @@
 //! Protected prefixes, whose keys only a [`Publication`](crate::Publication) writes.
 //!
-//! A change of such a key is first proposed as a change set. The prefix's rule says how many users must approve it, and
-//! whether it must be released in steps.
+//! A change of such a key is first proposed as a *change set*, and the publication applies it. The prefix's rule says
+//! how many users must approve it, and whether it needs a *release*, which tries it out in steps on a part of the
+//! requests. The keys of a running release are *frozen*. A publication's [`Consent`] names its author and approvers,
+//! and may declare an emergency, which waives the approvals and the release.
 //!
-//! Each rule is a key of the server, so snapshots and backups need no code for it. The state keeps a sorted copy of
-//! the rules, behind a filter that spares most puts the search. A store without rules pays nothing. Reserved keys are
-//! never protected, so locks and queues work below a rule for `/`.
+//! Each rule is stored in a key that only the server writes, so snapshots and backups need no code for it. The state
+//! keeps a sorted copy of the rules, behind a filter that spares most puts the search. A store without rules pays
+//! nothing. The reserved keys below `/_cfgstore/` are never protected, so locks and queues work below a rule for `/`.
 
 use std::iter::successors;
 use std::sync::Arc;
@@ -150,6 +152,7 @@ impl Protection {
     /// approver of each of its environments, such as `shop/prod`.
     pub fn accepts(&self, state: &State, roles: &[String]) -> bool {
         roles.iter().any(|own| {
+            // The rule's role must equal the user's, or continue it with a slash.
             let Some(rest) = self.role.strip_prefix(own.as_str()) else {
                 return false;
             };
@@ -214,6 +217,7 @@ impl Protections {
             return None;
         }
         let start = keys.start();
+        // A range that starts among the reserved keys and does not reach past their end contains no others.
         let has_only_reserved_keys =
             || is_reserved(start) && !keys.contains(&prefix_range_end(RESERVED_PREFIX));
         if keys.is_empty() || has_only_reserved_keys() {

@@ -1,7 +1,8 @@
 //! Removes a secret that was stored by mistake from the history of its key.
 //!
-//! A redaction replaces the old values of keys with placeholders, in the watch history and in the change log. The
-//! present value stays, and so do the revisions and the authors of the changes.
+//! A redaction replaces the old values of keys with placeholders, in both places that keep them: the *watch history* of
+//! old revisions, and the *change log* of who changed each key. The present value stays, and so do the revisions and
+//! the authors of the changes.
 
 use std::collections::BTreeSet;
 use std::iter::successors;
@@ -34,13 +35,14 @@ impl State {
     /// Returns the revision of the last redaction, if there was one.
     pub fn last_redaction(&self) -> Option<i64> {
         let record = self.get(REDACTION_KEY)?;
+        // Below the feature level of redactions, a client may have written this key.
         self.is_server_key(REDACTION_KEY).then(|| record.mod_revision())
     }
 
     /// Returns whether a redaction has removed the value of a record.
     #[inline]
     pub fn is_redacted(&self, record: &Record) -> bool {
-        self.is_placeholder(record.value()) && self.is_superseded(record)
+        self.is_placeholder(record.value()) && self.is_old_version(record)
     }
 
     /// Returns whether a redaction removes such a value.
@@ -81,17 +83,20 @@ impl State {
         self.feature_level >= FeatureLevel::Environments && is_placeholder(value)
     }
 
-    fn is_superseded(&self, record: &Record) -> bool {
+    fn is_old_version(&self, record: &Record) -> bool {
         self.get(record.key()).map(Record::mod_revision) != Some(record.mod_revision())
     }
 
+    /// Returns whether a redaction removes this record's value. A deletion has none, and a present value stays.
     fn loses_value(&self, record: &Record, values: Redacting) -> bool {
         !record.is_tombstone()
-            && self.is_superseded(record)
+            && self.is_old_version(record)
             && self.is_redactable(record.key(), record.value(), values)
     }
 
+    /// Applies a redaction: it runs the command's transaction, and then replaces the old values of its keys.
     pub(crate) fn redact(&mut self, by: Origin<'_>, redaction: &Redaction) -> Result<(), CommandError> {
+        // `path` has the result of each transaction's comparisons, the outermost first.
         let path = txn::plan(self, &redaction.txn, Authority::Server)?;
         let comparisons_hold = path[0];
         if !comparisons_hold {
@@ -126,6 +131,7 @@ impl State {
     }
 }
 
+/// Returns the same record with a placeholder for its value.
 fn without_value(old: &Record) -> Record {
     Record::new(
         old.key(),

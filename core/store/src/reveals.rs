@@ -1,8 +1,9 @@
-//! The record of who has revealed which secrets, that is, had a member decrypt them.
+//! The record of *reveals*. In a reveal, a member decrypts secrets for a user.
 //!
-//! Each user has an account with their reveals. The record is no key, so it advances no revision, wakes no watch and
-//! does not count towards the quota. Its limits drop the oldest reveals of whoever has the most. No loss is silent: an
-//! account counts what it has dropped, and a gap marks a time in which anybody's reveals may be missing.
+//! Each user has an *account* with their reveals. The record is not stored as a key, so it advances no revision, wakes
+//! no watch and does not count towards the quota. Its limits drop the oldest reveals of whoever has the most. No loss
+//! is silent: an account counts the reveals that it has dropped, and a *gap* marks a time in which anybody's reveals
+//! may be missing.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,12 +16,12 @@ const MAX_ACCOUNT_BYTES: usize = 256 << 10;
 const MAX_TOTAL_BYTES: usize = 8 << 20;
 const MAX_ACCOUNTS: usize = 2_000;
 const MAX_GAPS: usize = 100;
-/// What a reveal costs beside its texts.
+/// The size that a reveal counts for besides its texts.
 const ENTRY_BYTES: usize = 192;
-/// A repeat counts towards a reveal that began this recently.
+/// An identical reveal within this time of the first one only raises that one's count.
 const MERGE_MS: i64 = 24 * 3_600_000;
 
-/// What a member reports about reveals.
+/// A member's command that adds to the record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RevealReport {
     /// Only raises the store to [`FeatureLevel::Sites`](crate::FeatureLevel::Sites).
@@ -29,7 +30,7 @@ pub enum RevealReport {
     Reveal {
         /// The verified user whose limit it counts against.
         account: String,
-        /// What was revealed.
+        /// The secrets and their reader.
         reveal: Reveal,
     },
     /// The member has failed to report some reveals.
@@ -171,7 +172,7 @@ impl State {
         Arc::make_mut(self.reveals.get_or_insert_default())
     }
 
-    /// Runs when the store reaches the feature level.
+    /// Starts the record when the store reaches the feature level, with a gap for all earlier time.
     pub(crate) fn start_reveals(&mut self, time_unix_ms: i64) {
         self.reveals_mut().add_gap(RevealGap {
             cause: GapCause::NotStarted,
@@ -181,7 +182,7 @@ impl State {
         });
     }
 
-    /// A restored store lacks what was revealed after the last event that it knows.
+    /// Adds a gap after a restore. It begins with the last event that the backup knows.
     pub(crate) fn interrupt_reveals(&mut self) {
         let Some(reveals) = self.reveals() else { return };
         let times = reveals
@@ -292,7 +293,7 @@ impl Reveals {
         }
     }
 
-    /// One gap stands for everything that did not fit.
+    /// Extends the single gap with the cause [`GapCause::Full`] over this time, or creates it.
     fn widen_full_gap(&mut self, from_unix_ms: i64, until_unix_ms: i64) {
         match self.gaps.iter_mut().find(|gap| gap.cause == GapCause::Full) {
             Some(gap) => {
@@ -308,6 +309,7 @@ impl Reveals {
         }
     }
 
+    /// Removes an account for editing, or returns an empty one. [`Reveals::insert`] puts it back and measures it anew.
     fn take(&mut self, name: &str) -> RevealAccount {
         let Some(removed) = self.accounts.remove(name) else {
             return RevealAccount::default();

@@ -1,7 +1,10 @@
-//! The namespaces that only [`Command::ServerTxn`](crate::Command::ServerTxn) writes.
+//! Guards the *server's namespaces*: prefixes below `/_cfgstore/` that only
+//! [`Command::ServerTxn`](crate::Command::ServerTxn) writes.
 //!
-//! They belong to the server from a feature level on, and every snapshot and backup has the level. A
-//! deletion or rollback reaches them only if its range lies within one namespace. A wider one skips them.
+//! Each belongs to the server from some *feature level* on, which is a number that a store raises when it first uses a
+//! newer feature. Below that level, clients may write there. Every snapshot and backup has the level.
+//!
+//! A deletion or rollback reaches these keys only if its range lies within one namespace. A wider one skips them.
 
 use cfgstore_common::namespace::{
     ENVIRONMENT_PREFIX, INVITE_PREFIX, JOIN_PREFIX, NAMESPACES, Namespace, REDACT_PREFIX, Writers,
@@ -64,8 +67,9 @@ impl State {
         })
     }
 
-    /// Deletes what clients wrote to the server's namespaces, so that nobody mistakes it for the server's. This
-    /// precedes the rise of the level, so the history keeps these keys as it keeps ordinary ones.
+    /// Deletes the clients' keys in the namespaces that the server takes over at `level`, so that nobody mistakes them
+    /// for the server's. This precedes the rise of the level, so the history keeps these keys as it keeps ordinary
+    /// ones.
     pub(crate) fn clear_server_keys(&mut self, level: FeatureLevel, time_unix_ms: i64) {
         let mut of_clients = Vec::new();
         for &Namespace { prefix, .. } in NAMESPACES

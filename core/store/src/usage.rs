@@ -1,4 +1,7 @@
-//! Finds the keys that use most of the change log and of the old revisions, so that a user learns what fills the store.
+//! Finds the keys whose past takes the most space, so that a user learns why the store is full.
+//!
+//! The past is kept in two places: the *change log* of who changed each key, and the *old revisions* that remain until
+//! a compaction.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -25,6 +28,7 @@ impl State {
 
     /// Like [`State::largest_in_change_log`], for the values that the newest 500,000 writes have replaced.
     pub fn largest_in_old_revisions(&self, access: &Access<'_>) -> Vec<(&[u8], u64)> {
+        // `seq` numbers the writes.
         let newest = (self.log.first_seq()..self.log.next_seq()).rev();
         let old = newest
             .take(MAX_RECORDS)
@@ -52,6 +56,8 @@ fn largest<'a>(records: impl Iterator<Item = (&'a [u8], u64)>, access: &Access<'
     let least_bytes = sums.values().sum::<u64>() / 1_000;
     let mut largest = Vec::new();
     for (key, bytes) in sums.into_iter().filter(|&(_, bytes)| bytes >= least_bytes) {
+        // Keep the list sorted by falling size, and then by key. Permissions are checked only for a key that would
+        // enter it.
         let at = largest.partition_point(|&(other, size)| (Reverse(size), other) < (Reverse(bytes), key));
         if at < LISTED_KEYS && access.may_read(KeyRange::Single(key)) {
             largest.insert(at, (key, bytes));

@@ -1,9 +1,13 @@
-//! The roles to which a host narrows the unix users of a site, so that one application cannot read another's keys.
+//! The built-in roles of *sites*. A site is one application's directory of PHP scripts on a host. The host limits the
+//! site's unix user to such a role, so that one application cannot read another's keys.
 //!
 //! Each declared environment, such as `shop/prod`, has two of them: one reads its variables, and one also writes them.
 //!
 //! Nobody adds or grants these roles. Every caller may narrow itself to one, and then has what both that role and its
 //! own roles allow. So a host needs no administrator for them, and they never outlast the host's own rights.
+//!
+//! The roles of `shop/prod` cover the prefixes `/shop/prod/` and `/shop/prod.state/`, except for the parts that belong
+//! to other environments. Both may write there, but only one may write the variables in `/shop/prod/env/`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -75,6 +79,7 @@ impl Sites {
         Sites(environments.map(|name| (name.to_string(), site(name))).collect())
     }
 
+    /// Returns the permissions of a role, or `None` if its environment is not declared.
     pub fn role(&self, role: SiteRole<'_>) -> Option<&Role> {
         let site = self.0.get(role.environment)?;
         let cached = if role.writes_variables {
@@ -88,7 +93,8 @@ impl Sites {
     fn permissions(&self, environment: &Name, writes_variables: bool) -> Vec<Permission> {
         let mut permissions = Vec::new();
         for prefix in prefixes_of(environment) {
-            // Another environment may be named like this one's prefix for state, which then belongs to that one.
+            // An environment may itself be named `shop/prod.state`. That prefix then belongs to it, and not to
+            // `shop/prod`.
             let is_other_environment =
                 prefix != environment.prefix() && self.0.contains_key(prefix.trim_matches('/'));
             if is_other_environment {
@@ -96,12 +102,16 @@ impl Sites {
             }
 
             let mut excluded = self.prefixes_inside(&prefix);
-            permissions.extend(permit(PermissionKind::Read, &prefix, excluded.clone()));
+            permissions.extend(permissions_except(
+                PermissionKind::Read,
+                &prefix,
+                excluded.clone(),
+            ));
             let variables = environment.folder();
             if !writes_variables && variables.starts_with(&prefix) {
                 excluded.push(variables);
             }
-            permissions.extend(permit(PermissionKind::Write, &prefix, excluded));
+            permissions.extend(permissions_except(PermissionKind::Write, &prefix, excluded));
         }
         permissions
     }
@@ -134,12 +144,17 @@ pub fn application_permissions(own: &[Name], prefixes: &[String], all: &[Name]) 
     }
 
     for prefix in prefixes {
-        permissions.extend(permit(PermissionKind::Read, prefix, Vec::new()));
+        permissions.extend(permissions_except(PermissionKind::Read, prefix, Vec::new()));
         let variable_folders = all.iter().map(Name::folder);
+        // A prefix inside a folder of variables gets no permission to write.
         let has_only_variables = variable_folders.clone().any(|folder| prefix.starts_with(&folder));
         if !has_only_variables {
             let excluded = variable_folders.filter(|folder| folder.starts_with(prefix));
-            permissions.extend(permit(PermissionKind::Write, prefix, excluded.collect()));
+            permissions.extend(permissions_except(
+                PermissionKind::Write,
+                prefix,
+                excluded.collect(),
+            ));
         }
     }
     permissions
@@ -152,10 +167,12 @@ fn prefixes_of(environment: &Name) -> [String; 2] {
 }
 
 /// Returns the permissions on a prefix without some longer prefixes: one for each range between those.
-fn permit(kind: PermissionKind, prefix: &str, mut excluded: Vec<String>) -> Vec<Permission> {
+fn permissions_except(kind: PermissionKind, prefix: &str, mut excluded: Vec<String>) -> Vec<Permission> {
     excluded.sort_unstable();
     let mut key = Bytes::from(prefix.to_owned());
     let mut permissions = Vec::new();
+    // `key` is the start of the next range. An excluded prefix may lie within an earlier one, so `key` never moves
+    // back.
     for inner in excluded.into_iter().map(Bytes::from) {
         let after = prefix_range_end(&inner);
         if key < inner {

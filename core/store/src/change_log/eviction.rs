@@ -1,4 +1,5 @@
-//! Selects the changes that a full log evicts, from [`FeatureLevel::FairHistory`](crate::FeatureLevel) on.
+//! Selects the changes that a full *change log*, the store's history of who changed each key, evicts. It applies from
+//! [`FeatureLevel::FairHistory`](crate::FeatureLevel) on.
 //!
 //! Evicting the oldest changes would let one busy key, or a flood of keys, erase everybody's history. So a selection
 //! first takes the old changes of keys with very large histories. If that is not enough, it spares the prefixes that
@@ -19,7 +20,7 @@ use crate::btree::{Entry, PREFETCH_WIDTH};
 use crate::map::Map;
 use crate::record::Record;
 
-/// A selection leaves at most this much.
+/// The size of the log after a selection is at most this.
 pub(super) const REMAINING_BYTES: u64 = MAX_CHANGE_LOG_BYTES / 8 * 7;
 /// The changes of one key beyond this size are evicted first.
 const KEY_BYTES: u64 = MAX_CHANGE_LOG_BYTES / 8;
@@ -30,12 +31,16 @@ const RESERVED_BYTES: u64 = MAX_CHANGE_LOG_BYTES / 2;
 /// This many of a key's newest changes go last. Undoing its last change needs the one before it too.
 const LAST_CHANGES: u32 = 2;
 
-/// These bound the work of dividing the reserved room, whatever the keys are. A share below the minimum is divided
-/// only to separate a large change or a folder from its neighbours.
+/// A prefix's share of the reserved room is divided among longer prefixes if it has at least this size. A smaller share
+/// is divided only to separate a large change or a folder from its neighbours. This and the following limits bound the
+/// work, whatever the keys are.
 const MIN_DIVIDED_BYTES: u64 = 256 << 10;
+/// The smallest share that is divided to separate a folder.
 const MIN_FOLDER_BYTES: u64 = 8 << 10;
 pub(super) const LARGE_CHANGE_BYTES: u32 = 8 << 10;
+/// The most nested splits.
 const MAX_DEPTH: usize = 32;
+/// The most common bytes that one split skips.
 const MAX_SKIPPED_BYTES: usize = 64;
 
 /// No split looks further into a key.
@@ -47,6 +52,7 @@ const EVICTED_AT_ONCE: usize = 256;
 #[derive(Clone, Default)]
 pub(crate) struct Selected {
     sorted: Arc<Vec<Position>>,
+    /// How many of the positions have been evicted already.
     taken: usize,
 }
 
@@ -82,12 +88,14 @@ impl Selected {
     }
 }
 
-/// A change. It is small and has no pointer, because writes wait for the pass, and most of its time goes to cache misses.
+/// One change that might be evicted. It is small and has no pointer, because writes wait for the selection, and most of
+/// its time goes to cache misses.
 struct Candidate {
     /// The index of its [`Chain`].
     chain: u32,
     bytes: u32,
-    /// The size of the key's newer changes, or for its [`LAST_CHANGES`] their number, which is less than any size.
+    /// Orders a key's changes by age. It is the total size of the key's newer changes. For the key's [`LAST_CHANGES`],
+    /// it is instead their number (0 or 1), which is less than any size, so they go last.
     newer: u32,
 }
 
@@ -98,7 +106,7 @@ impl Candidate {
     }
 }
 
-/// The changes of one key.
+/// The totals of one key's changes.
 struct Chain<'a> {
     record: &'a Record,
     bytes: u32,
@@ -151,7 +159,8 @@ fn spare_reserved_room(chains: &mut [Chain<'_>]) {
 
     let keys = Vec::from_iter(ends.windows(2).map(|bounds| &text[bounds[0]..bounds[1]]));
     let group = Vec::from_iter(0..chains.len());
-    spare_small_prefixes(chains, &keys, &group, 0, RESERVED_BYTES, 0);
+    let (offset, depth) = (0, 0);
+    spare_small_prefixes(chains, &keys, &group, offset, RESERVED_BYTES, depth);
 }
 
 /// Evicts changes that are neither recent nor spared, until a log of `size_bytes` is small enough.
@@ -171,11 +180,12 @@ fn evict_by_rank(all: &[Candidate], chains: &[Chain<'_>], evicted: &mut [bool], 
         }
     }
 
+    // Evict until the log has three quarters of its limit, which the spared changes alone never exceed. Then go on with
+    // the small changes of up to the next rank, except for a key's last ones. They would be next, so selecting them now
+    // saves a pass.
     let mut needed_rank = 0;
     for at in by_rank.into_iter().flatten() {
         let change = &all[at as usize];
-        // The spared changes alone are always below this size. Small changes of similar histories would be
-        // next, so selecting them now saves a pass.
         if size_bytes > MAX_CHANGE_LOG_BYTES / 4 * 3 {
             needed_rank = change.rank();
         } else if change.bytes > LARGE_CHANGE_BYTES
@@ -195,8 +205,8 @@ fn candidates(changes: &Map<Position, LoggedChange>) -> (Vec<Candidate>, Vec<Cha
     let mut chains = Vec::new();
     let oldest = changes.iter().next().map(|(position, _)| *position);
 
-    // Each change names its key's previous one. This has the chain that continues at each such position. The order of
-    // the map is never used.
+    // The log is read from the newest change on, and each change names its key's previous one. This map gives the chain
+    // that continues at each such position, so no key is compared. The order of the map is never used.
     let mut expected = HashMap::<Position, u32, FixedState>::default();
     for (position, change) in changes.iter().rev() {
         let index = expected.remove(position).unwrap_or_else(|| {
@@ -233,7 +243,8 @@ fn candidates(changes: &Map<Position, LoggedChange>) -> (Vec<Candidate>, Vec<Cha
 }
 
 /// Splits `group`, whose keys agree before `offset`, at the first byte in which they differ. The parts share the room
-/// by max-min fairness. A part that fits into its share is spared, and the others are split again.
+/// equally, and any room that a part does not need goes to the larger ones. A part that fits into its share is spared,
+/// and the others are split again. `group` has indexes into both `all` and `keys`.
 fn spare_small_prefixes(
     all: &mut [Chain<'_>],
     keys: &[&[u8]],

@@ -1,11 +1,13 @@
-//! Encodes and decodes the record of who has revealed which secrets, for commands and snapshots.
+//! Encodes and decodes the record of *reveals*, which says for whom a member has decrypted which secrets.
 //!
-//! The parent module documents the format.
+//! A command carries one [`RevealReport`]. A snapshot has a [`RevealAccount`] with each user's reveals, and a
+//! [`RevealGap`] for each time in which reveals may be missing. The parent module documents the format.
 
 use super::input::{DecodeError, Input};
 use super::{put_bytes, put_count, put_i64};
 use crate::reveals::{GapCause, Occurrences, Reveal, RevealAccount, RevealGap, RevealReport};
 
+/// The first byte of an encoded report.
 #[derive(Clone, Copy)]
 enum ReportKind {
     Start = 0,
@@ -71,6 +73,7 @@ impl Input<'_> {
         })
     }
 
+    /// Reads an account. The caller has already read its name, which [`put_account`] writes first.
     pub(super) fn reveal_account(&mut self) -> Result<RevealAccount, DecodeError> {
         Ok(RevealAccount {
             dropped: self.occurrences()?,

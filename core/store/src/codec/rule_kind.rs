@@ -2,6 +2,9 @@
 //!
 //! Such an item is a part of a snapshot besides its keys and leases, for example a schema or a user. The number of its
 //! kind is stored, and so never changes.
+//!
+//! A *feature level* is a number that a store raises when it first uses a newer feature. A program cannot read data of
+//! a higher level than its own.
 
 #![deny(clippy::wildcard_enum_match_arm)]
 
@@ -54,6 +57,7 @@ impl RuleKind {
         all.into_iter().find(|kind| *kind as u8 == number)
     }
 
+    /// Returns the feature level that introduced this kind.
     pub(super) fn level(self) -> FeatureLevel {
         match self {
             RuleKind::Numbers | RuleKind::Retention | RuleKind::Schema | RuleKind::Notification => {
@@ -76,6 +80,7 @@ impl RuleKind {
 /// Returns the level that a program needs to read a snapshot of `state`. It can exceed the store's level,
 /// because a restore and a jump of the clock change the state without a command.
 pub fn snapshot_level(state: &State) -> FeatureLevel {
+    // A jump of the clock leaves a lag of the store's time, and a restore records the former store as an ancestor.
     let lag = (state.change_log.time.lag_ms != 0).then_some(RuleKind::Lag);
     let ancestor = (!state.ancestors().is_empty()).then_some(RuleKind::Ancestor);
     let rules = lag.into_iter().chain(ancestor).map(RuleKind::level);
