@@ -1,7 +1,11 @@
 //! The input of the rules that warn about a write.
 //!
-//! A caller describes what it is about to store as a [`PlannedWrite`]. A `Change` adds the key's present value, and has both
-//! values decrypted and parsed. A rule that looks inside documents walks over the changed parts, each a `Field`.
+//! A caller describes each key that it is about to store as a [`PlannedWrite`]. A `Change` adds the key's present
+//! value, and has both values decrypted and parsed. A rule that looks inside documents (JSON values) walks over the
+//! changed parts, each a `Field`.
+//!
+//! An environment is a folder such as `/shop/env/` with one key for each environment variable of an application. A
+//! change set is a stored proposal of writes. A sealed value is an encrypted one.
 
 use std::collections::HashMap;
 
@@ -33,7 +37,8 @@ pub struct PlannedWrite {
     pub is_variable: bool,
     /// The value on which a change set is based. Its review describes that change, even if the key has another by now.
     pub base: Option<Bytes>,
-    /// The key or path that the user has named. Only its value is ever quoted.
+    /// The key or path that the user has named, or `None` if the key is written as a part of something larger, such as
+    /// an import. A warning quotes no other value than the one at this path.
     pub argument: Option<String>,
 }
 
@@ -78,7 +83,7 @@ pub(crate) struct Change<'a> {
     pub stored: Option<&'a Bytes>,
     /// Whether the old or the new value is sealed (encrypted).
     pub is_secret: bool,
-    /// Whether the key is where secrets belong, sealed or not.
+    /// Whether the key's name or the keyring says that it is meant for secrets, whether or not its value is sealed.
     pub is_place_for_secrets: bool,
     /// The old plaintext. It is `None` if the value does not exist, or cannot be decrypted.
     pub before: Option<Bytes>,
@@ -91,6 +96,7 @@ pub(crate) struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
+    /// Decrypts and parses both values. `stored` is the key's present value, which the write's `base` overrides.
     pub fn new(write: &'a PlannedWrite, stored: Option<&'a Bytes>, keyring: Option<&Keyring>) -> Change<'a> {
         let stored = write.base.as_ref().or(stored);
         let values = [stored, write.value.as_ref()];
@@ -150,11 +156,13 @@ pub(crate) struct Field<'a> {
     pub name: &'a str,
     /// This is 0 for the whole value, and 1 for its members.
     pub depth: usize,
+    /// The value at the same path before the write. It is `None` if there was none, or if it cannot be matched up.
     pub old: Option<&'a Value>,
     pub new: &'a Value,
 }
 
 impl Field<'_> {
+    /// Calls the visitor for this field, and then recursively for each changed member or item.
     fn visit(&self, visitor: &mut dyn FnMut(&Field<'_>)) {
         visitor(self);
 

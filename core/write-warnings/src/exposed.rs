@@ -1,7 +1,8 @@
 //! Hides the secrets that are stored without encryption, before the console shows a value.
 //!
-//! A part of a value is hidden for one of two reasons. Either its name or form suggests a secret, or another version
-//! of the value is sealed (encrypted) at the same place, which [`SealedParts`] records.
+//! A part of a value is hidden for one of two reasons. Either its name or form suggests a secret, or another version of
+//! the value is sealed (encrypted) at the same path, which [`SealedParts`] records. A hidden part is replaced by a
+//! mark: the text `<hidden>`, or `<hidden, changed>`.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ pub fn is_exposed_variable(name: &str, stored: &Stored) -> bool {
     matches!(stored, Stored::Plain(text) if !stored.is_empty() && is_secret_variable(name, text))
 }
 
-/// The places at which some version of a value is encrypted. Plaintext at such a place may be the same secret.
+/// The paths at which some version of a value is encrypted, as a tree. Plaintext at such a path may be the same secret.
 #[derive(Default)]
 pub struct SealedParts {
     /// Whether the value is sealed as a whole.
@@ -32,6 +33,7 @@ impl SealedParts {
     /// Adds the sealed parts of a stored value.
     pub fn add(&mut self, value: &[u8]) {
         self.is_whole |= is_envelope(value);
+        // An encrypted part is an object with the member `$sealed`, so a value without that text need not be parsed.
         if self.is_whole || !String::from_utf8_lossy(value).contains("$sealed") {
             return;
         }
@@ -48,7 +50,7 @@ impl SealedParts {
         }
     }
 
-    /// Returns `None` if nothing in the value is sealed.
+    /// Finds the sealed parts of a document. Returns `None` if it has none.
     fn of(value: &Value) -> Option<SealedParts> {
         // The items of two lists need not correspond, so one sealed item covers all.
         let is_whole = value.is_sealed()
@@ -64,7 +66,8 @@ impl SealedParts {
         Some(SealedParts { is_whole, members })
     }
 
-    /// Puts a mark into `masked` wherever `new` has plaintext at a sealed place. `masked` has the structure of `new`.
+    /// Puts a mark into `masked` wherever `new` has plaintext at a sealed path. `masked` is a copy of `new` that may
+    /// have marks already. `old` only decides whether a mark says "changed".
     fn hide_members(&self, masked: &mut Value, new: &Value, old: Option<&Value>) {
         let (Value::Object(masked_members), Value::Object(new_members)) = (masked, new) else {
             return;
@@ -88,7 +91,7 @@ impl SealedParts {
     }
 }
 
-/// Returns a key's value with a mark in place of each likely secret and of the plaintext at each `sealed` place, or
+/// Returns a key's value with a mark in place of each likely secret and of the plaintext at each `sealed` path, or
 /// `None` if it has nothing to hide. The mark says whether the secret differs from that in `old`.
 pub fn hide_likely_secrets(
     key: &[u8],
@@ -98,7 +101,8 @@ pub fn hide_likely_secrets(
 ) -> Option<Value> {
     let mark_for_whole = || mark(old.is_some_and(|old| old != value));
 
-    // In an environment, the declaration is never secret, and a variable is hidden as a whole or not at all.
+    // An environment is a folder with a key for each variable. The folder's own key, whose `name` is empty, holds its
+    // declaration, which is never secret. A variable is hidden as a whole or not at all.
     if let Some((_, name)) = Name::of_key(key) {
         if name.is_empty() && Declaration::parse(value).is_some() {
             return None;
@@ -111,13 +115,14 @@ pub fn hide_likely_secrets(
         }
     }
 
+    // A value that cannot be parsed cannot be searched for secrets, so all of it is hidden.
     let Some(new_document) = document(value) else {
         return Some(mark_for_whole());
     };
     if new_document.is_sealed() {
         return None;
     }
-    // A feature flag must keep its state and its rule, wherever it is.
+    // A feature flag is never hidden as a whole, even in a folder for secrets, so that its state and rule stay visible.
     let is_flag = cfgstore_promotion::is_flag(key, value);
     if sealed.is_whole && !is_flag {
         return Some(mark_for_whole());
@@ -125,14 +130,16 @@ pub fn hide_likely_secrets(
 
     let name = shown(key);
     let old_document = old.and_then(document);
-    let hides_all = is_place_for_secrets(&name, None) && !is_flag;
+    let no_keyring = None;
+    let hides_all = is_place_for_secrets(&name, no_keyring) && !is_flag;
     let mut masked = hide_in_document(&name, &new_document, old_document.as_ref(), hides_all);
     sealed.hide_members(&mut masked, &new_document, old_document.as_ref());
     if masked == new_document {
         return None;
     }
 
-    // Decoding loses quotes and invalid bytes, so only the stored bytes tell whether those have changed.
+    // Parsing drops the quotes of a single string, and replaces invalid UTF-8. For such values, the mark must come from
+    // a comparison of the stored bytes, or it could miss a change.
     let is_utf8 = |bytes: &[u8]| std::str::from_utf8(bytes).is_ok();
     if new_document.is_nested() && old.is_none_or(is_utf8) && is_utf8(value) {
         Some(masked)

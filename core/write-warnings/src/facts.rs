@@ -1,7 +1,10 @@
 //! Reads what the rules must know of the store before they can warn about a write.
 //!
-//! The rules themselves perform no I/O. [`StoreBeforeWrite::read`] fetches the written keys, the related keys and the schemas for
-//! them, in few requests, and leaves out whatever the writer may not read.
+//! The rules themselves perform no I/O. [`StoreBeforeWrite::read`] fetches the written keys, the related keys and the
+//! schemas for them, in few requests, and leaves out whatever the writer may not read.
+//!
+//! Keys are related through dot notation: readers take `/a.b` for the path `b` in the JSON document `/a`, unless a key
+//! `/a.b` exists. So a write of either key needs to know about the other. `/a.b` is called a dotted key here.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -50,12 +53,15 @@ pub trait WriterStore {
 /// The store before a write.
 #[derive(Debug, Default)]
 pub struct StoreBeforeWrite {
-    /// The written keys, and those whose names differ from them by a path.
+    /// The stored entries of the written keys and of the related ones. A dotted key that was only listed has an empty
+    /// value.
     pub(crate) stored: BTreeMap<Bytes, KeyValue>,
+    /// The JSON schemas, each with the pattern of the keys that it applies to. They are read only if a rule needs them.
     pub(crate) schemas: Vec<(Pattern, Bytes)>,
-    /// The values over time of the keys with a scheduled change. A stored change set has its own.
+    /// The predicted values of the written keys that a scheduled change set (a stored proposal) is going to change. The
+    /// caller fills in this field and the following ones.
     pub timelines: Vec<Timeline>,
-    /// The temporary change sets whose values the writes copy, each with one such key.
+    /// The ids of the change sets with a scheduled end whose values the writes copy, each with one such key.
     pub temporary: Vec<(i64, Bytes)>,
     /// The latest writes of each key, newest first, if the new values come from files.
     pub edits: HashMap<Bytes, Vec<EarlierEdit>>,
@@ -79,6 +85,7 @@ impl StoreBeforeWrite {
         for is_put in [true, false] {
             let group = Vec::from_iter(writes.iter().filter(|write| write.value.is_some() == is_put));
             let mut keys = BTreeSet::from_iter(group.iter().map(|write| &write.key[..]));
+            // A put of `/a.b` may shadow a path in `/a`, so that key is read too.
             if is_put {
                 for write in &group {
                     keys.extend(documents(&write.key).map(|(document, _)| document));
@@ -165,6 +172,7 @@ async fn read_as_one_range<S: WriterStore>(
         return Ok(None);
     }
 
+    // The keys are counted first, so that a range with too many unrelated keys is not transferred.
     let count = RangeRequest {
         count_only: true,
         ..span.clone()
@@ -251,8 +259,8 @@ pub fn may_read(identity: Option<&IdentityResponse>, read: &RangeRequest) -> boo
     })
 }
 
-/// Returns the keys beside `name` in which it may be a path, each with that path, the longest key first.
-/// For `/a.b.c`, these are `/a.b` with `c`, and `/a` with `b.c`.
+/// Returns each way to split `name` into a key of the same folder and a path in that key's document, the longest key
+/// first. For `/a.b.c`, these are `/a.b` with `c`, and `/a` with `b.c`.
 pub fn documents(name: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     path::documents(name).take_while(|(key, path)| !path.contains(&b'/') && !key.ends_with(b"/"))
 }

@@ -4,7 +4,8 @@ use cfgstore_flags::{Flag, audience_warning};
 
 use crate::change::Change;
 
-/// What is wrong with a flag. Each variant has the explanation of `cfgstore_flags`, which may quote the rule.
+/// A problem with a feature flag. Each variant has the explanation of `cfgstore_flags`, which may quote the flag's
+/// rule: the part of its definition that decides which users get it.
 pub(crate) enum FlagFinding {
     /// The new value is no valid flag.
     Invalid(String),
@@ -14,6 +15,7 @@ pub(crate) enum FlagFinding {
     ChangedAudience(String),
 }
 
+/// Checks the write of a key, if it is a flag. A deletion, or a value that cannot be decrypted, has no findings.
 pub(crate) fn check(change: &Change<'_>) -> Vec<FlagFinding> {
     let Some(after) = &change.after else {
         return Vec::new();
@@ -23,6 +25,7 @@ pub(crate) fn check(change: &Change<'_>) -> Vec<FlagFinding> {
     }
     let before = change.before.as_deref().unwrap_or_default();
 
+    // Returns the warnings about a definition, or an error if it is invalid.
     let doubts_about = |definition| {
         let flag = Flag::compile(&change.write.key, definition)?;
         flag.check().map(|()| flag.warnings(&serde_json::Value::Null))

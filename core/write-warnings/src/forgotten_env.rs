@@ -1,5 +1,8 @@
 //! Finds `cfgctl set shop/prod NAME=value` where `cfgctl env set` was meant.
 //!
+//! An environment, such as `shop/prod`, holds the environment variables of an application. It exists once it is
+//! declared in the store.
+//!
 //! Without the word `env`, the command succeeds too. But it stores the text `NAME=value` in a key `shop/prod`, so the
 //! application's variable stays as it was, and a secret may land in the history unencrypted.
 
@@ -36,13 +39,15 @@ struct Assignments<'a> {
     is_file: bool,
 }
 
-/// If the user has named a key for a text, returns the environment that they may have meant with that key.
+/// Returns the environment whose name resembles the written key. Returns `None` unless the user has named the key and
+/// given it a value that is no JSON object or list.
 fn meant_environment(write: &PlannedWrite) -> Option<Name> {
     let is_document = matches!(write.value.as_deref()?.trim_ascii_start(), [b'{' | b'[', ..]);
     if is_document || write.argument.is_none() || write.is_from_store || write.is_variable {
         return None;
     }
     let key = str::from_utf8(&write.key).ok()?;
+    // `shop/prod/env` and `shop/prod/env/` also stand for `shop/prod`.
     let folder = key.strip_suffix('/').unwrap_or(key);
     folder.strip_suffix("/env").unwrap_or(key).parse().ok()
 }
@@ -52,12 +57,14 @@ fn meant_environment(write: &PlannedWrite) -> Option<Name> {
 pub(crate) fn environment_to_read(write: &PlannedWrite) -> Option<Name> {
     let environment = meant_environment(write)?;
     let value = write.value.as_deref()?;
+    // An encrypted value cannot be examined yet, so it may turn out to be an assignment.
     if !is_envelope(value) && assignments_in(document(value).as_ref()).is_none() {
         return None;
     }
     Some(environment)
 }
 
+/// Returns a finding if the key is named like an environment, and its new value looks like `NAME=value`.
 pub(crate) fn check(change: &Change<'_>, facts: &StoreBeforeWrite) -> Option<ForgottenEnv> {
     let environment = meant_environment(change.write)?;
     let assignments = assignments_in(change.new.as_ref())?;
@@ -86,6 +93,7 @@ fn how_to_undo(change: &Change<'_>, facts: &StoreBeforeWrite) -> Undo {
     }
 }
 
+/// Recognises a string whose first line, apart from comments, is `NAME=value`, or which is just an upper-case `NAME`.
 fn assignments_in(value: Option<&Value>) -> Option<Assignments<'_>> {
     let Value::String(text) = value? else {
         return None;
@@ -112,9 +120,9 @@ fn assignments_in(value: Option<&Value>) -> Option<Assignments<'_>> {
 }
 
 impl Assignments<'_> {
-    /// Decides the case in which the environment does not exist, for `env set` would also create it. The test is
-    /// narrow: `host=db port=5432` and `CN=admin` are ordinary values, and a key that begins with a slash may hold a
-    /// whole dotenv file on purpose.
+    /// Returns whether the write looks like an `env set` even though the environment does not exist. That command would
+    /// create it. The test is narrow: `host=db port=5432` and `CN=admin` are ordinary values, and a key that begins
+    /// with a slash may hold a whole dotenv file on purpose.
     fn suggest_new_environment(&self, key: &str) -> bool {
         if !self.has_value || !is_upper_case(self.first_name) {
             return false;

@@ -32,6 +32,7 @@ pub(crate) enum Clash {
     KeyEscapesSchema,
 }
 
+/// Returns the paths that are hidden after the writes, if the hiding key or the document is among the written keys.
 pub(crate) fn check(
     writes: &[PlannedWrite],
     facts: &StoreBeforeWrite,
@@ -43,6 +44,7 @@ pub(crate) fn check(
     let written = BTreeSet::from_iter(writes.iter().map(|write| &write.key));
 
     let path_hidden_by = |key: &Bytes| {
+        // Of the documents in which the key could be a path, the existing one with the longest name counts.
         let (document, value, path) = documents(key).find_map(|(document, path)| {
             let document = key.slice_ref(document);
             let value = values.get(&document).copied().flatten()?;
@@ -53,6 +55,7 @@ pub(crate) fn check(
             return None;
         }
 
+        // This is `None` if the document cannot be decrypted.
         let has_path = plaintext(&document, value, keyring).map(|value| json::find(&value, path).is_some());
         let clash = match has_path {
             Some(true) if !is_key_written => Clash::WrittenDocumentHasPath,
@@ -74,6 +77,7 @@ pub(crate) fn check(
     existing.filter_map(|(key, _)| path_hidden_by(key)).collect()
 }
 
+/// Returns whether a schema validates the document but not the key, so that the key's value goes unchecked.
 fn escapes_schema(key: &[u8], document: &[u8], facts: &StoreBeforeWrite) -> bool {
     facts
         .schemas

@@ -15,7 +15,7 @@ pub(crate) enum LaravelFinding {
     NewName { derived: Vec<&'static str> },
 }
 
-/// Returns the other variables that [`check`] must know for a write.
+/// Returns the keys of the other variables that [`check`] must know for a write. Only `APP_NAME` needs any.
 pub(crate) fn needed_keys(write: &PlannedWrite) -> Vec<String> {
     match Name::of_key(&write.key) {
         Some((environment, name)) if name == APP_NAME.as_bytes() => {
@@ -43,6 +43,7 @@ pub(crate) fn check(
     }
 }
 
+/// Reports a change of `APP_KEY`, unless the variable was missing or empty, and so has encrypted nothing.
 fn new_key(change: &Change<'_>) -> Option<LaravelFinding> {
     // A copied environment begins with an empty key.
     if Stored::parse(change.stored?).ok()?.is_empty() {
@@ -51,6 +52,7 @@ fn new_key(change: &Change<'_>) -> Option<LaravelFinding> {
     Some(LaravelFinding::NewKey)
 }
 
+/// Reports a change of `APP_NAME`, if the application is a Laravel one and some setting still depends on the name.
 fn new_name(
     environment: &Name,
     together: &[PlannedWrite],

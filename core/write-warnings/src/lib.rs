@@ -1,8 +1,8 @@
 //! The warnings about a write. Every writing command of `cfgctl`, and the console, get theirs from [`check`].
 //!
-//! [`check`] performs no I/O. [`StoreBeforeWrite::read`] collects what it needs from a [`WriterStore`], with the writer's rights. Values
-//! arrive as the store holds them, and only `check` decrypts them. A warning reveals nothing of a sealed value, not even
-//! the names of its fields.
+//! [`check`] performs no I/O. [`StoreBeforeWrite::read`] collects its input from a [`WriterStore`], with the writer's
+//! rights. Values arrive as the store holds them, and only `check` decrypts them. A warning reveals nothing of a sealed
+//! (encrypted) value, not even the names of its fields.
 //!
 //! Most modules are one rule, or a few related ones. They return findings, which `wording` turns into a [`Warning`].
 
@@ -58,7 +58,8 @@ const MAX_WARNINGS_PER_KIND: usize = 50;
 
 /// Returns the warnings about writes that are made together.
 pub fn check(writes: &[PlannedWrite], facts: &StoreBeforeWrite, keyring: Option<&Keyring>) -> Vec<Warning> {
-    // The server checks an environment's variables, and refuses most of what would be a warning here.
+    // An environment is a declared folder with one key for each environment variable. Those keys get fewer rules than
+    // ordinary ones, because the server checks them, and refuses most of what would be a warning here.
     let is_variable = |write: &PlannedWrite| {
         write.is_variable
             || Name::of_key(&write.key).is_some_and(|(environment, _)| facts.is_declared(&environment))
@@ -67,6 +68,7 @@ pub fn check(writes: &[PlannedWrite], facts: &StoreBeforeWrite, keyring: Option<
     let mut warnings = Vec::new();
 
     for write in &variable_writes {
+        // No keyring is passed, because only the server can decrypt a variable.
         let change = &Change::new(write, facts.value(&write.key), None);
         warnings.extend(describe(change, types::declared_variable(change)));
         warnings.extend(describe(change, laravel::check(change, &variable_writes, facts)));
@@ -103,7 +105,8 @@ pub fn check(writes: &[PlannedWrite], facts: &StoreBeforeWrite, keyring: Option<
     limit_each_kind(warnings)
 }
 
-/// A list of the names that promotions leave out counts only as the value of a prefix, such as `/shop/prod/`.
+/// Returns whether a promotion list is written to a key at which it has no effect. Such a list names the settings that
+/// are never copied from another environment. It counts at `/shop/prod/`, but not at `/shop/prod`.
 fn is_misplaced_promotion_list(change: &Change<'_>) -> bool {
     let Some(value) = &change.write.value else {
         return false;

@@ -1,4 +1,4 @@
-//! Recognises passwords and the like by their names and forms, and replaces them with a mark.
+//! Recognises passwords and the like by their names and forms, and replaces them with a mark such as `<hidden>`.
 //!
 //! Nobody has declared these values as secrets, so this is a guess. It serves the warning about secrets in plaintext,
 //! and keeps them out of printed differences. A list of words is one string with spaces, which [`is_in`] searches.
@@ -58,6 +58,7 @@ pub(crate) fn is_likely_secret(name: &str, value: &Value) -> bool {
             let is_in_collection = name
                 .rsplit_once(['.', '/'])
                 .is_some_and(|(parent, _)| is_collection_of_secrets(parent));
+            // The stand-in "secret" is simply a name that always counts as that of a secret.
             let name = if is_in_collection { "secret" } else { name };
             has_secret_name(name, text) || contains_secret(text)
         }
@@ -67,7 +68,8 @@ pub(crate) fn is_likely_secret(name: &str, value: &Value) -> bool {
     }
 }
 
-/// Returns the name that says what a member holds. It is one of the `members` of an object that is named `parent`.
+/// Returns the name by which to judge whether a member holds a secret. That is usually its own, but its parent or a
+/// sibling may say more. The last argument is one of the `members` of an object that is named `parent`.
 pub(crate) fn name_of_member<'a>(
     parent: &'a str,
     members: &'a [(String, Value)],
@@ -88,7 +90,7 @@ pub(crate) fn name_of_member<'a>(
     }
 }
 
-/// Returns the name that says what the items of a list hold.
+/// Returns the name by which to judge whether the items of a list are secrets.
 pub(crate) fn name_of_items(list: &str) -> &str {
     if is_collection_of_secrets(list) {
         "secret"
@@ -97,7 +99,7 @@ pub(crate) fn name_of_items(list: &str) -> &str {
     }
 }
 
-/// Recognises names such as `passwords`, `api_keys` and `github-oauth`.
+/// Returns whether every entry under this name is a secret, as under `passwords`, `api_keys` and `github-oauth`.
 fn is_collection_of_secrets(name: &str) -> bool {
     match &words(name)[..] {
         [.., kind, last] if last == "keys" || last == "oauth" => {
@@ -120,6 +122,7 @@ pub(crate) fn is_secret_word(word: &str) -> bool {
 /// Returns whether a name marks its text as a secret. Under an ambiguous name, the text must also look random.
 pub(crate) fn has_secret_name(name: &str, text: &str) -> bool {
     let text = text.trim();
+    // Empty values, literals and references to a value elsewhere are no secrets, whatever their name.
     let is_placeholder = text.is_empty()
         || is_in("null true false none", text)
         || text.starts_with("${")
@@ -178,7 +181,9 @@ pub(crate) fn contains_secret(text: &str) -> bool {
     if text.starts_with(['{', '['])
         && let Some(inner) = document(text.as_bytes()).filter(Value::is_nested)
     {
-        return hide_in_document("", &inner, None, false) != inner;
+        let (name, old, hides_all) = ("", None, false);
+        // It has a secret if masking changes it.
+        return hide_in_document(name, &inner, old, hides_all) != inner;
     }
 
     let lower = text.to_ascii_lowercase();
@@ -235,7 +240,8 @@ fn has_secret_assignment(text: &str) -> bool {
     })
 }
 
-/// Returns whether a key is in a folder for secrets, or the keyring covers it or its counterpart in another environment.
+/// Returns whether a key is meant for secrets. It is if it lies in a folder such as `secrets/`, or if a pattern of the
+/// keyring (the keys to encrypt) covers it or its counterpart in another environment.
 pub(crate) fn is_place_for_secrets(key: &str, keyring: Option<&Keyring>) -> bool {
     let mut segments = key.split(['/', '.']);
     if segments.any(|segment| matches!(segment, "secret" | "secrets" | "credentials")) {
@@ -265,7 +271,8 @@ fn is_counterpart(key: &str, pattern: &str) -> bool {
     last_agrees && agreements.iter().filter(|&&agrees| !agrees).count() == 1
 }
 
-/// Returns a difference as a writer may print it into a log. Its key follows `prefix`, and may end in a path.
+/// Returns a copy of a difference with its likely secrets hidden, so that it can be printed into a log. The full key is
+/// `prefix` followed by the difference's key, which may end in a path.
 pub fn without_likely_secrets(
     prefix: &[u8],
     difference: &KeyDifference,
@@ -279,7 +286,8 @@ pub fn without_likely_secrets(
         Stored::parse(value).is_ok_and(|stored| is_exposed_variable(variable, &stored))
     };
 
-    // A sealed value, and a value without secrets, keep their bytes.
+    // Masks the old or the new side. `parsed` is `None` for a missing or encrypted value, which stays as it is, as does
+    // a value without secrets. `earlier` only decides whether a mark says "changed".
     let masked_side = |stored: &Option<Bytes>, parsed: Option<&Value>, earlier: Option<&Value>| {
         let Some(parsed) = parsed else {
             return stored.clone();
@@ -310,12 +318,13 @@ fn unsealed_document(value: &[u8]) -> Option<Value> {
     document(value).filter(|parsed| !parsed.is_sealed())
 }
 
-/// Returns what stands for a secret, and says whether it has changed.
+/// Returns the placeholder that is shown instead of a secret. Its text says whether the secret has changed.
 pub fn mark(is_changed: bool) -> Value {
     Value::String(if is_changed { "<hidden, changed>" } else { HIDDEN }.to_owned())
 }
 
-/// Copies a document with a [`mark`] in place of each likely secret, or of every scalar if it `hides_all`.
+/// Copies a document with a [`mark`] in place of each likely secret, or of every scalar if it `hides_all`. A mark says
+/// "changed" if `old` has another value at the same path.
 pub(crate) fn hide_in_document(name: &str, value: &Value, old: Option<&Value>, hides_all: bool) -> Value {
     match value {
         Value::Object(new_members) => {

@@ -1,14 +1,16 @@
 //! Checks whether the hosts of a cluster are recent enough for a new environment.
 //!
-//! Environments exist since version 0.4. Older versions take their variables for ordinary keys, so a program that reads
-//! the whole prefix can fail on an encrypted variable.
+//! An environment is a folder with one key for each environment variable of an application. Environments exist since
+//! version 0.4. Older versions take their variables for ordinary keys, so a program that reads the whole prefix can
+//! fail on an encrypted variable.
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::fleet::Host;
 use cfgstore_client::{Message, cause};
 use cfgstore_common::listed;
 
-/// Returns whether an extension or agent of this version knows environments.
+/// Returns whether a PHP extension, or an agent (the server process on a client's host), of this version knows
+/// environments.
 pub fn is_recent(version: &str) -> bool {
     is_at_least(version, [0, 4])
 }
@@ -28,6 +30,7 @@ pub fn older_readers(environment: &Name, mut hosts: Vec<Host>) -> Result<String,
     let risk =
         format!("programs that read all of {prefix} with a version before 0.4 may fail on its variables");
 
+    // A host that has stopped, or no longer reports, does not block the environment.
     hosts.retain(|host| !host.is_stopped && !host.is_silent() && !is_recent(&host.version));
     let old_hosts = listed(hosts.into_iter().map(|host| host.name));
     if !old_hosts.is_empty() {

@@ -18,11 +18,12 @@ pub(crate) enum ScheduleFinding<'a> {
         step: &'a TimelineStep,
         effect: StepEffect,
     },
-    /// The values that the key will have. If the write `is_made` already, they begin with the value before it.
+    /// The values that the key will have. `is_made` says that the write has happened already, in which case the
+    /// timeline begins with the value before it.
     ValuesOverTime { timeline: Timeline, is_made: bool },
 }
 
-/// What the next step of a change set means for the writer.
+/// The consequence for the writer of a change set's next step, which is its start or its end.
 pub(crate) enum StepEffect {
     /// The write turns a feature flag off, and the start turns it on again.
     TurnsFlagOn,
@@ -34,6 +35,7 @@ pub(crate) enum StepEffect {
     RestoresUneditedFields,
 }
 
+/// Returns the findings for the temporary values and the timelines that the caller has put into `facts`.
 pub(crate) fn check(facts: &StoreBeforeWrite) -> Vec<ScheduleFinding<'_>> {
     let mut findings = Vec::new();
     for (change_set, key) in &facts.temporary {
@@ -54,6 +56,7 @@ pub(crate) fn check(facts: &StoreBeforeWrite) -> Vec<ScheduleFinding<'_>> {
             }
         }
 
+        // The step of the write itself has the id 0. An older server's timeline has only times, and no values to show.
         let has_change_set = steps.iter().any(|step| step.change_set != 0);
         if !timeline.lacks_values && has_change_set {
             findings.push(values_over_time(timeline.clone(), facts));
@@ -62,6 +65,7 @@ pub(crate) fn check(facts: &StoreBeforeWrite) -> Vec<ScheduleFinding<'_>> {
     findings
 }
 
+/// Returns a timeline that shows the write as its first step, whether it is planned or made.
 fn values_over_time(mut timeline: Timeline, facts: &StoreBeforeWrite) -> ScheduleFinding<'static> {
     // If the write has been made already, the timeline begins with its result. That becomes the first step instead.
     let is_made = timeline.steps[0].kind() != TimelineStepKind::Write;
@@ -77,8 +81,10 @@ fn values_over_time(mut timeline: Timeline, facts: &StoreBeforeWrite) -> Schedul
     ScheduleFinding::ValuesOverTime { timeline, is_made }
 }
 
-/// Returns `None` for the step that is the write itself.
+/// Returns the consequence of a step for the writer, or `None` for the step that is the write itself.
 fn effect_of(step: &TimelineStep, timeline: &Timeline) -> Option<StepEffect> {
+    // The written value is that of the write's step. Without such a step the write is made, and it is the present
+    // value.
     let write = timeline
         .steps
         .iter()

@@ -1,4 +1,7 @@
-//! Decides which variables an environment encrypts by default.
+//! Decides which environment variables are encrypted by default when they are stored.
+//!
+//! The text of a variable may refer to others, as in `${DB_PASSWORD}`. Each list of words here is one string with
+//! spaces, which `is_in` searches.
 //!
 //! A needless warning annoys, but needless encryption costs little. So this suspects more than `likely_secrets` does.
 
@@ -26,7 +29,8 @@ const SCHEMES_WITH_USERS: &str = "ssh sftp ftp git mysql mariadb pgsql postgres 
 /// Returns whether an environment encrypts a variable by default. An empty password counts, and a reference to one does not.
 pub fn is_secret_variable(name: &str, text: &Text) -> bool {
     let own_text = without_references(text);
-    // Between references, a colon or the scheme of an `Authorization` header reveals nothing, and neither does no text.
+    // A text such as `${USER}:${PASSWORD}` or `Bearer ${TOKEN}` has no secret of its own. The list begins with a space
+    // so that it includes the empty word, which is all that remains of a text of nothing but references.
     let only_refers =
         text.as_literal().is_none() && is_in(" : bearer basic", own_text.replace(REFERENCE, "").trim());
     if only_refers || is_in("true false yes no on off 0 1", &own_text) {
@@ -76,6 +80,7 @@ fn has_suspect_name(words: &[String], text: &str) -> bool {
         // A DSN that has a value is judged by that value.
         "dsn" => text.is_empty(),
         _ if is_in(PROPERTIES, last) => false,
+        // A small number is probably a limit, as in `PASSWORD_ATTEMPTS=5`, unless the name ends like `CARD_PIN`.
         _ if is_short_number => is_suspect(last),
         _ if is_in(LAST_SUSPECTS, last) && !text.contains("://") => true,
         _ => words.iter().any(is_suspect_or_plural),
@@ -84,6 +89,7 @@ fn has_suspect_name(words: &[String], text: &str) -> bool {
 
 /// Removes each login whose secret is a reference, as in `mysql://app:${DB_PASSWORD}@db`.
 fn without_referenced_logins(text: &str) -> String {
+    // `user` is the text between `://` and the reference. It is harmless if it is empty or an ordinary `name:`.
     let is_harmless = |user: &str| {
         if user.is_empty() {
             return true;
@@ -110,6 +116,7 @@ fn has_auth_parameter(text: &str) -> bool {
 }
 
 /// Finds `sendgrid://KEY@default`, `user:password@host` without a scheme, and Redis's `host:port:database:password`.
+/// `is_named_as_address` says that the variable's name ends in `DSN` or `URL`, so that `name@host` is no email address.
 fn has_login(text: &str, is_named_as_address: bool) -> bool {
     let Some((before_at, _)) = text.split_once('@') else {
         return has_redis_password_field(text);
@@ -139,7 +146,8 @@ fn has_random_word(text: &str) -> bool {
     text.split(is_separator).any(is_random)
 }
 
-/// Generated text changes between digits, capitals and small letters far more often than words do.
+/// Returns whether a word looks generated. Such text changes between digits, capitals and small letters far more often
+/// than words do.
 fn is_random(word: &str) -> bool {
     let changes = word.as_bytes().windows(2).filter(|pair| {
         let changes_digit = pair[0].is_ascii_digit() != pair[1].is_ascii_digit();

@@ -21,7 +21,7 @@ pub(crate) enum SecretFinding {
     Unverified { key_id: String },
     /// The keyring cannot decrypt the new value.
     Unreadable(SealError),
-    /// What looks like a secret is stored unencrypted at these paths.
+    /// Likely secrets are stored unencrypted at these paths.
     InPlaintext {
         paths: Vec<String>,
         coverage: KeyringCoverage,
@@ -37,7 +37,8 @@ pub(crate) enum KeyringCoverage {
     NotCovered,
 }
 
-/// Checks a proposed variable. An encrypted `DB_HOST` could send the password to the proposer's own server.
+/// Finds a proposed variable that is encrypted although its name suggests no secret. An encrypted `DB_HOST` could send
+/// the password to the proposer's own server, and the reviewer would not see it.
 pub(crate) fn hidden_from_review(change: &Change<'_>) -> Option<SecretFinding> {
     let (_, name) = Name::of_key(&change.write.key)?;
     let name = str::from_utf8(name).ok()?;
@@ -65,9 +66,11 @@ pub(crate) fn check(change: &Change<'_>, keyring: Option<&Keyring>) -> impl Iter
     about_encryption.into_iter().chain(final_line_break(change))
 }
 
+/// Finds a secret that is deleted, loses its encryption, cannot be decrypted, or has never been encrypted.
 fn check_encryption(change: &Change<'_>, keyring: Option<&Keyring>) -> Option<SecretFinding> {
     let was_sealed = change.stored.is_some_and(|stored| is_envelope(stored));
     match &change.write.value {
+        // `None` deletes the key. Without an `argument`, the user has not named it, so the deletion is a side effect.
         None if was_sealed && change.write.argument.is_none() => Some(SecretFinding::Deleted),
         None => None,
         Some(value) if change.stored == Some(value) => None,
@@ -90,7 +93,8 @@ fn unreadable(change: &Change<'_>, value: &[u8], keyring: Option<&Keyring>) -> O
         return Some(SecretFinding::Unreadable(error));
     }
 
-    // A value from the store was sealed for this key, and an encryption key that the present value uses still exists.
+    // Without a keyring, there is one case that needs no warning. A value from the history or a proposal was sealed for
+    // this key of the store. If the present value has the same encryption key, that key still exists too.
     let key_id = key_id_of(value).unwrap_or_default();
     if change.write.is_from_store && change.stored.and_then(|stored| key_id_of(stored)) == Some(key_id) {
         return None;
@@ -100,6 +104,7 @@ fn unreadable(change: &Change<'_>, value: &[u8], keyring: Option<&Keyring>) -> O
     })
 }
 
+/// Finds the changed fields of an unencrypted value that look like secrets.
 fn in_plaintext(change: &Change<'_>, keyring: Option<&Keyring>) -> Option<SecretFinding> {
     let mut paths = Vec::new();
     change.visit(|field| {
@@ -107,7 +112,7 @@ fn in_plaintext(change: &Change<'_>, keyring: Option<&Keyring>) -> Option<Secret
             paths.push(field.path.clone());
         }
     });
-    // Where secrets belong, the whole value counts as one, whatever it looks like.
+    // In a key that is meant for secrets, the whole value counts as one, whatever it looks like.
     if paths.is_empty() && change.is_place_for_secrets {
         paths.push(change.name.clone());
     }

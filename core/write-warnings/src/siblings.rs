@@ -29,7 +29,8 @@ pub fn are_siblings(one: &Name, other: &Name) -> bool {
     one != other && application.is_some() && application == other_application
 }
 
-/// Warns of what an environment shares with another. Two secrets are equal only if their stored forms are.
+/// Returns a warning if two environments share a database, and one if they share a Redis. Nothing is decrypted, so two
+/// secrets are equal only if their ciphertexts are.
 pub fn shared_data((name, own): (&Name, &Variables), (other, theirs): (&Name, &Variables)) -> Vec<String> {
     let their_places = places(other, theirs);
     let mut warnings = Vec::new();
@@ -57,8 +58,8 @@ pub fn shared_data((name, own): (&Name, &Variables), (other, theirs): (&Name, &V
 /// The new value of a variable. `None` deletes it.
 type VariableChange = (String, Option<Stored>);
 
-/// Warns of the changes with which a promotion points its target to other data. A promotion copies changes from the
-/// `source`, such as staging, to the `target`, such as production.
+/// Warns if a promotion would point an environment to another database or Redis. A promotion copies ("carries") changes
+/// from the `source`, such as staging, to the `target`, such as production.
 pub fn carried_data(plan: &Comparison, source: &Side, target: &Side, budget: Budget) -> Vec<String> {
     let mut warnings = Vec::new();
     for (environment, changes) in changes_by_environment(plan, target, budget) {
@@ -101,7 +102,7 @@ fn changes_by_environment(
     changes
 }
 
-/// Returns the environment that has the same place below the source's prefix as `environment` has below the target's.
+/// Returns the source's counterpart of an `environment` of the target: the one with the same path below its prefix.
 fn environment_in_source(environment: &Name, source: &Side, target: &Side) -> Option<Name> {
     let folder = environment.folder();
     let relative = folder.as_bytes().strip_prefix(&target.prefix[..])?;
@@ -109,7 +110,7 @@ fn environment_in_source(environment: &Name, source: &Side, target: &Side) -> Op
     Some(sibling)
 }
 
-/// Returns the changed variables without whose change the data would be somewhere else.
+/// Returns the changed variables that affect where the data is. Each is reverted alone, to see whether a place changes.
 fn variables_that_move_data(environment: &Name, before: &Variables, after: &Variables) -> Vec<String> {
     let mut candidates = needed_variables(ADDRESSES, before);
     candidates.extend(needed_variables(ADDRESSES, after));
@@ -138,6 +139,7 @@ fn with_changes(variables: &Variables, changes: Vec<VariableChange>) -> Variable
     variables
 }
 
+/// Returns the variables of an environment, as one side of the promotion has them.
 fn variables_of(side: &Side, environment: &Name) -> Variables {
     let folder = environment.folder();
     let variables = side.entries.iter().filter_map(|entry| {

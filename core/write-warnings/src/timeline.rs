@@ -1,7 +1,14 @@
 //! Puts a key's values over time into words.
 //!
 //! A [`Timeline`] has a key's present value, and its value after each coming step: a write, or the start or end of a
-//! scheduled change set. Each value becomes one line, in which secrets are hidden and long documents are shortened.
+//! scheduled change set (a stored proposal). Each value becomes one line, in which secrets are hidden and long
+//! documents are shortened:
+//!
+//! ```text
+//! /shop/limit over time:
+//!     now: 10
+//!     2030-01-01T00:00:00Z, change set 4 starts: 20
+//! ```
 
 use std::collections::BTreeSet;
 
@@ -43,6 +50,8 @@ pub(crate) fn lines(
     reveals: bool,
 ) -> Vec<String> {
     let Timeline { key, now, steps, .. } = timeline;
+    // With `reveals`, a value is decrypted if possible. Otherwise it is masked like the new side of a difference from
+    // the present value, so that a hidden secret says whether it has changed.
     let visible_form = |value: &Option<Bytes>| {
         if reveals {
             let value = value.as_ref()?;
@@ -54,7 +63,8 @@ pub(crate) fn lines(
             after: value.clone(),
             unopened: None,
         };
-        without_likely_secrets(b"", &difference, keyring).after
+        let no_prefix = b"";
+        without_likely_secrets(no_prefix, &difference, keyring).after
     };
 
     let mut labels = vec![first_label.to_owned()];
@@ -82,6 +92,7 @@ pub fn utc(unix_ms: i64) -> String {
     }
 }
 
+/// Returns the part of a step's line before the value: its time, its event, and any obstacle.
 fn label(step: &TimelineStep) -> String {
     let id = step.change_set;
     let time = utc(step.at_unix_ms);
@@ -102,8 +113,10 @@ fn label(step: &TimelineStep) -> String {
     event + remark
 }
 
-/// Returns a text for each version. The first version is the present one, with which the others are compared.
+/// Returns a text for each version. The first version is the present one, with which the others are compared. A version
+/// is `None` if the key does not exist then. `proposed` gets no text, and only adds to the paths that are shown.
 fn texts(key: &[u8], versions: &[Option<Bytes>], proposed: Option<&[u8]>) -> Vec<String> {
+    // These are the parsed versions, at the same indices, followed by the proposed value.
     let mut documents = Vec::from_iter(
         versions
             .iter()
@@ -128,6 +141,7 @@ fn texts(key: &[u8], versions: &[Option<Bytes>], proposed: Option<&[u8]>) -> Vec
             return "(absent)".to_owned();
         };
         let is_as_now = versions[index] == versions[0];
+        // A secret is only described, as in "(sealed, as now)" or "(plaintext, hidden, another value)".
         if is_secret {
             let form = if is_sealed(index) {
                 "sealed"

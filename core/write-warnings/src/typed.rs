@@ -10,16 +10,17 @@ use cfgstore_common::closest;
 
 /// A value that somebody has typed or pasted. No message quotes it.
 pub struct TypedVariable<'a> {
-    /// The variable.
+    /// The name of the variable.
     pub name: &'a str,
     /// Its new value.
     pub text: &'a str,
-    /// What the environment has now.
+    /// The present variables of its environment.
     pub stored: &'a Variables,
 }
 
 impl TypedVariable<'_> {
-    /// Returns whether the text is meant as a template. A generated password may contain `${` by chance.
+    /// Returns whether the text is meant to refer to other variables, as in `${DB_HOST}`. A generated password may
+    /// contain `${` by chance, so a reference counts only if its target exists or is spelled like a variable.
     pub fn has_references(&self) -> bool {
         let is_meant = |target: &str| {
             self.stored.contains_key(target) || (target.len() > 3 && !target.contains(char::is_lowercase))
@@ -65,6 +66,7 @@ impl TypedVariable<'_> {
                 return false;
             };
             let template = text.template();
+            // This looks for `:${NAME}@`, as in `mysql://app:${NAME}@db`.
             template.contains("://") && template.contains(&format!(":${{{name}}}@"))
         };
         let (url, _) = self
@@ -100,6 +102,7 @@ impl TypedVariable<'_> {
 
     /// Reports a whole line of a `.env` file, a Compose file or a Dockerfile in place of its value.
     fn stray_name(&self) -> Option<Message> {
+        // The last word before the first `=` is the variable's own name, as in `export NAME=…` or `ENV NAME=…`.
         let (before, _) = self.text.split_once('=')?;
         let mut words = before.split(|letter: char| letter.is_whitespace() || "#\"'".contains(letter));
         if words.rfind(|word| !word.is_empty()) != Some(self.name) {

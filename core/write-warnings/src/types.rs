@@ -1,7 +1,9 @@
 //! Finds values that change their type, and misspelt fields.
 //!
 //! Programs read a setting with a type, and fail if `8080` has become `"8080"`. So each changed field is compared with
-//! its old value. A variable is always text, and is judged by what PHP and its frameworks make of that text.
+//! its old value. A variable is always text, and is judged by what PHP and its frameworks make of that text. Variables
+//! are either keys of their own, or the members of a "document of variables": a JSON object in a key such as
+//! `/shop/env`.
 
 use std::cell::LazyCell;
 
@@ -48,7 +50,7 @@ pub(crate) enum TypeFinding {
         path: String,
         meant: String,
     },
-    /// Stands for all findings beyond the limit. Its kind decides whether the user is asked.
+    /// Stands for all findings beyond the limit. Its kind decides whether `cfgctl` asks for confirmation.
     More(WarningKind),
 }
 
@@ -87,15 +89,17 @@ impl TypeFinding {
     }
 }
 
-/// Checks the write of an ordinary key.
+/// Checks each changed field of an ordinary key. Beyond [`MAX_WARNINGS_PER_KEY`], one [`TypeFinding::More`] stands for
+/// the remaining findings.
 pub(crate) fn check(change: &Change<'_>, facts: &StoreBeforeWrite) -> Vec<TypeFinding> {
     // Of a feature flag, only the variants are checked. The operands of its rule change their types in ordinary edits.
-    let scope = if change.is_flag() {
+    let checked_prefix = if change.is_flag() {
         join_path(&change.name, "variants")
     } else {
         String::new()
     };
     let schemas = LazyCell::new(|| schemas_of(&change.write.key, facts));
+    // An integer may become a float without a warning if a schema declares the field as a `number`.
     let allows_float = |field: &Field<'_>| {
         let path_in_document = field
             .path
@@ -109,11 +113,13 @@ pub(crate) fn check(change: &Change<'_>, facts: &StoreBeforeWrite) -> Vec<TypeFi
     };
 
     let mut findings = Vec::new();
+    // This is `None` until the limit is exceeded, and then the kind of the summarising finding.
     let mut kind_beyond_limit = None;
-    // Unquoted variables have their own limit, so that they displace no warning that asks or that `--strict` refuses.
+    // Variables that lose their quotes have a limit of their own. Their warning is mild, and must not displace one that
+    // makes `cfgctl` ask for confirmation, or that `--strict` refuses.
     let mut unquoted = Vec::new();
     change.visit(|field| {
-        if !field.path.starts_with(&scope) {
+        if !field.path.starts_with(&checked_prefix) {
             return;
         }
 
@@ -182,8 +188,8 @@ fn schemas_of(key: &[u8], facts: &StoreBeforeWrite) -> Vec<Json> {
         .collect()
 }
 
-/// Returns whether a JSON schema gives a path the type `number`, so that programs expect a float there.
-/// A field within alternatives is not found, and keeps its warning.
+/// Returns whether a JSON schema gives a path the type `number`, so that programs expect a float there. The path `None`
+/// is the whole document. A field within `anyOf` or `oneOf` is not found, and keeps its warning.
 fn declares_number<'a>(root: &'a Json, path: Option<&str>) -> bool {
     let follow_reference = |schema: &'a Json| {
         let pointer = schema["$ref"]
@@ -223,7 +229,8 @@ pub(crate) fn declared_variable(change: &Change<'_>) -> Option<TypeFinding> {
     }
 }
 
-/// PHP casts `0,07` to 0. Besides variables, the documents from INI and properties files have numbers as text.
+/// Finds text that was a number and gets a comma, for PHP casts `0,07` to 0. Besides variables, the documents from INI
+/// and properties files have numbers as text.
 fn decimal_comma(path: &str, old: &str, new: &str) -> Option<TypeFinding> {
     let is_number = |text: &str| text.trim().parse::<f64>().is_ok();
     if !is_number(old) || !new.contains(',') || !is_number(&new.replacen(',', "", 1)) {

@@ -1,7 +1,7 @@
 //! Finds the edits in the store that are lost when configuration files are applied over them.
 //!
-//! The history does not say which writes came from files. So an edit counts as undone if another author has made it, or
-//! if the file brings back an earlier value.
+//! The history does not say which writes came from files, and which were edits by hand. So this is a guess. Overwriting
+//! a field counts as undoing an edit if another author has set the field, or if the file brings back an earlier value.
 
 use std::collections::BTreeMap;
 
@@ -20,9 +20,9 @@ const MAX_FIELDS: usize = 200;
 pub struct EarlierEdit {
     /// Its revision.
     pub revision: i64,
-    /// Who made it, as people read it.
+    /// The name of its author, for messages.
     pub author: String,
-    /// Whether its author is the present writer, if that is known.
+    /// Whether its author is the present writer. It is `None` if that cannot be told.
     pub is_own: Option<bool>,
     /// The value as it was stored. `None` stands for a deletion.
     pub value: Option<Bytes>,
@@ -74,6 +74,7 @@ pub(crate) fn check<'a>(
             .iter()
             .take_while(|value| value.as_ref() == field.before)
             .count();
+        // No edit can be blamed if even the newest version has another value, or if all known versions have this one.
         if unchanged == 0 || unchanged == history.len() {
             continue;
         }
@@ -97,7 +98,8 @@ pub(crate) fn check<'a>(
     undone.collect()
 }
 
-/// If the old or the new value is missing or unreadable, there are no fields to compare, and the newest edit decides.
+/// Checks a write whose old or new value is missing or unreadable. There are no fields to compare, so the newest edit
+/// decides. A deletion or re-creation is reported even if the edit's author is unknown, and an overwrite is not.
 fn check_whole_key<'a>(change: &Change<'_>, newest: &'a EarlierEdit) -> Option<UndoneEdit<'a>> {
     if newest.is_own == Some(true) {
         return None;

@@ -51,12 +51,15 @@ pub(crate) fn check(change: &Change<'_>) -> Vec<VariableFinding> {
     findings
 }
 
-/// Reports only new problems, because PHP's setting `cfgstore.env_allow` may accept the stored names.
+/// Finds the variables that PHP does not accept. Reports only new problems, because PHP's setting `cfgstore.env_allow`
+/// may accept the stored names.
 fn refused(change: &Change<'_>) -> Vec<VariableFinding> {
+    // The hosts' `cfgstore.env_allow` is unknown here, so the wildcard stands in for it.
+    let env_allow = "*";
     let [old_problems, new_problems] = [&change.before, &change.after].map(|value| {
         value
             .iter()
-            .flat_map(|document| problems(&change.name, document, "*"))
+            .flat_map(|document| problems(&change.name, document, env_allow))
     });
     let known: HashSet<_> = old_problems
         .map(|problem| (problem.name, problem.reason))
@@ -70,6 +73,7 @@ fn refused(change: &Change<'_>) -> Vec<VariableFinding> {
     findings.collect()
 }
 
+/// Finds the variables that become a list or an object, which PHP gets as one variable for each part.
 fn split(change: &Change<'_>) -> Option<VariableFinding> {
     let mut paths = Vec::new();
     change.visit(|field| {
@@ -83,7 +87,8 @@ fn split(change: &Change<'_>) -> Option<VariableFinding> {
     Some(VariableFinding::Split { paths })
 }
 
-/// A document has no references, so `DATABASE_URL` keeps the password that it was imported with.
+/// Finds the unchanged variables that contain the old value of a changed one. A document has no references, so
+/// `DATABASE_URL` keeps the old password when `DB_PASSWORD` changes.
 fn outdated_copies(change: &Change<'_>) -> Option<VariableFinding> {
     let Some(Value::Object(old_members)) = &change.old else {
         return None;

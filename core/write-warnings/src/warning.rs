@@ -6,7 +6,11 @@ use bytes::Bytes;
 use cfgstore_common::printable;
 use serde::Serialize;
 
-/// What a warning is about. Callers decide by this, and never by the text.
+/// The subject of a warning. Callers decide by this, and never by the text.
+///
+/// A flag is a feature flag, a sealed value is an encrypted one, and a change set is a stored proposal that may be
+/// scheduled. A document of variables is a key such as `/shop/env`, whose JSON members PHP gets as environment
+/// variables. An environment is the newer form of that, with a key for each variable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WarningKind {
@@ -38,7 +42,7 @@ pub enum WarningKind {
     SupersededDocument,
     /// A password or a variable of one line ends with a line break.
     FinalLineBreak,
-    /// What looks like a secret is stored unencrypted.
+    /// A likely secret is stored unencrypted.
     PlaintextSecret,
     /// Plaintext replaces a sealed value.
     Unsealed,
@@ -52,7 +56,8 @@ pub enum WarningKind {
     DroppedLease,
     /// A key has the name of a path in another key.
     HiddenPath,
-    /// A list of what is not promoted has a key at which no promotion reads it.
+    /// The list of the settings that a promotion (a copy between environments) leaves out is stored under the wrong
+    /// key.
     MisplacedPromotionList,
     /// A file overwrites an edit that was made in the store.
     UndoneEdit,
@@ -73,7 +78,8 @@ pub enum WarningKind {
 }
 
 impl WarningKind {
-    /// Returns whether `--strict` refuses the write. A new kind must not, because released scripts use that option.
+    /// Returns whether `--strict` refuses the write. Every kind that is added must be an exception here, because
+    /// existing scripts use that option, and would begin to fail.
     pub fn is_strict(self) -> bool {
         !matches!(
             self,
@@ -89,13 +95,13 @@ impl WarningKind {
 /// over time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
-    /// What it is about.
+    /// The subject.
     pub kind: WarningKind,
     /// The written key, or the first of several.
     pub key: Bytes,
-    /// What will happen.
+    /// The consequence of the write.
     pub cause: String,
-    /// What to do instead.
+    /// The remedy, if there is one.
     pub hint: Option<String>,
 }
 

@@ -1,7 +1,15 @@
 //! Puts the findings of the rules into sentences.
 //!
-//! A [`Warning`] has a cause, which says what will happen, and often a hint, which says what to do instead. Neither may
-//! reveal a part of a sealed (encrypted) value, not even the name of a field. So paths go through [`place`].
+//! Each rule of this crate looks for one kind of mistake in a write, and returns a finding: an enum or struct without
+//! text. This module turns it into a [`Warning`], which has a cause (the consequence of the write) and often a hint
+//! (the remedy). The user reads them as "cause; hint". Where a sentence is built from parts, a comment shows an
+//! example.
+//!
+//! No warning may reveal a part of a sealed (encrypted) value, not even the name of a field. So paths go through
+//! [`printable_path`], and several messages have a vaguer form for secrets.
+//!
+//! In the messages, "key" means either a key of the store or an encryption key. A keyring holds the encryption keys,
+//! and patterns that say which keys of the store are to be sealed.
 
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
@@ -24,10 +32,10 @@ use crate::undone::{EarlierEdit, Undoing, UndoneEdit};
 use crate::variables::VariableFinding;
 use crate::warning::{Warning, WarningKind, shown};
 
-/// Replaces a warning that may quote a sealed rule or its users.
+/// The warning about a sealed feature flag. It replaces the full explanation, which may quote the rule or its users.
 pub const SEALED_RULE: &str = "the sealed rule may not reach the users that you expect";
 
-/// What a rule has found in the change of one key.
+/// A finding about the change of one key, which can be put into words.
 pub(crate) trait KeyFinding {
     fn into_warning(self, change: &Change<'_>) -> Warning;
 }
@@ -42,8 +50,8 @@ pub(crate) fn describe(
         .map(move |finding| finding.into_warning(change))
 }
 
-/// Names a path, unless that would reveal a part of a secret.
-fn place(change: &Change<'_>, path: &str) -> String {
+/// Returns a path for a message. If the value is sealed, returns "a sealed value in KEY" instead.
+fn printable_path(change: &Change<'_>, path: &str) -> String {
     if change.is_secret {
         format!("a sealed value in {}", change.name)
     } else {
@@ -55,6 +63,7 @@ impl KeyFinding for SecretFinding {
     fn into_warning(self, change: &Change<'_>) -> Warning {
         let name = &change.name;
         let (kind, cause, hint) = match self {
+            // An encrypted `DB_HOST`, for example, could point the application to the proposer's own server.
             Self::HiddenFromReview { variable } => (
                 WarningKind::HiddenFromReview,
                 format!(
@@ -72,6 +81,8 @@ impl KeyFinding for SecretFinding {
                 format!("this replaces the sealed value of {name} with plaintext"),
                 "`cfgctl keys reseal` seals it again, with a keyring whose patterns cover it",
             ),
+            // An already encrypted value is written without a keyring. A ciphertext is bound to the name of its store
+            // key, and needs its encryption key, and neither can be checked. The id comes from the input, so it is cut.
             Self::Unverified { key_id } => (
                 WarningKind::UnverifiedSecret,
                 format!(
@@ -105,7 +116,7 @@ impl KeyFinding for SecretFinding {
                 WarningKind::FinalLineBreak,
                 format!(
                     "a final newline becomes a part of {}",
-                    place(change, &listed(paths))
+                    printable_path(change, &listed(paths))
                 ),
                 "if that is not meant, remove it, for example by piping from `printf %s` instead of `echo`",
             ),
@@ -114,6 +125,7 @@ impl KeyFinding for SecretFinding {
     }
 }
 
+/// Returns the hint for secrets that are stored in plaintext.
 fn how_to_encrypt(coverage: KeyringCoverage) -> &'static str {
     match coverage {
         KeyringCoverage::NoKeyring => {
@@ -153,10 +165,11 @@ impl KeyFinding for FlagFinding {
 
 impl KeyFinding for ForgottenEnv {
     fn into_warning(self, change: &Change<'_>) -> Warning {
+        // The user has typed `cfgctl set shop/prod NAME=value`, and has probably meant `cfgctl env set …`.
         let environment = &self.environment;
+        let unencrypted = if change.is_secret { "" } else { " unencrypted" };
         let cause = format!(
-            "this changes no variable of the environment {environment}, because it stores the text{} in the key {}",
-            if change.is_secret { "" } else { " unencrypted" },
+            "this changes no variable of the environment {environment}, because it stores the text{unencrypted} in the key {}",
             change.name
         );
         let command = if self.is_file {
@@ -172,6 +185,7 @@ impl KeyFinding for ForgottenEnv {
     }
 }
 
+/// Completes the hint "if you meant a variable, run …, and …" with the way to take the mistaken write back.
 fn how_to_undo(undo: Undo, key: &str) -> String {
     let key = shell_word(key);
     let first_step = match undo {
@@ -191,6 +205,8 @@ impl KeyFinding for LaravelFinding {
                 "without the old APP_KEY, Laravel ends all sessions, and cannot read its encrypted data, jobs and signed URLs",
                 format!("keep that key in {PREVIOUS_KEYS}, which Laravel 11 and later read"),
             ),
+            // `derived` lists settings such as `REDIS_PREFIX`, whose defaults contain the name. The hint asks the user
+            // to set them explicitly to their present values.
             Self::NewName { derived } => (
                 "Laravel derives its prefixes and its session cookie from APP_NAME, so another name can strand queued jobs, free locks and log everybody out",
                 format!(
@@ -209,13 +225,18 @@ impl KeyFinding for TypeFinding {
     fn into_warning(self, change: &Change<'_>) -> Warning {
         let kind = self.kind();
         let warning = |cause: String| change.warning(kind, cause);
-        let place = |path: &str| place(change, path);
-        let misread = |path: &str, was: &str, advice: &str| {
-            warning(format!("{} changes from {was} to other text", place(path)))
-                .with_hint(format!("to keep the type, write {advice}"))
+        let printable_path = |path: &str| printable_path(change, path);
+        // For example: "APP_DEBUG changes from a boolean to other text; to keep the type, write true or false".
+        let became_other_text = |path: &str, was: &str, advice: &str| {
+            warning(format!(
+                "{} changes from {was} to other text",
+                printable_path(path)
+            ))
+            .with_hint(format!("to keep the type, write {advice}"))
         };
 
         match self {
+            // For example: "/db.port changes from a number to a string; to keep the type, write only digits".
             Self::ChangedType(changed) | Self::UnquotedVariable(changed) => {
                 let TypeChange {
                     path,
@@ -226,7 +247,7 @@ impl KeyFinding for TypeFinding {
                 let advice = spelling.as_deref().unwrap_or(how_to_write(old));
                 let cause = format!(
                     "{} changes from {} to {}",
-                    place(&path),
+                    printable_path(&path),
                     type_name(old),
                     type_name(new)
                 );
@@ -234,32 +255,33 @@ impl KeyFinding for TypeFinding {
             }
             Self::IntegerToFloat { path } => warning(format!(
                 "{} changes from an integer to a float, which a read of an integer refuses",
-                place(&path)
+                printable_path(&path)
             )),
             Self::InfiniteNumber { path } => {
                 let cause = format!(
                     "{} is too large for a number, so programs read infinity",
-                    place(&path)
+                    printable_path(&path)
                 );
                 warning(cause).with_hint("write text in double quotes")
             }
             Self::DecimalComma { path } => {
                 let cause = format!(
                     "{} changes from a number to text with a comma, at which PHP cuts a number off",
-                    place(&path)
+                    printable_path(&path)
                 );
                 warning(cause).with_hint("write it with a decimal point and without separators, like 1234.5")
             }
-            Self::NoLongerBoolean { path } => misread(&path, "a boolean", "true or false"),
-            Self::NoLongerNumber { path } => misread(&path, "a number", "it like 1.5"),
+            Self::NoLongerBoolean { path } => became_other_text(&path, "a boolean", "true or false"),
+            Self::NoLongerNumber { path } => became_other_text(&path, "a number", "it like 1.5"),
             Self::MisspeltField { path, meant } => {
                 let hint = if change.is_secret {
                     "check its spelling, because the secret has a similar one".to_owned()
                 } else {
                     format!("did you mean {meant:?}?")
                 };
-                warning(format!("{} is a new field", place(&path))).with_hint(hint)
+                warning(format!("{} is a new field", printable_path(&path))).with_hint(hint)
             }
+            // One last warning stands for all findings beyond the limit for a key.
             Self::More(kind) => {
                 let verdict = match kind {
                     WarningKind::ChangedType => "change their type",
@@ -294,6 +316,8 @@ fn how_to_write(value_type: ValueType) -> &'static str {
     }
 }
 
+// These findings are about a key such as `/shop/env`, whose JSON members PHP gets as environment variables if its ini
+// setting `cfgstore.env` lists the key. The writer cannot see that setting, so some messages begin with "if".
 impl KeyFinding for VariableFinding {
     fn into_warning(self, change: &Change<'_>) -> Warning {
         let key = &change.name;
@@ -309,14 +333,14 @@ impl KeyFinding for VariableFinding {
             Self::Split { paths } => {
                 let cause = format!(
                     "a list or an object arrives as one variable for each of its parts, not under its own name: {}",
-                    place(change, &listed(paths))
+                    printable_path(change, &listed(paths))
                 );
                 let hint = "to keep JSON as text, store it as a string, as `cfgctl set --text` does, or use `cfgctl env`";
                 change.warning(WarningKind::SplitVariable, cause).with_hint(hint)
             }
             Self::OutdatedCopies { names } => {
-                let place = place(change, &listed(names));
-                let cause = format!("the old value of a changed variable remains in {place}");
+                let variables = printable_path(change, &listed(names));
+                let cause = format!("the old value of a changed variable remains in {variables}");
                 let hint = "change that too, or move to `cfgctl env`, where ${NAME} follows a variable";
                 change.warning(WarningKind::OutdatedCopy, cause).with_hint(hint)
             }
@@ -340,6 +364,8 @@ impl KeyFinding for VariableFinding {
     }
 }
 
+/// Warns of a variable that PHP does not accept, as in "if cfgstore.env lists /shop/env, every PHP request fails:
+/// REASON". The ini setting `cfgstore.env_allow` lists the names that PHP accepts.
 fn refused_variable(change: &Change<'_>, fails_requests: bool, reason: &str) -> Warning {
     let effect = if fails_requests {
         "every PHP request fails"
@@ -360,21 +386,24 @@ fn refused_variable(change: &Change<'_>, fails_requests: bool, reason: &str) -> 
 impl KeyFinding for UndoneEdit<'_> {
     fn into_warning(self, change: &Change<'_>) -> Warning {
         let name = &change.name;
-        let (what, verb) = match self.undoing {
+        // For example: "this deletes /shop/db, which alice wrote in revision 7".
+        let (present_action, earlier_action) = match self.undoing {
             Undoing::DeletesKey => (format!("deletes {name}"), "wrote"),
             Undoing::BringsBackKey => (format!("brings back {name}"), "deleted"),
             Undoing::OverwritesKey => (format!("overwrites {name}"), "changed"),
-            Undoing::OverwritesFields(paths) => {
-                (format!("overwrites {}", place(change, &listed(paths))), "changed")
-            }
+            Undoing::OverwritesFields(paths) => (
+                format!("overwrites {}", printable_path(change, &listed(paths))),
+                "changed",
+            ),
         };
         let EarlierEdit { author, revision, .. } = self.edit;
-        let cause = format!("this {what}, which {author} {verb} in revision {revision}");
+        let cause = format!("this {present_action}, which {author} {earlier_action} in revision {revision}");
         let hint = "`cfgctl apply --base` keeps what did not come from the files";
         change.warning(WarningKind::UndoneEdit, cause).with_hint(hint)
     }
 }
 
+/// Warns that a list of the names which promotions leave out is stored at `/shop/prod` instead of `/shop/prod/`.
 pub(crate) fn misplaced_promotion_list(change: &Change<'_>) -> Warning {
     let key = &change.name;
     let cause = format!("promotions ignore the list in {key}, because that key is no prefix");
@@ -384,7 +413,7 @@ pub(crate) fn misplaced_promotion_list(change: &Change<'_>) -> Warning {
         .with_hint(hint)
 }
 
-/// Returns one warning for all keys that lose their lease, if there are any.
+/// Returns one warning for all keys that lose their lease, and so no longer expire. Returns `None` if there are none.
 pub(crate) fn dropped_leases(keys: &[&Bytes]) -> Option<Warning> {
     let first = keys.first()?;
     let names = listed(keys.iter().map(|key| shown(key)));
@@ -392,12 +421,15 @@ pub(crate) fn dropped_leases(keys: &[&Bytes]) -> Option<Warning> {
     Some(Warning::new(WarningKind::DroppedLease, first, cause))
 }
 
+/// Warns that a key such as `/db.port` shadows the member `port` of the JSON document in `/db`.
 pub(crate) fn hidden_path(hidden: &HiddenPath) -> Warning {
     let key = shown(&hidden.key);
     let document = shown(&hidden.document);
     let path = shown(&hidden.path);
 
-    let has = match hidden.clash {
+    // The verb goes into "the key /db … a value at port". The first case, in which the document is written instead of
+    // the shadowing key, has a sentence of its own.
+    let verb = match hidden.clash {
         Clash::WrittenDocumentHasPath => {
             let cause =
                 format!("the key {key} hides the value at {path} in {document} from readers of that path");
@@ -409,13 +441,14 @@ pub(crate) fn hidden_path(hidden: &HiddenPath) -> Warning {
         Clash::KeyEscapesSchema => "may get",
     };
     let cause = format!(
-        "the key {document} {has} a value at {path}. The key {key} hides it from readers of that path, but not of \
+        "the key {document} {verb} a value at {path}. The key {key} hides it from readers of that path, but not of \
          the whole document, and escapes its schema"
     );
     Warning::new(WarningKind::HiddenPath, &hidden.key, cause)
         .with_hint("use `cfgctl set` instead of that key")
 }
 
+/// Warns that a write interferes with a change set: a stored proposal, which may have a scheduled start and end.
 pub(crate) fn scheduled(finding: ScheduleFinding<'_>, keyring: Option<&Keyring>) -> Warning {
     match finding {
         ScheduleFinding::CopiesTemporaryValue { change_set, key } => {
@@ -428,9 +461,12 @@ pub(crate) fn scheduled(finding: ScheduleFinding<'_>, keyring: Option<&Keyring>)
         ScheduleFinding::NextStep { key, step, effect } => next_step(key, step, effect),
         ScheduleFinding::ValuesOverTime { timeline, is_made } => {
             let first_label = if is_made { "before" } else { "now" };
+            let proposed_value = None;
+            let reveals_secrets = false;
+            let lines = timeline::lines(&timeline, proposed_value, first_label, keyring, reveals_secrets);
             Warning {
                 kind: WarningKind::ValuesOverTime,
-                cause: timeline::lines(&timeline, None, first_label, keyring, false).join("\n"),
+                cause: lines.join("\n"),
                 key: timeline.key,
                 hint: None,
             }
@@ -438,8 +474,10 @@ pub(crate) fn scheduled(finding: ScheduleFinding<'_>, keyring: Option<&Keyring>)
     }
 }
 
+/// Announces the start or the end of a change set, as in "change set 4 is scheduled to change /shop/db at TIME; it
+/// fails if you change the same field".
 fn next_step(key: &Bytes, step: &TimelineStep, effect: StepEffect) -> Warning {
-    let (kind, verb, effect) = match effect {
+    let (kind, verb, consequence) = match effect {
         StepEffect::TurnsFlagOn => (
             WarningKind::Scheduled,
             "change",
@@ -464,25 +502,27 @@ fn next_step(key: &Bytes, step: &TimelineStep, effect: StepEffect) -> Warning {
     let id = step.change_set;
     let name = shown(key);
     let time = utc(step.at_unix_ms);
-    let cause = format!("change set {id} is scheduled to {verb} {name} at {time}; {effect}");
+    let cause = format!("change set {id} is scheduled to {verb} {name} at {time}; {consequence}");
 
     let warning = Warning::new(kind, key, cause);
     if step.outcome() != TimelineOutcome::KeepsEdit {
         return warning;
     }
+    // The end of the change set will leave the edited field alone, so the user's value becomes permanent.
     warning.with_hint(format!(
         "if yours is to end too, restore the temporary value and amend change set {id}"
     ))
 }
 
-/// Says that two environments keep one kind of data in the same place.
+/// Says that two environments use the same database or Redis, as in "if they run on one host, shop/prod and
+/// shop/staging share a database; give the newer environment its own DB_DATABASE, …".
 pub(crate) fn shared_place(name: &Name, other: &Name, data: DataKind, overlap: Overlap) -> String {
     let condition = match overlap {
         Overlap::Certain => "",
         Overlap::OnOneHost => "if they run on one host, ",
         Overlap::UnlessSecretsDiffer => "unless their secrets name different servers, ",
     };
-    let (what, remedy) = match data {
+    let (resource, remedy) = match data {
         DataKind::Database => ("a database", "its own DB_DATABASE, or its own database URL"),
         DataKind::Redis => (
             "a Redis and its prefix, so each can take the other's jobs and sessions",
@@ -497,10 +537,11 @@ pub(crate) fn shared_place(name: &Name, other: &Name, data: DataKind, overlap: O
             "its own HORIZON_PREFIX if you use Horizon",
         ),
     };
-    format!("{condition}{name} and {other} share {what}; give the newer environment {remedy}")
+    format!("{condition}{name} and {other} share {resource}; give the newer environment {remedy}")
 }
 
-/// Says that the promoted `variables` point an environment to other data.
+/// Says that a promotion (a copy of changes from another environment) of these `variables` points the `environment` to
+/// another database or Redis.
 pub(crate) fn promoted_addresses(variables: &str, environment: &Name) -> String {
     format!(
         "promoting {variables} changes the database, Redis or prefix that {environment} uses; leave out what \

@@ -20,7 +20,7 @@ const OTHER_DRIVERS: &str = "SESSION_DRIVER BROADCAST_CONNECTION BROADCAST_DRIVE
 const SECRET: &str = "<secret>";
 const LOCALHOST: &str = "localhost";
 
-/// What an application keeps in a place. All kinds but the database are in Redis.
+/// A kind of data that an application stores. All kinds but the database are in Redis.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum DataKind {
     /// Jobs, sessions and broadcasts.
@@ -36,7 +36,7 @@ pub(crate) enum DataKind {
 pub(super) struct DataPlace {
     pub data: DataKind,
     address: Address,
-    /// What Redis's keys begin with. It is empty for a database.
+    /// The prefix of the keys in Redis. It is empty for a database.
     prefix: String,
 }
 
@@ -58,7 +58,7 @@ pub(crate) enum Overlap {
 }
 
 impl DataPlace {
-    /// Returns `None` if the two places are different.
+    /// Returns the condition under which two places are the same, or `None` if they differ.
     pub fn overlap(&self, other: &DataPlace) -> Option<Overlap> {
         if self.data != other.data || self.prefix != other.prefix {
             return None;
@@ -72,7 +72,9 @@ impl DataPlace {
             });
         }
 
-        // The user can end a doubt about Redis with another prefix. Nothing would end one about two secret databases.
+        // The addresses differ, but perhaps only in ciphertexts of the same plaintext. For Redis that is worth a
+        // warning, which the user can silence with another prefix. For a database they could never silence it, so there
+        // is none.
         if self.data == DataKind::Database {
             return None;
         }
@@ -121,6 +123,7 @@ pub(super) fn places(environment: &Name, variables: &Variables) -> Vec<DataPlace
 struct LaravelSettings(BTreeMap<String, String>);
 
 impl LaravelSettings {
+    /// Returns `None` if the application is no Laravel one, or if its references cannot be resolved.
     fn of(environment: &Name, variables: &Variables) -> Option<LaravelSettings> {
         let is_laravel = TYPICAL_VARIABLES.iter().any(|name| variables.contains_key(*name));
         if !is_laravel {
@@ -153,6 +156,7 @@ impl LaravelSettings {
     /// Returns the prefix in the variable `name`. Its default is the application's name with a `suffix`.
     /// Hyphens count as underscores, because the defaults have either, depending on the version of Laravel.
     fn prefix(&self, name: &str, suffix: &str) -> String {
+        // A variable that is set but empty or null means no prefix, and not the default.
         if self.0.contains_key(name) {
             return self.get(name).unwrap_or_default().replace('-', "_");
         }
@@ -162,6 +166,7 @@ impl LaravelSettings {
         Vec::from_iter(words.split_whitespace()).join("_") + suffix
     }
 
+    /// Returns the Redis server and database number in which this kind of data is kept.
     fn redis(&self, data: DataKind, prefix: String) -> DataPlace {
         let separate = AddressParts {
             host: self.get("REDIS_HOST").unwrap_or(LOCALHOST),
@@ -178,6 +183,7 @@ impl LaravelSettings {
         }
     }
 
+    /// Returns the SQL database, or `None` if it is a file that belongs to this application alone.
     fn database(&self) -> Option<DataPlace> {
         let url = self.get("DB_URL").or(self.get("DATABASE_URL"));
         let host = self.get("DB_SOCKET").or(self.get("DB_HOST"));
