@@ -12,10 +12,10 @@ pub enum Error {
     /// A value cannot be decrypted.
     #[error(transparent)]
     Unopened(#[from] SealError),
-    /// The target's own list of what is not promoted, which is in this key, cannot be decrypted.
+    /// The promotion list in this key cannot be decrypted. It names the settings that the target environment keeps.
     #[error("the key {0} must list what is not promoted: {1}")]
     UnopenedList(String, SealError),
-    /// The target's keyring does not cover this key.
+    /// A secret would be stored unencrypted in this key, because no pattern of the target's keyring covers the key.
     #[error(
         "nothing is proposed: key {0} would hold a secret as plaintext; add a pattern for it to the keyring"
     )]

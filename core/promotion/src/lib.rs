@@ -4,8 +4,8 @@
 //! `cfgctl` and the console read both [`Side`]s and the target's [`outer_keys`], build a [`Comparison`], and propose the
 //! [merged](ComparedKey::merged) values for review, as a change set.
 //!
-//! This crate also has the only three-way merge. `cfgctl` and the console use it to combine edits, and the members use
-//! it for change sets that are scheduled or reverted.
+//! This crate also has the project's only three-way merge. `cfgctl` and the console (the web interface) use it to
+//! combine edits, and the cluster's servers use it for change sets that are scheduled or reverted.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 #![forbid(unsafe_code)]
@@ -29,5 +29,6 @@ pub use rows::{DifferenceRow, SkipReason, is_flag, value_at};
 pub use sides::{KeyWithValue, Side, check_prefixes};
 pub use undo::{is_off, is_same, keep_off, undo};
 
-/// Lets a server bound the work. It is called before each step, with roughly the bytes that the step keeps in memory.
+/// A callback with which a server bounds the time and memory of a comparison. It is called before each step, with
+/// roughly the bytes that the step keeps in memory, and its error ends the work.
 pub type Budget<'a> = &'a dyn Fn(usize) -> Result<(), Error>;

@@ -10,7 +10,8 @@ use cfgstore_documents::Value;
 use crate::rows::{RULE_FIELDS, is_flag};
 
 /// Applies both changes of `base`, member by member. Returns the result in favour of `mine`, and that in favour of
-/// `theirs`. They differ where the changes overlap. A list counts as one value, because its items move.
+/// `theirs`. They differ where the changes overlap. A list counts as one value, because its items move. `None` is a
+/// value that does not exist.
 pub fn merge(base: Option<&Value>, mine: Option<&Value>, theirs: Option<&Value>) -> [Option<Value>; 2] {
     match (base, mine, theirs) {
         _ if mine == base => [theirs.cloned(), theirs.cloned()],
@@ -30,7 +31,8 @@ fn merge_members(base: &[Member], mine: &[Member], theirs: &[Member]) -> [Vec<Me
     let in_mine = by_name(mine);
     let in_theirs = by_name(theirs);
 
-    // Readers see the order of the members, so a change of it is kept too. My order leads, unless they have changed it.
+    // Programs see the order of the members, so a reordering is merged too. The result has the order of `mine`, unless
+    // `theirs` has reordered the members of `base`. Members that only the other side has come last.
     let theirs_keeps_order = shared_names(base, &in_theirs) == shared_names(theirs, &in_base);
     let (leading, in_leading, other) = if theirs_keeps_order {
         (mine, &in_mine, theirs)
@@ -41,6 +43,7 @@ fn merge_members(base: &[Member], mine: &[Member], theirs: &[Member]) -> [Vec<Me
         .iter()
         .filter(|(name, _)| !in_leading.contains_key(name.as_str()));
 
+    // The first result is in favour of `mine`, and the second in favour of `theirs`.
     let mut results = [Vec::new(), Vec::new()];
     for (name, _) in leading.iter().chain(only_in_other) {
         let [base, mine, theirs] =
@@ -60,8 +63,8 @@ fn shared_names<'a>(members: &'a [Member], others: &HashMap<&str, &Value>) -> Ve
     names.filter(|name| others.contains_key(name)).collect()
 }
 
-/// Returns whether two authors have changed a feature flag in different ways, other than by switching it on or off.
-/// The `versions` are the base, mine and theirs.
+/// Returns whether two authors have changed the rule of a feature flag in different ways. The rule is the fields that
+/// decide who gets the flag, without its on/off state. The `versions` are the base, mine and theirs.
 pub fn mixes_flags(key: &str, versions: [Option<&[u8]>; 3]) -> bool {
     let rule_of = |version: Option<&[u8]>| {
         let definition = version.filter(|value| is_flag(key.as_bytes(), value))?;

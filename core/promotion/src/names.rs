@@ -1,8 +1,9 @@
 //! Collects the names that say which keys and paths a promotion may touch.
 //!
-//! The user gives some with `--only` and `--except`. Others come from lists in the store: the value of a folder such as
-//! `/shop/prod/` can name what belongs to the target below it, like `database.host`, and so is never promoted. A list
-//! may be at the target's prefix, below it, or above it.
+//! A promotion copies differences from a source environment to a target. A name is a key, a folder, or a path within a
+//! key's JSON document. The user gives some names with `--only` and `--except`. Others come from lists in the store:
+//! the value of a folder key such as `/shop/prod/` can name settings below it, like `database.host`, that the target
+//! keeps. A list may be at the target's prefix, below it, or above it.
 
 use bytes::Bytes;
 use cfgstore_paths::prefix::{is_open_ended, promotion_names};
@@ -13,6 +14,7 @@ use crate::plan::{Comparison, ComparisonRequest};
 use crate::sides::{KeyWithValue, Side, mentions_list};
 use crate::wording;
 
+/// The most names that one list may have.
 pub(crate) const MAX_LISTED: usize = 1_000;
 
 /// The name of a key, a folder or a path, from an option or a list.
@@ -26,6 +28,7 @@ pub struct Selector {
     pub is_path_in_target: bool,
 }
 
+/// The source of a selector: `--only`, `--except`, or a stored list. All but the first exclude what they name.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum SelectorOrigin {
     Only,
@@ -47,6 +50,7 @@ pub fn outer_keys(target: &[u8]) -> impl Iterator<Item = &[u8]> {
     let splits = (1..target.len()).map(|end| target.split_at(end));
     splits.filter_map(|(key, rest)| {
         let splits_utf8_character = matches!(rest, [0x80..0xc0, ..]);
+        // Any separator ends a folder, not only a slash. An open-ended key is one that ends in a letter or digit.
         let is_folder = !splits_utf8_character && !is_open_ended(key);
         (is_folder || rest == b"/").then_some(key)
     })
@@ -55,7 +59,7 @@ pub fn outer_keys(target: &[u8]) -> impl Iterator<Item = &[u8]> {
 /// Returns the selectors of a request, and adds the lists' revisions and warnings to the plan.
 pub fn collect(request: &ComparisonRequest, plan: &mut Comparison) -> Result<Vec<Selector>, Error> {
     let target = request.target;
-    let places = places_of_lists(request)?;
+    let keys = list_keys(request)?;
 
     let mut selectors = Vec::new();
     let mut add = |origin, prefix: &Bytes, names: &[String]| {
@@ -71,7 +75,9 @@ pub fn collect(request: &ComparisonRequest, plan: &mut Comparison) -> Result<Vec
     add(SelectorOrigin::Only, &target.prefix, request.only)?;
     add(SelectorOrigin::Except, &target.prefix, request.except)?;
 
-    for (key, stored) in places {
+    // Each key's revision is recorded, with 0 for a missing key, so that the proposal fails if a list changes or
+    // appears.
+    for (key, stored) in keys {
         plan.lists
             .push((key.clone(), stored.map_or(0, |entry| entry.revision)));
         // The folder of an environment's variables holds its declaration instead of a list.
@@ -90,29 +96,30 @@ pub fn collect(request: &ComparisonRequest, plan: &mut Comparison) -> Result<Vec
 }
 
 /// Returns the keys that hold a list for the target or could get one, each with its entry if it exists.
-fn places_of_lists<'a>(
+fn list_keys<'a>(
     request: &ComparisonRequest<'a>,
 ) -> Result<Vec<(&'a Bytes, Option<&'a KeyWithValue>)>, Error> {
     let target = request.target;
     let lists = target.entries.iter().filter(|entry| target.is_list(entry));
-    let mut places = Vec::from_iter(lists.map(|entry| (&entry.key, Some(entry))));
+    let mut keys = Vec::from_iter(lists.map(|entry| (&entry.key, Some(entry))));
 
-    let has_own_list = places.first().is_some_and(|(key, _)| **key == target.prefix);
+    let has_own_list = keys.first().is_some_and(|(key, _)| **key == target.prefix);
     if !target.prefix.is_empty() && !has_own_list {
-        places.push((&target.prefix, None));
+        keys.push((&target.prefix, None));
     }
 
     for (key, stored) in request.outer {
         if !is_open_ended(key) {
-            places.push((key, stored.as_ref()));
+            keys.push((key, stored.as_ref()));
         } else if let Some(entry) = stored
             && promotion_names(&entry.value).is_some()
         {
-            // The commands add a missing slash to their arguments, but `put` does not.
+            // A list at `/shop/prod` was meant for `/shop/prod/`. The mistake is easy, because `promote` and `compare`
+            // add a missing slash to their arguments, and `put` does not.
             return Err(wording::list_without_slash(key));
         }
     }
-    Ok(places)
+    Ok(keys)
 }
 
 /// Returns the names in a list. The value at the target's own prefix must be a list. Another folder may hold something
@@ -122,6 +129,7 @@ fn read_list(target: &Side, entry: &KeyWithValue, warnings: &mut Vec<String>) ->
     let value = match target.open(entry) {
         Ok(plaintext) => plaintext,
         Err(error) if is_own => return Err(Error::UnopenedList(shown(&entry.key), error)),
+        // Another folder's value stays encrypted, and gets the warning below.
         Err(_) => entry.value.clone(),
     };
 
@@ -157,6 +165,7 @@ pub fn report_unknown(
             SelectorOrigin::List if text.starts_with(prefix) => {
                 warnings.push(wording::unknown_name_in_list(text))
             }
+            // A list above the target may name keys outside it, and the names in an encrypted list must not be shown.
             SelectorOrigin::List | SelectorOrigin::SealedList => {}
         }
     }

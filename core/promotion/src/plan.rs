@@ -1,7 +1,12 @@
 //! Compares all keys of a source and a target, and merges the differences into the target's values.
 //!
-//! The keys of both sides are paired by their names below the prefixes. Each pair gets rows, one for each difference.
-//! A row may be skipped, for example because it is secret or belongs to the target. The others make up the new value.
+//! This is the plan of a promotion, for example from `/shop/staging/` to `/shop/prod/`. The keys of both sides are
+//! paired by their names below the prefixes. Each pair gets rows, one for each difference. A row may be skipped, for
+//! example because it is secret or "kept", which means that the target keeps its own value. The others make up the new
+//! value.
+//!
+//! A selector is a name from `--only`, from `--except`, or from a list: a stored value that names the kept settings. A
+//! variable is a key in a folder that is declared to hold an application's environment variables.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +23,7 @@ use crate::wording;
 /// A merge takes at most this many paths of a key, because each costs a pass over its document.
 pub(crate) const MAX_PATHS_PER_KEY: usize = 2_000;
 
-/// What to compare.
+/// The two sides of a comparison, and its options.
 pub struct ComparisonRequest<'a> {
     /// The environment with the new values.
     pub source: &'a Side,
@@ -32,7 +37,7 @@ pub struct ComparisonRequest<'a> {
     pub except: &'a [String],
     /// Whether secrets are decrypted and compared, instead of skipped.
     pub secrets: bool,
-    /// Ends the comparison with its error.
+    /// Bounds the work. Its error ends the comparison.
     pub budget: Budget<'a>,
 }
 
@@ -65,7 +70,7 @@ pub struct ComparedKey {
     after: Option<Bytes>,
 }
 
-/// What the two sides have under one name.
+/// The entries of both sides for one name. At least one of them exists.
 #[derive(Clone, Copy, Default)]
 struct EntryPair<'a> {
     in_target: Option<&'a KeyWithValue>,
@@ -79,11 +84,8 @@ impl Comparison {
     /// Compares the two sides.
     pub fn new(request: &ComparisonRequest) -> Result<Comparison, Error> {
         let ComparisonRequest { source, target, .. } = *request;
-        if source
-            .entries
-            .iter()
-            .all(|entry| entry.is_leased || source.is_list(entry))
-        {
+        let is_no_setting = |entry: &KeyWithValue| entry.is_leased || source.is_list(entry);
+        if source.entries.iter().all(is_no_setting) {
             return Err(Error::Invalid(format!(
                 "the source {:?} has no permanent keys; check the prefix",
                 shown(&source.prefix)
@@ -130,6 +132,7 @@ impl Comparison {
 }
 
 impl ComparedKey {
+    /// Compares the two entries of one key, and records in the `selectors` which of them have matched.
     fn compare(
         request: &ComparisonRequest,
         key: Bytes,
@@ -149,6 +152,8 @@ impl ComparedKey {
         let is_variable = request.target.variable(&key).is_some();
         let is_variable_in_source =
             in_source.is_some_and(|entry| request.source.variable(&entry.key).is_some());
+        // In this order: the target has no folder of variables to take this one; a promotion deletes no variable; a key
+        // with a lease is temporary; a secret is kept; secrets were not asked for.
         let skipped = if !is_variable && is_variable_in_source {
             Some(SkipReason::UNDECLARED)
         } else if is_variable && in_source.is_none() {
@@ -221,7 +226,14 @@ impl ComparedKey {
             return Err(wording::too_many_paths(&self.key));
         }
 
-        let merged = rows::merge(self.before.as_deref(), self.after.as_deref(), &rows, 0, budget)?;
+        let root_depth = 0;
+        let merged = rows::merge(
+            self.before.as_deref(),
+            self.after.as_deref(),
+            &rows,
+            root_depth,
+            budget,
+        )?;
         if merged.is_some() && self.is_secret && !self.target_encrypts {
             return Err(Error::Plaintext(shown(&self.key)));
         }
@@ -248,6 +260,7 @@ fn scope_of<'k, 's>(
         only: Vec::new(),
         kept: Vec::new(),
     };
+    // Without `--only`, everything is selected. The empty path stands for the whole key.
     if request.only.is_empty() {
         scope.only.push(MemberPath::new());
     }
@@ -261,8 +274,9 @@ fn scope_of<'k, 's>(
         if selector.origin == SelectorOrigin::Only {
             scope.only.push(path.clone());
         } else if !is_in_target && selector.is_path_in_target {
-            // A new key would hide the kept path, so all of it stays out. The keys are compared in order, which means
-            // that the shorter key with that path has been seen.
+            // The target keeps the path `port` of its document `/db`, say, and the source has a key `/db.port`. That
+            // key would shadow the kept path, so all of it stays out. The keys are compared in ascending order, so
+            // `/db` has already set `is_path_in_target`.
             scope.kept.push(MemberPath::new());
         } else {
             scope.kept.push(path.clone());
@@ -272,7 +286,8 @@ fn scope_of<'k, 's>(
     Ok((scope, matches))
 }
 
-/// Notes in each selector whether its path exists in a key's values. A path counts as found where nobody can tell.
+/// Records in each selector whether its path exists in a key's values, so that misspelt names can be reported. In a
+/// secret that was not decrypted (`is_unopened`), every path counts as found.
 fn record_matches(
     matches: Vec<Match<'_>>,
     before: Option<&[u8]>,
@@ -288,6 +303,7 @@ fn record_matches(
     let has_opaque_value = (before.is_some() && old.is_none()) || (after.is_some() && new.is_none());
 
     for (selector, path) in matches {
+        // This step needs no memory, but the budget may also limit the time.
         budget(0)?;
         let is_in_old = rows::value_at(old.as_ref(), &path).is_some();
         let is_in_new = rows::value_at(new.as_ref(), &path).is_some();

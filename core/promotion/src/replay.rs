@@ -1,7 +1,11 @@
 //! Applies a stored change to a value that may have been edited since.
 //!
-//! A scheduled change was written against the value of its day. When it starts, [`replay`] merges it with the key's
-//! current value. [`overlap`] and [`loses_edit`] tell beforehand whether such a merge is going to cause trouble.
+//! A scheduled change was written against the value that the key had at that time. When it starts, [`replay`] merges it
+//! with the key's current value. [`overlap`] and [`loses_edit`] tell beforehand whether such a merge is going to cause
+//! trouble.
+//!
+//! Feature flags are special. The rule of a flag is the fields that decide who gets it, typically by named users,
+//! conditions and a percentage ("share"). Two rules are never mixed.
 
 use std::collections::HashMap;
 
@@ -45,6 +49,7 @@ pub fn replay(
     // From here on, the change is "mine", and the later edit is "theirs".
     let sides = [before, after, current];
     let [Some(base), Some(mine), Some(theirs)] = sides.map(document) else {
+        // A missing or encrypted value cannot be merged, so the whole value, which has the empty path, is in conflict.
         let winner = if overwrites { after } else { current };
         return result(winner, vec![String::new()]);
     };
@@ -73,10 +78,11 @@ pub fn replay(
     }
 }
 
-/// Returns whether a change that overwrites `current` would undo more than a simple value or the percentage of a flag,
-/// such as a new item of a list. Its author has not chosen that.
+/// Returns whether overwriting `current` with a change would lose a later edit that the change's author has not meant
+/// to replace, such as a new item of a list. Replacing a simple value, or the percentage of a flag, is no such loss.
 pub fn loses_edit(key: &[u8], change: ValueChange<'_>, current: &Option<Bytes>) -> bool {
-    if replay(key, change, current, true).conflicts.is_empty() {
+    let overwrites = true;
+    if replay(key, change, current, overwrites).conflicts.is_empty() {
         return false;
     }
 
@@ -94,7 +100,8 @@ pub fn loses_edit(key: &[u8], change: ValueChange<'_>, current: &Option<Bytes>) 
         return loses_part(documents.each_ref().map(Option::as_ref));
     }
 
-    // Of a flag's rule, everything but the percentage counts.
+    // Of a flag's rule, everything but the percentage counts. `side` is an index into `sides`. The result is `None` if
+    // that value is missing, or has a rule that is too complex to take apart, and then a loss is assumed.
     let rule_without_share = |side: usize| {
         let form = Form::read(sides[side].as_ref()?)?;
         let fields = by_name(members(documents[side].as_ref()?)?);
@@ -123,6 +130,7 @@ fn loses_part(sides: [Option<&Value>; 3]) -> bool {
 
 /// Returns whether two changes of a key set a common field.
 pub fn overlap(key: &[u8], changes: [ValueChange<'_>; 2]) -> bool {
+    // A change that changes nothing overlaps no other. Otherwise, a missing or encrypted value overlaps any change.
     if changes.iter().any(|[before, after]| before == after) {
         return false;
     }
@@ -142,7 +150,8 @@ pub fn overlap(key: &[u8], changes: [ValueChange<'_>; 2]) -> bool {
     both_change_rule || share_field([before, after, other_before, other_after].map(Some))
 }
 
-/// Takes the values before and after one change, and those before and after another.
+/// Returns whether two changes set a common field, at any depth. The `sides` are the values before and after one
+/// change, and those before and after the other. Anything but an object counts as a single field.
 fn share_field(sides: [Option<&Value>; 4]) -> bool {
     let [before, after, other_before, other_after] = sides;
     if before == after || other_before == other_after {
@@ -198,6 +207,7 @@ fn copy_rule(source: &Value, target: &mut Value) {
         return;
     };
     for (field, value) in RULE_FIELDS.into_iter().zip(rule(source)) {
+        // The target's field is replaced, removed or added, so that it equals the source's.
         match (members.iter().position(|(name, _)| name == field), value) {
             (Some(index), Some(value)) => members[index].1 = value.clone(),
             (Some(index), None) => drop(members.remove(index)),

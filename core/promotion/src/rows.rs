@@ -1,8 +1,12 @@
 //! Compares the two values of one key, and merges some of their differences.
 //!
-//! The old value is the target's, and the new one the source's. JSON objects are compared member by member, and each
-//! difference becomes a row, which the user can promote or leave. Lists, other values and the rule of a feature flag
-//! are never divided. [`merge`] then applies the chosen rows to the target's text.
+//! This is a part of a promotion, which copies changes from a source environment to a target. The old value is the
+//! target's, and the new one the source's. JSON objects are compared member by member, and each difference becomes a
+//! row, which the user can promote or leave. Lists, other values and the rule of a feature flag are never divided.
+//! [`merge`] then applies the chosen rows to the target's text.
+//!
+//! A path is "selected" if `--only` includes it, and "kept" if the target keeps its own value there. A sealed value is
+//! an encrypted one. The `budget` is a callback that can end the work, and gets the bytes that a step needs, often 0.
 
 use std::collections::HashMap;
 
@@ -21,7 +25,8 @@ pub type MemberPath = Vec<String>;
 /// The fields of a flag that refer to each other, and together decide who gets what.
 pub(crate) const RULE_FIELDS: [&str; 3] = ["variants", "defaultVariant", "targeting"];
 
-/// Why a difference is not promoted: its name in JSON, and the text that follows "it" in a message.
+/// The reason why a difference is not promoted. The first field is its name in JSON output. The second completes a
+/// sentence about the key, as in "it has a lease".
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct SkipReason(pub &'static str, pub &'static str);
 
@@ -49,7 +54,8 @@ impl SkipReason {
     const UNNAMED: SkipReason = SkipReason("unnamed", "has an empty name in its path");
 }
 
-/// A difference. It has no values if a lease or a seal is the reason to skip it.
+/// One difference between the target's value and the source's. It has no values if a lease or encryption is the reason
+/// to skip it.
 pub struct DifferenceRow {
     /// The names of the members that lead to it. It is empty for the whole key.
     pub path: Vec<String>,
@@ -71,7 +77,7 @@ impl DifferenceRow {
         mut after: Option<Bytes>,
         is_kept: bool,
     ) -> DifferenceRow {
-        // A seal is bound to the name of a key, so a copy of one inside a document could not be opened.
+        // A ciphertext is bound to the name of its key, so one inside a document could not be decrypted in the target.
         let has_seal = before.iter().chain(&after).any(|value| sealed::occurs_in(value));
         if has_seal {
             // The plaintext opposite a seal may be the same secret, so neither side is shown.
@@ -101,8 +107,14 @@ impl DifferenceRow {
     pub(crate) fn for_skipped_key(reason: SkipReason) -> DifferenceRow {
         DifferenceRow {
             skipped: Some(reason),
-            ..DifferenceRow::new(&[], None, None, false)
+            ..DifferenceRow::without_values(&[])
         }
+    }
+
+    /// Creates a row that only names a path.
+    fn without_values(path: &[String]) -> DifferenceRow {
+        let (before, after, is_kept) = (None, None, false);
+        DifferenceRow::new(path, before, after, is_kept)
     }
 
     /// Returns the key followed by the path, in dot notation.
@@ -126,11 +138,13 @@ pub fn size_bytes(path: &[String]) -> usize {
     path.iter().map(|name| size_of::<String>() + name.len()).sum()
 }
 
-/// Returns the path that `name` selects in `key`, or `None` if it is about another key. Both have their prefix.
+/// Returns the path that a `name` from an option or a list selects in `key`, or `None` if it is about another key. Both
+/// have their prefix. In the key `/a/db`, the name `/a/db.port` selects `["port"]`, and the names `/a/db`, `/a/` and
+/// `/a/d*` select the empty path, which is the whole key.
 pub fn path_in(name: &[u8], key: &[u8]) -> Option<MemberPath> {
     let stem = name.strip_suffix(b"*").unwrap_or(name);
-    // A dot in the name also matches a slash. Readers take the key `a.b` for a path in `a`, and a tree has `a/b` there
-    // too.
+    // A dot in the name also matches a slash, because a program that reads a whole folder as one document sees the key
+    // `a/b` at the path `a.b`.
     let bytes_match =
         |(in_name, in_key): (&u8, &u8)| in_name == in_key || (*in_name == b'.' && *in_key == b'/');
     if !stem.iter().zip(key).all(bytes_match) {
@@ -144,6 +158,7 @@ pub fn path_in(name: &[u8], key: &[u8]) -> Option<MemberPath> {
         return is_at_boundary.then(MemberPath::new);
     }
 
+    // The name is longer than the key, so it must go on with a dot and a path. A final `*` adds nothing to that path.
     let segments = path::segments(name[key.len()..].strip_prefix(b".")?);
     let mut path = MemberPath::from_iter(segments.map(|segment| String::from_utf8_lossy(&segment).into()));
     path.pop_if(|last| last == "*");
@@ -174,7 +189,7 @@ pub fn value_at<'a>(document: Option<&'a Value>, path: &[String]) -> Option<&'a 
     })
 }
 
-/// What a promotion may touch of one key. The empty path stands for the whole key.
+/// The paths of one key that a promotion may touch. The empty path stands for the whole key.
 pub struct KeyScope<'a> {
     pub key: &'a [u8],
     pub budget: Budget<'a>,
@@ -212,7 +227,8 @@ impl KeyScope<'_> {
         self.member_rows(old.as_ref(), new.as_ref())
     }
 
-    /// Compares two values as a whole, because one of them is no document. The other may be the `document`.
+    /// Compares two values as a whole, because at least one of them is no JSON. `document` is the other one, if it is
+    /// JSON. Fails if the user has selected only a part of it.
     fn opaque_rows(
         &self,
         before: Option<&Bytes>,
@@ -239,17 +255,19 @@ impl KeyScope<'_> {
         )])
     }
 
-    /// A feature flag moves whole, unless a selected or kept path divides it. Its [`RULE_FIELDS`] are then still one
-    /// row.
+    /// Returns the rows of a feature flag. It is one row, unless a selected or kept path divides it. Its
+    /// [`RULE_FIELDS`] are then still one row, and its other fields have their own.
     fn flag_rows(&self, old: Option<&Value>, new: Option<&Value>) -> Result<Vec<DifferenceRow>, Error> {
         let field_rows = self.member_rows(old, new)?;
+        // There is no difference, or already a single one for the whole key.
         if field_rows.iter().all(|row| row.path.is_empty()) {
             return Ok(field_rows);
         }
         let has_kept = |rows: &[DifferenceRow]| rows.iter().any(|row| row.skipped == Some(SkipReason::KEPT));
         let whole_flag = |is_kept| Ok(vec![DifferenceRow::new(&[], to_json(old), to_json(new), is_kept)]);
         if self.selects_whole_key() && !has_kept(&field_rows) {
-            return whole_flag(false);
+            let is_kept = false;
+            return whole_flag(is_kept);
         }
 
         // A flag that is created or deleted must not end up as a fragment, so its state moves with its rule.
@@ -261,11 +279,16 @@ impl KeyScope<'_> {
         let (in_rule, mut rows): (Vec<_>, Vec<_>) = field_rows
             .into_iter()
             .partition(|row| rule_fields.contains(&&*row.path[0]));
+        // Only other fields of an existing flag differ, so they can move one by one.
         if in_rule.is_empty() && old.is_some() {
             return Ok(rows);
         }
-        if (is_one_sided && has_kept(&in_rule)) || (new.is_none() && has_kept(&rows)) {
-            return whole_flag(true);
+        // If a kept path would leave such a fragment, the whole flag stays as the target has it.
+        let splits_rule = is_one_sided && has_kept(&in_rule);
+        let outlives_deletion = new.is_none() && has_kept(&rows);
+        if splits_rule || outlives_deletion {
+            let is_kept = true;
+            return whole_flag(is_kept);
         }
 
         if let Some(rule_row) = self.rule_row(old, new, &rule_fields, has_kept(&in_rule))? {
@@ -296,6 +319,7 @@ impl KeyScope<'_> {
             return Err(wording::indivisible_value(self.key));
         }
 
+        // The row shows each side as an object with only the fields of the rule.
         let [before, after] = [old, new].map(|flag| {
             let members = divisible_members(Some(flag?))?.iter();
             let rule = members.filter(|(name, _)| rule_fields.contains(&name.as_str()));
@@ -305,13 +329,14 @@ impl KeyScope<'_> {
         differences.dedup_by(|one, other| one.path[0] == other.path[0]);
         let parts = differences
             .iter()
-            .map(|row| DifferenceRow::new(&row.path[..1], None, None, false));
+            .map(|row| DifferenceRow::without_values(&row.path[..1]));
         Ok(Some(DifferenceRow {
             parts: parts.collect(),
             ..DifferenceRow::new(&[], before, after, is_kept)
         }))
     }
 
+    /// Returns a row for each selected difference of two documents, without regard for flags.
     fn member_rows(&self, old: Option<&Value>, new: Option<&Value>) -> Result<Vec<DifferenceRow>, Error> {
         let mut rows = Vec::new();
         self.walk(&mut MemberPath::new(), old, new, &mut rows)?;
@@ -330,6 +355,7 @@ impl KeyScope<'_> {
             return Ok(());
         }
         (self.budget)(0)?;
+        // A path that is not selected itself is visited only on the way to a selected difference below it.
         let is_selected = is_covered(path, &self.only);
         let keeps_part = self.differ_below(path, old, new, &self.kept)?;
         if !is_selected && !self.differ_below(path, old, new, &self.only)? {
@@ -341,7 +367,8 @@ impl KeyScope<'_> {
         if divides
             && let (Some(old_members), Some(new_members)) = (divisible_members(old), divisible_members(new))
         {
-            // Each name is removed at its first visit, so that a second one finds nothing to compare.
+            // A name that both objects have occurs twice in the loop. It is removed from the maps at its first visit,
+            // so that the second finds nothing to compare.
             let [mut old_by_name, mut new_by_name] = [old_members, new_members]
                 .map(|members| HashMap::<_, _>::from_iter(members.iter().map(|(name, value)| (name, value))));
             for (name, _) in old_members.iter().chain(new_members) {
@@ -352,6 +379,7 @@ impl KeyScope<'_> {
             return Ok(());
         }
 
+        // The selected path leads into a value that cannot be divided, such as a list.
         if !is_selected {
             return Err(wording::indivisible_value(self.key));
         }
@@ -400,7 +428,8 @@ fn divisible_members(value: Option<&Value>) -> Option<&[(String, Value)]> {
     }
 }
 
-/// Returns the target's value with these rows of the source's, or `None` if they delete it. Every other byte stays.
+/// Applies `rows` to the target's JSON text `old`, with the values from the source's text `new`. Returns `None` if the
+/// rows delete the value. The formatting of everything else stays.
 ///
 /// The values lie at `depth` in their documents. Each parent is read and written once, however many rows it has.
 pub fn merge(
@@ -410,6 +439,7 @@ pub fn merge(
     depth: usize,
     budget: Budget,
 ) -> Result<Option<Vec<u8>>, Error> {
+    // A row that ends at this depth replaces the whole value.
     if rows.iter().any(|row| row.path.len() == depth) {
         return Ok(new.map(Vec::from));
     }

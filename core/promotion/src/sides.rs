@@ -1,6 +1,9 @@
 //! The two sides of a comparison, as the caller has read them: the source, which has the new values, and the target.
 //!
-//! Besides ordinary keys, a side may have lists of what is not promoted, and the variables of declared environments.
+//! Besides ordinary keys, a side may have two special kinds. A list is the value of a folder key, and names the
+//! settings that are not promoted (copied to the target). A variable is a key in a folder that is declared to hold
+//! environment variables. The server encrypts secret variables, whereas the client's keyring encrypts ("seals") other
+//! secrets.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -81,7 +84,8 @@ impl Side {
         is_folder || (!is_open_ended(&entry.key) && mentions_list(&entry.value))
     }
 
-    /// Returns the environment and the name of a key that is a variable, or would be one.
+    /// Returns the environment and the variable's name for a key in a folder that this side declares as an environment.
+    /// The key itself need not exist.
     pub fn variable<'a>(&self, key: &'a [u8]) -> Option<(Name, &'a [u8])> {
         let (environment, name) = Name::of_key(key)?;
         let folder = environment.folder();
@@ -95,7 +99,8 @@ impl Side {
         Some((environment, name))
     }
 
-    /// Returns the plaintext, or without a keyring the value as it is stored.
+    /// Decrypts an entry. Without a keyring, returns the value as it is stored. Fails if decryption does, or if the
+    /// keyring insists on encryption for this key and the value is plaintext.
     pub(crate) fn open(&self, KeyWithValue { key, value, .. }: &KeyWithValue) -> Result<Bytes, SealError> {
         // Only the server can decrypt a variable.
         if self.variable(key).is_some() {

@@ -1,7 +1,8 @@
 //! Takes a published change back, and keeps the edits that came after it.
 //!
-//! That is the reverse change, merged field by field. A feature flag needs more care, because its whole rule is one
-//! field. If the rule has the simple [`Form`] of users, conditions and a percentage, those three are undone separately.
+//! That is the reverse change, merged field by field. A feature flag needs more care, because a merge treats its whole
+//! rule (the fields that decide who gets the flag) as one field. If the rule has the simple [`Form`] of named users,
+//! conditions and a percentage ("share"), those three are undone separately.
 
 use std::collections::HashSet;
 
@@ -12,16 +13,23 @@ use cfgstore_paths::json;
 use crate::replay::{Replayed, ValueChange, document, replay};
 use crate::rows::is_flag;
 
-/// Undoes a change in `current`, field by field. Unlike in [`replay`], a flag's users count apart from its percentage.
+/// Undoes a change in `current`, field by field. A later edit wins a conflict. Unlike in [`replay`], an edit of a
+/// flag's named users does not conflict with a change of its percentage.
 pub fn undo(key: &[u8], [before, after]: ValueChange<'_>, current: &Option<Bytes>) -> Replayed {
-    let undone = replay(key, [after, before], current, false);
+    let undone = replay_reversed(key, [before, after], current);
     if undone.conflicts.is_empty() {
         return undone;
     }
     undo_flag(key, [before, after, current]).unwrap_or(undone)
 }
 
-/// Whom a flag reaches besides its named users.
+/// Merges the reverse of a change into `current`, which wins any conflict.
+fn replay_reversed(key: &[u8], [before, after]: ValueChange<'_>, current: &Option<Bytes>) -> Replayed {
+    let overwrites = false;
+    replay(key, [after, before], current, overwrites)
+}
+
+/// The users that a flag reaches besides its named ones.
 #[derive(Clone, Copy, PartialEq)]
 struct Audience<'a> {
     conditions: &'a [Condition],
@@ -38,14 +46,17 @@ impl Audience<'_> {
     }
 }
 
-/// Takes the values before the change, after it, and now. Returns `None` unless all are flags with a simple form.
+/// Undoes the change of a flag whose rule has been edited since. The `sides` are the values before the change, after
+/// it, and now. Returns `None` unless all are flags with a simple form.
 fn undo_flag(key: &[u8], sides: [&Option<Bytes>; 3]) -> Option<Replayed> {
     let read_form = |value: &Option<Bytes>| Form::read(value.as_ref().filter(|value| is_flag(key, value))?);
     let [Some(before), Some(after), Some(current)] = sides.map(read_form) else {
         return None;
     };
 
-    // One author's conditions with the other's higher percentage would reach users whom neither chose.
+    // An unedited audience returns to the usual one, and an edited percentage stays together with its conditions. If
+    // only the conditions are edited, they stay with the lower of the two percentages. The higher one could reach users
+    // whom neither author chose.
     let [usual, temporary, edited] = [&before, &after, &current].map(Audience::of);
     let wanted = if edited == temporary {
         usual
@@ -67,6 +78,7 @@ fn undo_flag(key: &[u8], sides: [&Option<Bytes>; 3]) -> Option<Replayed> {
     if share(&form) != wanted.share || form == Form::default() {
         form.share = Some(wanted.share);
     }
+    // If the audience ends up as it is now, the rule keeps its present spelling.
     if form.users == current.users && wanted == edited {
         form = current.clone();
     }
@@ -77,7 +89,7 @@ fn undo_flag(key: &[u8], sides: [&Option<Bytes>; 3]) -> Option<Replayed> {
     if before.is_none() || after.is_none() || current.is_none() {
         return None;
     }
-    let mut undone = replay(key, [&after, &before], &current, false);
+    let mut undone = replay_reversed(key, [&before, &after], &current);
 
     // It is a conflict if the change has set something that does not return to its usual value.
     let conditions_stay = temporary.conditions != usual.conditions && wanted.conditions != usual.conditions;
@@ -120,9 +132,10 @@ pub fn keep_off(key: &[u8], current: &Option<Bytes>, next: Option<Bytes>) -> Opt
     if !is_off(key, current) || is_off(key, &next) {
         return next;
     }
+    let is_on = false;
     if let Some(next) = next
         && is_flag(key, &next)
-        && let Ok(switched_off) = switch(&next, false)
+        && let Ok(switched_off) = switch(&next, is_on)
     {
         return Some(switched_off.into());
     }

@@ -1,6 +1,7 @@
 //! The longer messages of a comparison. No message quotes a value, or a path in a secret.
 //!
-//! A list is a stored value that names the keys and paths which belong to the target, and so are not promoted.
+//! The comparison prepares a promotion, which copies changes from a source environment to a target. A list is the value
+//! of a folder key, and names the keys and paths that the target keeps. A sealed value is an encrypted one.
 
 use cfgstore_paths::prefix::PROMOTION_LIST_MEMBER;
 
@@ -29,6 +30,7 @@ pub(crate) fn unusable_list(key: &[u8], fault: ListFault) -> Error {
     })
 }
 
+/// Returns the error for a list that is stored at `/shop/prod` instead of `/shop/prod/`.
 pub(crate) fn list_without_slash(key: &[u8]) -> Error {
     let key = shown(key);
     Error::Invalid(format!(
@@ -49,6 +51,7 @@ fn matches_nothing(name: &[u8]) -> String {
     format!("{} matches no key or path on either side", shown(name))
 }
 
+/// Returns the error for an `--only` that leads into a value which can only be promoted as a whole.
 pub(crate) fn indivisible_value(key: &[u8]) -> Error {
     Error::Invalid(format!(
         "--only names a part of a value in {} that is promoted whole, because it is a flag's rule (variants, \
