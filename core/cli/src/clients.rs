@@ -1,7 +1,11 @@
 //! Creates the client through which a command reaches its store.
 //!
 //! The store is chosen by the command's connection options, or else by the host's settings file. Without endpoints it
-//! is the embedded store: a server for this host alone, which the first client starts in the data directory.
+//! is the embedded store: a server for this host alone, which the first client starts in the data directory. Endpoints
+//! name the members (servers) of a cluster. With `agent:` before them, they name this host's agent: a server without a
+//! store of its own, which keeps a local copy of that cluster's keys.
+//!
+//! A keyring has the encryption keys with which a client seals (encrypts) and decrypts secret values.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -48,7 +52,8 @@ pub fn prefer_data_dir(connection: &mut Connection, matches: &ArgMatches) -> boo
 }
 
 /// Returns whether --data-dir names an embedded store, when endpoints are set too. The directory may instead belong to
-/// this host's agent for those endpoints, and then both options mean the same store.
+/// this host's agent for those endpoints, and then both options mean the same store. `starts_agent` says that the
+/// command is one that starts such an agent.
 fn names_other_store(connection: &Connection, starts_agent: bool) -> bool {
     let endpoints = connection.endpoints.trim();
     if endpoints.is_empty() {
@@ -58,6 +63,7 @@ fn names_other_store(connection: &Connection, starts_agent: bool) -> bool {
         return false;
     };
 
+    // The directory belongs to the endpoints if it has their socket, or the folders of agents.
     let socket = endpoints.strip_prefix("unix:").map(Path::new);
     let mut entries = dir.read_dir().into_iter().flatten().flatten();
     let has_agents = entries.any(|entry| {
@@ -74,6 +80,7 @@ fn names_other_store(connection: &Connection, starts_agent: bool) -> bool {
     if role(dir).has_store {
         return true;
     }
+    // A path that cannot be examined counts as existing.
     let may_exist = |path: &Path| !matches!(path.try_exists(), Ok(false));
     let is_for_agent =
         starts_agent || endpoints.starts_with("agent:") || may_exist(&HostPaths::new(dir).lock());
@@ -85,6 +92,8 @@ pub fn connect(connection: &Connection) -> Result<Client, Failure> {
     client(connection, options(connection, !connection.no_start)?)
 }
 
+/// Creates the client. If the connection has a pin, the client stays with that cluster, and follows its list of
+/// members.
 fn client(connection: &Connection, options: Options) -> Result<Client, Failure> {
     match connection.pin.clone() {
         Some(pin) => Ok(Client::pinned_to(options, pin)?),
@@ -99,8 +108,8 @@ pub fn connect_with_keyring(connection: &Connection) -> Result<Client, Failure> 
     client(connection, Options { keyring, ..options })
 }
 
-/// Like `connect`, for a command that neither seals nor decrypts. A keyring only makes its warnings more definite, so
-/// a broken one is no error.
+/// Like `connect`, for a command that neither seals nor decrypts. It uses a keyring only to make its warnings more
+/// precise, so a broken one is no error.
 pub fn connect_as_stored(connection: &Connection) -> Result<Client, Failure> {
     let options = options(connection, !connection.no_start)?;
     let keyring = keyring_source(connection)
@@ -112,7 +121,8 @@ pub fn connect_as_stored(connection: &Connection) -> Result<Client, Failure> {
 
 /// Like `connect`, but never starts a server.
 pub fn connect_running(connection: &Connection) -> Result<Client, Failure> {
-    let options = options(connection, false)?;
+    let autostart = false;
+    let options = options(connection, autostart)?;
     if matches!(options.address, Address::Embedded | Address::Agent(_)) && has_never_run(&options) {
         return Err(Failure::unreachable(
             cause!(
@@ -127,9 +137,11 @@ pub fn connect_running(connection: &Connection) -> Result<Client, Failure> {
     Ok(Client::new(options)?)
 }
 
-/// Fails where a command would start an empty store, and take it for the one that the user means.
+/// Fails if the connection selects an embedded store that does not exist yet. A command would otherwise start an empty
+/// one, which the user could take for their cluster.
 pub fn require_store(connection: &Connection) -> Result<(), Failure> {
-    let options = options(&with_host_settings(connection.clone())?, false)?;
+    let autostart = false;
+    let options = options(&with_host_settings(connection.clone())?, autostart)?;
     let dir = options.host_paths().data_dir().to_owned();
     if !matches!(options.address, Address::Embedded)
         || !has_never_run(&options)
@@ -145,8 +157,9 @@ pub fn require_store(connection: &Connection) -> Result<(), Failure> {
 
 /// Returns the part of a connection that the crate `cfgstore_site` needs to reach the store.
 pub fn store_access(connection: &Connection) -> StoreAccess {
+    let autostart = false;
     StoreAccess {
-        options: options(connection, false).ok(),
+        options: options(connection, autostart).ok(),
         timeout: seconds(connection.timeout),
     }
 }

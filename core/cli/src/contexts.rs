@@ -51,8 +51,10 @@ pub fn current() -> Option<String> {
     Some(text.trim().to_owned())
 }
 
+/// Returns the names of the saved contexts, and [`LOCAL`]. An unreadable directory counts as empty.
 pub fn names() -> std::collections::BTreeSet<String> {
-    let entries = root().into_iter().flat_map(fs::read_dir).flatten().flatten();
+    let directory = root().ok().and_then(|root| fs::read_dir(root).ok());
+    let entries = directory.into_iter().flatten().filter_map(Result::ok);
     let names = entries.flat_map(|entry| entry.file_name().into_string());
     names
         .filter(|name| saved(name).is_ok())
@@ -60,6 +62,7 @@ pub fn names() -> std::collections::BTreeSet<String> {
         .collect()
 }
 
+/// Returns the login of a saved context. Fails if there is none with this name.
 pub fn saved(name: &str) -> Result<Login, Failure> {
     let folder = IdentityFolder(root()?.join(name));
     if check_name(name).is_err() || !folder.has_node() {
@@ -73,7 +76,7 @@ pub fn saved(name: &str) -> Result<Login, Failure> {
     })
 }
 
-/// What the user has said about the store, in options and environment variables.
+/// The options and environment variables with which the user has chosen a store.
 struct StoreChoice {
     /// The context from --context or `$CFGSTORE_CONTEXT`.
     context: Option<String>,
@@ -143,6 +146,7 @@ fn check_host_command(connection: &Connection, command: &str, choice: &StoreChoi
             "this command works only on this host; remove --context, $CFGSTORE_CONTEXT and $CFGSTORE_TOKEN",
         );
     }
+    // No note is needed if the user has chosen the store explicitly, or for `join`, which is plainly about this host.
     if choice.names_store || choice.context.is_some() || command == "join" {
         return Ok(());
     }
@@ -180,6 +184,7 @@ fn chosen_login(choice: StoreChoice) -> Result<Option<Login>, Failure> {
         (None, Some(token)) => Login::of_token(token.as_encoded_bytes())
             .map(Some)
             .map_err(|error| Failure::from(error).explained(TOKEN_VARIABLE)),
+        // Any explicit choice of a store outranks the current context.
         (None, None) if choice.names_store || overriding_variable().is_some() => Ok(None),
         (context, None) => {
             let name = context.or_else(current).filter(|name| name != LOCAL);
@@ -200,8 +205,9 @@ pub async fn apply(connection: &mut Connection, command: [&str; 2]) -> Result<Op
         connection.endpoints = login.open(seconds(connection.timeout)).await?.urls();
         connection.security.of_context = Some(login.folder.tls());
 
-        // A pin lets a running command move to members that have joined since its start. Only `watch` gets one, because
-        // a pin costs a call for each connection, and leaves the retries to the caller.
+        // A pin is a shared list of the cluster's servers, which the renewing task keeps current. It lets a running
+        // command move to servers that have joined since its start. Only `watch` gets one, because a pin costs a call
+        // for each connection, and leaves the retries to the caller.
         connection.pin = (command[0] == "watch").then(Default::default);
         tokio::spawn(login.clone().maintain(connection.pin.clone().unwrap_or_default()));
     }

@@ -15,6 +15,7 @@ pub const ON_A_MEMBER: &str = "run `sudo cfgctl cluster status` on a member";
 pub struct JoinedHost {
     /// The folder with the host's identity. Only root and the server's user can read it.
     pub folder: IdentityFolder,
+    /// The status of this host's server, which is called an agent whether or not it is a member.
     agent: AgentStatus,
 }
 
@@ -57,12 +58,15 @@ impl JoinedHost {
         cfgstore_os::data_dir::role(&self.agent.data_dir).has_store
     }
 
-    /// Returns why an application host does not follow its cluster, and what to do.
+    /// Returns a message that says why an application host does not follow its cluster, and a remedy. Returns `None` if
+    /// no disconnection is found.
     pub async fn disconnection(&self) -> Option<(String, String)> {
         Some(self.diagnose().await?.message_and_remedy())
     }
 
     async fn diagnose(&self) -> Option<Disconnection> {
+        // An agent without an error is connected. `publish_failed` means that its error is about its local copy of the
+        // keys.
         if self.is_member() || self.agent.last_error.is_empty() || self.agent.publish_failed {
             return None;
         }
@@ -71,9 +75,11 @@ impl JoinedHost {
             return Some(Disconnection::Unexamined { agent_error });
         };
 
-        // The agent only sees a refused handshake, which gives no reason. A refused renewal of the certificate does.
+        // The agent only sees a refused TLS handshake, which gives no reason. So this asks the members whether they
+        // would renew the host's certificate, because that refusal has one.
         let endpoints = node.endpoints();
-        let check = enroll::check_as_of(&self.folder, &endpoints, node.cluster_id, 0);
+        let no_last_write = 0;
+        let check = enroll::check_as_of(&self.folder, &endpoints, node.cluster_id, no_last_write);
         let error = match tokio::time::timeout(PATIENCE, check).await {
             Ok(Ok(_)) => return None,
             Ok(Err(error)) => error,

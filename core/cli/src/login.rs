@@ -31,6 +31,7 @@ pub struct Login {
     pub token: Option<Token>,
 }
 
+/// Returns a function that words an I/O error about `path`.
 pub fn cannot_write(path: &Path) -> impl Fn(std::io::Error) -> Error {
     move |error| Error::new(ErrorKind::Internal, format!("cannot write {path:?}: {error}"))
 }
@@ -46,12 +47,16 @@ pub fn digest(token: &Token) -> Result<String> {
 
 /// Gets a user's certificate from a cluster, and saves it in `folder`. The cluster soon forgets an ephemeral login.
 pub async fn join(cluster: &enroll::Cluster, folder: &IdentityFolder, is_ephemeral: bool) -> Result<Node> {
-    let wish = Node {
+    let requested = Node {
         kind: Kind::User,
         is_ephemeral,
         ..Node::default()
     };
-    cluster.join(folder, wish, false, &Default::default()).await
+    // A user has no ports that the cluster could check.
+    let checks_ports = false;
+    cluster
+        .join(folder, requested, checks_ports, &Default::default())
+        .await
 }
 
 /// Waits until no other command changes the login in `dir`. Dropping the file releases the lock.
@@ -100,14 +105,16 @@ impl Login {
         self.folder.node()
     }
 
-    /// Renews the login, unless that was tried within `period`. An outage is no error, because the certificate may still
-    /// work.
+    /// Renews the login, unless that was tried within `period` and the certificate is in the first half of its life. It
+    /// waits at most `patience`. An outage is no error, because the certificate may still work. A login that the
+    /// cluster rejects is one, and so is a failure of the first login.
     pub async fn refresh(&self, period: Duration, patience: Duration) -> Result<()> {
+        // The modification time of this file is that of the last attempt.
         let stamp = self.folder.0.join(".checked");
         let stamp_age = || stamp.metadata().ok()?.modified().ok()?.elapsed().ok();
         let is_fresh =
             || stamp_age().is_some_and(|age| age < period) && !is_half_over(&self.folder.certificate());
-        if self.has_all_files() && is_fresh() && !self.has_ended() {
+        if self.has_all_files() && is_fresh() && !self.has_expired() {
             return Ok(());
         }
 
@@ -118,14 +125,15 @@ impl Login {
             patience.max(FIRST_LOGIN_PATIENCE)
         };
         let late = Error::new(ErrorKind::Timeout, "the cluster did not answer in time");
-        if let Err(error) = timeout(patience, self.renew()).await.unwrap_or(Err(late)) {
+        let renewed = timeout(patience, self.renew()).await.unwrap_or(Err(late));
+        if let Err(error) = renewed {
             if enroll::is_unregistered(&error) || !self.has_all_files() {
                 return Err(self.explain(error));
             }
             self.try_next_member_first();
         }
 
-        // A context may be mounted read-only.
+        // An error is ignored, because a context may be mounted read-only.
         let _ = fs::write(&stamp, "\n");
         Ok(())
     }
@@ -135,8 +143,8 @@ impl Login {
         ["node.json", "node.key", "ca.crt"].map(|name| self.folder.0.join(name).exists()) == [true; 3]
     }
 
-    fn has_ended(&self) -> bool {
-        // A login without an end has the time 0.
+    fn has_expired(&self) -> bool {
+        // A login that never expires has the time 0.
         self.folder
             .node()
             .is_ok_and(|node| (1..=cfgstore_join::now()).contains(&node.ends))
@@ -144,11 +152,13 @@ impl Login {
 
     /// Renews the certificate. A CI job logs in again if the cluster has forgotten it, or if its files are missing.
     async fn renew(&self) -> Result<Node> {
-        let _turn = lock(&self.folder.0).await?;
+        let _lock_guard = lock(&self.folder.0).await?;
         let renewed = enroll::renew(&self.folder).await;
         match (&renewed, &self.token) {
             (Err(error), Some(token)) if error.kind == ErrorKind::NotFound || !self.has_all_files() => {
-                join(&enroll::discover(token).await?, &self.folder, true).await
+                let cluster = enroll::discover(token).await?;
+                let is_ephemeral = true;
+                join(&cluster, &self.folder, is_ephemeral).await
             }
             _ => renewed,
         }
@@ -176,6 +186,7 @@ impl Login {
                  administrator, and run `cfgctl login TOKEN --name {name}`"
             ),
             _ => {
+                // The command itself has not been sent yet, so the error must not say that it may have taken effect.
                 return Error {
                     maybe_committed: false,
                     ..error.with_code(None).explained(name)
@@ -188,18 +199,18 @@ impl Login {
     /// Renews the login for as long as a command runs. The command's next connection reads the new files, and may use
     /// the members that this puts in `pin`.
     pub async fn maintain(self, pin: ClusterPin) {
-        let mut has_ended = false;
+        let mut last_attempt_failed = false;
         loop {
-            sleep(Duration::from_secs(if has_ended { 20 } else { 2 })).await;
+            sleep(Duration::from_secs(if last_attempt_failed { 20 } else { 2 })).await;
 
             let refreshed = self.refresh(SHORT_PERIOD, SHORT_PERIOD).await;
             // Only the first of several failures in a row is reported.
             if let Err(error) = &refreshed
-                && !has_ended
+                && !last_attempt_failed
             {
                 crate::stderr::say(&format!("warning: {}", error.cause_first()));
             }
-            has_ended = refreshed.is_err();
+            last_attempt_failed = refreshed.is_err();
 
             let address = self.folder.node().and_then(|node| Address::parse(&node.urls()));
             if let Ok(Address::Members(members)) = address {

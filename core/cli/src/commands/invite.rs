@@ -48,7 +48,7 @@ pub async fn run(client: &Client, command: InviteCommand, output: &mut Output) -
     }
 }
 
-/// Prints only the link on standard output, so that a script can take it.
+/// Creates an invitation. Only its link goes to standard output, so that a script can take it.
 async fn create(
     client: &Client,
     request: &pb::CreateInvitationRequest,
@@ -74,6 +74,7 @@ async fn create(
     Ok(())
 }
 
+/// The names of an invitation's fields in JSON, and in upper case the titles of the table.
 const FIELDS: [&str; 6] = ["user", "role", "scope", "state", "invited_by", "expires"];
 
 /// Returns the values for [`FIELDS`], in that order.

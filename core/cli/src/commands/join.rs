@@ -1,7 +1,8 @@
 //! The commands that change which machines form a cluster: `join`, `leave`, and `cluster create`, `remove` and `rotate-ca`.
 //!
-//! A machine joins with a token, either as a member, which holds a replica of the store, or as an application host, which
-//! only uses it. This host's server does that work itself, and these commands ask it to.
+//! A machine joins with a token, either as a member, which holds a replica of the store, or as an application host,
+//! which only uses it. This host's server does that work itself, and these commands ask it to. Its `Role` says what it
+//! is now, and has a `node` (its name, kind and address in the cluster) only if it has joined one.
 
 mod backup_folder;
 mod wording;
@@ -63,8 +64,10 @@ pub async fn create(
         };
         server.0.create_token(&request).await.map(|created| created.token)
     };
-    let member = token(Kind::Member, 2).await?;
-    let host = token(Kind::Host, 1).await?;
+    // Two further members make a cluster of three, which survives the loss of one.
+    let (member_uses, host_uses) = (2, 1);
+    let member = token(Kind::Member, member_uses).await?;
+    let host = token(Kind::Host, host_uses).await?;
 
     warn_of_rights(&role, output);
     if !create.nat {
@@ -95,7 +98,10 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
         set_aside: join.set_aside,
     };
     let token = request.checked_token()?;
-    if let Some((paths, _)) = expected_place(&clients::options(connection, false)?) {
+
+    // If an earlier join has left a damaged CA certificate, the server cannot start. The token restores that file.
+    let autostart = false;
+    if let Some((paths, _)) = expected_place(&clients::options(connection, autostart)?) {
         cfgstore_join::enroll::repair_trust(
             &cfgstore_join::IdentityFolder::of_host(paths.data_dir()),
             &token,
@@ -106,7 +112,8 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
         backup_folder::prepare(host_paths(connection)?.data_dir());
     }
 
-    // A server that this command starts must not join by itself, without these options.
+    // Ignore `$CFGSTORE_JOIN_TOKEN`. A server that this command starts would otherwise join by itself, without these
+    // options.
     cfgstore_client::join_token::ignore();
     let progress = Progress::spinner(output, "Joining the cluster");
     let server = LocalServer::connect(connection).await?;
@@ -136,9 +143,8 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
     }
 
     let mut text = wording::joined(&node, &changed, was_member);
-    if (was_member || node.kind == Kind::Member)
-        && server.0.members().await.is_ok_and(|list| list.members.len() == 2)
-    {
+    let affects_members = was_member || node.kind == Kind::Member;
+    if affects_members && server.0.members().await.is_ok_and(|list| list.members.len() == 2) {
         text.push_str(wording::ADD_THIRD_MEMBER);
     }
     let json = json!({
@@ -150,6 +156,7 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
     output.print(text, json)
 }
 
+/// Warns if a member in a container is known by its IP address, which a restart may change. `commands` is the remedy.
 fn warn_of_changing_address(address: &cfgstore_join::Address, commands: &str, output: &mut Output) {
     let is_ip = address
         .host
@@ -163,8 +170,9 @@ fn warn_of_changing_address(address: &cfgstore_join::Address, commands: &str, ou
     }
 }
 
-/// A host that had its own store may have sites with environments that the cluster lacks. Their saved copies keep serving,
-/// and this prints the steps that move each into the cluster.
+/// Warns of the environments (sets of an application's variables) that this host had in its own store, and that the
+/// cluster does not give to it. The host's fallback copies keep serving them, and the warning says how to move each
+/// into the cluster.
 async fn warn_of_own_environments(client: &Client, host: &str, output: &mut Output) {
     let Some((paths, _)) = expected_place(client.options()) else {
         return;
@@ -186,9 +194,12 @@ async fn warn_of_own_environments(client: &Client, host: &str, output: &mut Outp
 
 /// Takes this host out of its cluster. With `force`, that works even if the cluster or this host's server does not answer.
 pub async fn leave(connection: &Connection, force: bool, output: &mut Output) -> Result<(), Failure> {
+    // A server that this command starts must not join with `$CFGSTORE_JOIN_TOKEN`.
     cfgstore_client::join_token::ignore();
-    let options = clients::options(connection, false)?;
-    // A server that this command starts would serve a copied disk's cluster, or create a store where there is none.
+    let autostart = false;
+    let options = clients::options(connection, autostart)?;
+    // No server is started with --force, because this disk may be a copy of another machine's, whose part the server
+    // would take. Nor is one started on a host that has not joined, where it would create an empty store.
     let may_start = !force && options.host_paths().has_joined();
     let is_local = matches!(options.address, Address::Embedded | Address::Unix(_));
 
@@ -198,6 +209,7 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
             (LeavingServer::Running(server), node)
         }
         Err(failure) => {
+            // The server does not answer. With --force, the command edits its files instead, as the user who owns them.
             let paths = become_owner(connection)?;
             if !(is_local && paths.has_joined()) {
                 return Err(failure);
@@ -221,6 +233,7 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
             remove_mirrors(paths);
             (AfterLeaving::AwaitsStart, Default::default())
         }
+        // A server that still has a node afterwards has joined again, with a token from its own environment.
         LeavingServer::Running(server) => match server.switch("leave", &local::Leave { force }).await? {
             (Role { node: None, .. }, changed) => (AfterLeaving::OwnStore, changed),
             (_, changed) => (AfterLeaving::JoinedAgain, changed),
@@ -265,11 +278,13 @@ fn confirm_leaving(links: &[Link], output: &mut Output) -> Result<(), Failure> {
 fn remove_mirrors(paths: &HostPaths) {
     for link in paths.filtered_links().into_iter().chain([paths.mirror_link()]) {
         if link.exists() {
+            // The host has left already, so a copy that cannot be removed does not fail the command.
             let _ = Publisher::open(PublisherOptions::linked(link)).and_then(Publisher::remove);
         }
     }
 }
 
+/// Warns if a member was started on demand by a client program, and so runs as that program's user.
 fn warn_of_rights(role: &Role, output: &mut Output) {
     if role.is_autostarted && role.node.as_ref().is_some_and(|node| node.kind == Kind::Member) {
         output.warn(
@@ -279,6 +294,7 @@ fn warn_of_rights(role: &Role, output: &mut Output) {
     }
 }
 
+/// Removes another machine from the cluster, by its name.
 pub async fn remove(client: &Client, name: String, output: &mut Output) -> Result<(), Failure> {
     let members_before = client.members().await?.members.len();
     let removed = client
@@ -305,7 +321,7 @@ pub async fn rotate_ca(client: &Client, output: &mut Output) -> Result<(), Failu
         if let Ok(report) = client.rotate_ca(&pb::RotateCaRequest { only_report: true }).await {
             waiting_for = report.waiting_for;
         }
-        // Members take this long to act on the last report, too.
+        // The pause comes before the check, because the members need about as long to act on the last report.
         tokio::time::sleep(Duration::from_secs(1)).await;
         if waiting_for.is_empty() {
             return output.print(wording::ROTATED.to_owned(), json!({ "rotated": true }));

@@ -1,5 +1,13 @@
-//! `cfgctl login` exchanges a user token for a client certificate, and saves that as a context: a named folder with which
-//! later commands reach the cluster. `cfgctl context` lists, selects and removes contexts.
+//! `cfgctl login` exchanges a user token for a client certificate, and saves that as a context: a named folder with
+//! which later commands reach the cluster. `cfgctl context` lists, selects and removes contexts.
+//!
+//! ```text
+//! ~/.config/cfgstore/contexts/
+//!     .current            the name of the context that commands use by default
+//!     NAME/               a context: its key, its certificate, and node.json with the user and the addresses
+//!         .token-DIGEST   an empty file that records which token has created the context
+//!     .token-DIGEST/      a login in progress, which is renamed to NAME once it has succeeded
+//! ```
 
 use std::fs;
 
@@ -12,52 +20,59 @@ use crate::failure::Failure;
 use crate::login::{cannot_write, digest, join, lock};
 use crate::output::Output;
 
+/// Logs in with a token, and saves the result as the context `name`. It is safe to repeat with the same token.
 pub async fn login(token: &str, name: &str, output: &mut Output) -> Result<(), Failure> {
     check_name(name)?;
     let token = crate::input::token(token)?;
     let root = root()?;
     let folder = IdentityFolder(root.join(name));
-    // A file with this name marks the context that came from this token.
-    let mark = format!(".token-{}", digest(&token)?);
+    // This names both the staging folder and the file that records the token in the finished context.
+    let token_name = format!(".token-{}", digest(&token)?);
     let cluster = enroll::discover(&token).await?;
 
     cfgstore_os::create_dirs(&root, 0o700).map_err(cannot_write(&root))?;
-    let _turn = lock(&root).await?;
+    let _lock_guard = lock(&root).await?;
+    // A login may replace a context of the same cluster, but neither another cluster's nor the built-in `local`.
     if name == LOCAL || (folder.has_node() && !cluster.has_issued(&folder).await?) {
         let message = format!("the context {name} belongs to another store; choose another --name");
         return Err(cfgstore_client::Error::new(cfgstore_client::ErrorKind::Conflict, message).into());
     }
 
     // The token may work only once, so a repeated command merely renews the login that it has made.
-    let is_logged_in = folder.0.join(&mark).exists() && enroll::renew(&folder).await.is_ok();
+    let is_logged_in = folder.0.join(&token_name).exists() && enroll::renew(&folder).await.is_ok();
     if !is_logged_in {
-        let staged = IdentityFolder(root.join(&mark));
-        if let Err(error) = join(&cluster, &staged, false).await {
-            // Unless the cluster has refused, the new key stays for a repetition, because it may have used up the token.
+        let staged = IdentityFolder(root.join(&token_name));
+        // Only the login of a CI job is ephemeral, so that the cluster soon forgets it.
+        let is_ephemeral = false;
+        if let Err(error) = join(&cluster, &staged, is_ephemeral).await {
+            // A permanent failure removes the staging folder. After a transient one it stays: the cluster may have
+            // spent the token on the private key in it, and a repeated command can only succeed with that key.
             if !enroll::is_transient(&error) {
                 let _ = discard(&staged);
             }
             return Err(error.into());
         }
-        fs::write(staged.0.join(&mark), "").map_err(cannot_write(&staged.0))?;
+        fs::write(staged.0.join(&token_name), "").map_err(cannot_write(&staged.0))?;
+        // This fails if there is no earlier context of this name. If one cannot be removed, the rename reports that.
         let _ = discard(&folder);
         fs::rename(&staged.0, &folder.0).map_err(cannot_write(&folder.0))?;
     }
 
-    // The first context becomes the current one.
+    // The new context becomes the current one only if none has been chosen yet.
     let node = folder.node()?;
     let current = current().unwrap_or_else(|| name.to_owned());
     set_current(&current)?;
 
-    let until = end(&node).map_or(String::new(), |end| format!(" until {end}"));
-    let other = if current == name { LOCAL } else { name };
+    let until = expiry(&node).map_or(String::new(), |time| format!(" until {time}"));
+    let suggested_context = if current == name { LOCAL } else { name };
     let text = format!(
-        "Logged in as {}{until}, in the context {name}.\nThe current context is {current}. To switch, run `cfgctl context use {other}`.",
+        "Logged in as {}{until}, in the context {name}.\nThe current context is {current}. To switch, run `cfgctl context use {suggested_context}`.",
         node.name
     );
     output.print(text, describe(name))
 }
 
+/// Runs a subcommand of `cfgctl context`. Each ends by listing all contexts.
 pub fn context(command: ContextCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
         ContextCommand::List => {}
@@ -86,6 +101,7 @@ pub fn context(command: ContextCommand, output: &mut Output) -> Result<(), Failu
     Ok(output.table("", [columns.map(str::to_uppercase)].into_iter().chain(rows))?)
 }
 
+/// Returns a context as JSON. For `local`, and for an unreadable context, the fields of the login are empty.
 fn describe(name: &str) -> serde_json::Value {
     let node = saved(name).ok().and_then(|login| login.folder.node().ok());
     let node = node.unwrap_or_default();
@@ -94,15 +110,17 @@ fn describe(name: &str) -> serde_json::Value {
         "name": name,
         "current": is_current,
         "user": node.name,
-        "ends": end(&node),
+        "ends": expiry(&node),
         "endpoints": node.urls(),
     })
 }
 
-fn end(node: &Node) -> Option<String> {
+/// Returns the time at which a login expires, or `None` if it never does.
+fn expiry(node: &Node) -> Option<String> {
     (node.ends > 0).then(|| crate::time::utc(node.ends.cast_signed().saturating_mul(1_000)))
 }
 
+/// Makes a context the default of later commands, and warns if an environment variable overrides that.
 fn set_current(name: &str) -> Result<(), Failure> {
     if let Some(variable) = crate::contexts::overriding_variable() {
         crate::stderr::say(&format!("warning: ${variable} overrides the current context"));

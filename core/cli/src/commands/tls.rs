@@ -1,7 +1,7 @@
 //! `cfgctl tls init` creates certificate authorities and certificates for a cluster that is set up by hand.
 //!
-//! There are two authorities: one for the connections of clients, and one in `peer/` for those between members. A member
-//! gets a certificate from each.
+//! There are two authorities: one for the connections of clients, and one in `peer/` for those between members, which
+//! are the cluster's servers. A member gets a certificate from each.
 
 pub mod cluster;
 
@@ -20,19 +20,22 @@ use crate::output::Output;
 const PEER: &str = "peer";
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-/// Issues all certificates before it writes the first file, so that an invalid argument changes nothing.
+/// Runs the command. It issues all certificates before it writes the first file, so that an invalid argument changes
+/// nothing.
 pub fn init(arguments: &TlsInit, output: &mut Output) -> Result<(), Failure> {
     let [mut for_clients, mut for_peers] = AuthorityDirectory::open_both(&arguments.dir)?;
+    // Without any name, the command sets up a single member for this machine.
     let default = (arguments.members.is_empty() && arguments.clients.is_empty()).then_some("localhost");
     if default.is_some() && arguments.renew {
         output
             .warn("warning: without --member or --client, --renew renews only the certificate of localhost");
     }
     for member in arguments.members.iter().map(String::as_str).chain(default) {
+        // The argument is `NAME` or `NAME=HOST,…`.
         let (name, given) = member
             .split_once('=')
             .map_or((member, None), |(name, hosts)| (name, Some(hosts)));
-        // Without a common name, a member's certificate cannot be mistaken for that of a user.
+        // On the clients' side, a common name identifies a user. So a member's certificate has none there.
         for (directory, common_name) in [(&mut for_clients, ""), (&mut for_peers, name)] {
             let hosts = hosts_of(name, given, &directory.path, arguments)?;
             let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
@@ -65,9 +68,9 @@ fn hosts_of(
     arguments: &TlsInit,
 ) -> Result<BTreeSet<String>, Failure> {
     // If one of a member's two certificates is lost, the other still has its hosts.
-    let places =
-        [directory, &arguments.dir, &arguments.dir.join(PEER)].map(|place| KeyFiles::named(place, name));
-    let previous = places
+    let candidates =
+        [directory, &arguments.dir, &arguments.dir.join(PEER)].map(|folder| KeyFiles::named(folder, name));
+    let previous = candidates
         .iter()
         .find(|files| arguments.renew && files.cert_file.exists());
     let hosts = match (given, previous.map(KeyFiles::hosts)) {
@@ -90,6 +93,7 @@ fn hosts_of(
 struct AuthorityDirectory {
     path: PathBuf,
     authority: Authority,
+    /// Whether the authority has just been generated, and is not on disk yet.
     is_new: bool,
     issued: Vec<(KeyFiles, Issued)>,
 }
@@ -118,6 +122,7 @@ impl AuthorityDirectory {
         })
     }
 
+    /// Issues a certificate in memory, for [`Self::write`] to save. Fails if its files exist, unless --renew is given.
     fn issue(&mut self, name: &str, subject: Subject, arguments: &TlsInit) -> Result<(), Failure> {
         let files = KeyFiles::named(&self.path, name);
         if name.is_empty() || name.contains('/') || files == Authority::files(&self.path) {
@@ -145,6 +150,7 @@ impl AuthorityDirectory {
         Ok(())
     }
 
+    /// Saves a new authority and the issued certificates. With `is_renewal`, it warns of each that replaces none.
     fn write(&self, is_renewal: bool, output: &mut Output) -> Result<(), Failure> {
         cfgstore_os::create_dirs(&self.path, 0o700)
             .map_err(|error| Failure::internal(cause!("cannot create {}: {error}", self.path.display())))?;
@@ -175,6 +181,7 @@ impl AuthorityDirectory {
     }
 }
 
+/// Returns the certificate's file, or else the key's, if either exists.
 fn existing(files: &KeyFiles) -> Option<&Path> {
     [files.cert_file.as_path(), &files.key_file]
         .into_iter()

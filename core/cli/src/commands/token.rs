@@ -59,6 +59,7 @@ async fn create(client: &Client, mut asked: CreateToken, output: &mut Output) ->
             "warning: {prefix:?} does not end with /, so it covers all keys that begin with it"
         ));
     }
+    // A special role replaces the prefixes, because it has the permissions for them.
     if asked.read_only_variables {
         asked.roles = vec![read_only::create_role(client, &asked).await?];
         asked.prefixes.clear();
@@ -93,6 +94,7 @@ async fn create(client: &Client, mut asked: CreateToken, output: &mut Output) ->
     Ok(())
 }
 
+/// Says what to do with a new token. A reusable one is for automation, and goes into an environment variable.
 fn how_to_use(asked: &CreateToken) -> String {
     let machine = Machine::this();
     let options = if asked.kind == "member" {
@@ -111,6 +113,7 @@ fn how_to_use(asked: &CreateToken) -> String {
 }
 
 fn row(token: &pb::TokenInfo) -> [String; 6] {
+    // A maximum of 0 means that the uses are unlimited.
     let uses = match token.max_uses {
         0 => token.uses.to_string(),
         max => format!("{} of {max}", token.uses),

@@ -6,17 +6,19 @@ use std::{fs, io};
 
 const HOST_STORE: &str = "/var/lib/cfgstore";
 
-/// A member takes backups, but the user of a web server cannot create their folder. So root does that, or hands over
-/// the empty one that `make install` has left before the store had an owner.
+/// Creates the backup folder for the owner of the store, if root runs the command. A member (a server with a replica of
+/// the store) takes backups, but may run as a web server's user, who cannot create that folder.
 ///
-/// This is done only for the host's standard data directory: root alone may write above its two folders, so no user can redirect this. After a
-/// failure, the member reports the folder itself.
+/// This is done only for the standard data directory. Only root can write to the parents of that directory and of its
+/// backup folder, so no user can redirect this with a symbolic link. An error is ignored, because the member later
+/// reports an unusable folder itself.
 pub fn prepare(data_dir: &Path) {
     if cfgstore_os::effective_user_id() == 0 && data_dir == Path::new(HOST_STORE) {
         let _ = give_to_owner_of(data_dir, &cfgstore_backup::default_dir(data_dir));
     }
 }
 
+/// Creates `folder` if necessary, and gives it to the owner of `data_dir`.
 fn give_to_owner_of(data_dir: &Path, folder: &Path) -> io::Result<()> {
     let store = data_dir.metadata()?;
     if store.uid() == 0 {
@@ -27,6 +29,7 @@ fn give_to_owner_of(data_dir: &Path, folder: &Path) -> io::Result<()> {
         cfgstore_os::create_dirs(folder, 0o700)?;
     }
 
+    // Only an empty folder of root's changes its owner: a new one, or the one that `make install` has created.
     let found = folder.symlink_metadata()?;
     if found.is_dir() && found.uid() == 0 && fs::read_dir(folder)?.next().is_none() {
         lchown(folder, Some(store.uid()), Some(store.gid()))?;

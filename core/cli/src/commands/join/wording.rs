@@ -1,26 +1,33 @@
-//! What the commands that add a host to a cluster, or take one out, tell their user afterwards.
+//! The closing messages of the commands that add a machine to a cluster, or take one out.
 //!
-//! A machine that has left still has on its disk whatever it could read, so most of these texts say what to replace.
+//! A member holds a replica of the store, and an application host only uses it. An environment is a set of an
+//! application's variables, whose secrets are encrypted.
+//!
+//! A machine that has left still has on its disk whatever it could read, so most of these texts say verb to replace.
 
 use cfgstore_join::local::Changed;
 use cfgstore_join::{Kind, Node, pb};
 use cfgstore_os::Machine;
 
 pub const ADD_THIRD_MEMBER: &str = "\nAdd a third member, so that the cluster survives the loss of any one.";
+/// The message after `cfgctl cluster rotate-ca` has replaced the cluster's certificate authority (CA).
 pub const ROTATED: &str = "The members use the new CA. Application hosts and logins follow by themselves.\n\
     Member tokens are no longer valid, and neither are sign-ins, unless the members use --auth-token jwt: then replace its key.\n\
     If the old CA has leaked, also replace the other tokens.\n\
     The members now take a backup. Copy it away, because hosts do not follow a new machine that restores an older one.";
 
+/// Added when a cluster of three members has lost one.
 const TWO_MEMBERS: &str = "\nOnly one of the two remaining members votes, so add a third soon.";
+/// Added when a machine is no longer a member. "Its" is that machine.
 const FORMER_MEMBER: &str = "\nIts disk still has the data and the CA's key. Unless you erase it, run `cfgctl cluster rotate-ca`.\n\
      They are in set-aside/ in its data directory, and in its backups. That folder may also have the master key of the\n\
      secrets, which `cfgctl env rotate --master FILE` replaces.";
 
-/// What has become of a host's server after `cfgctl leave`.
+/// The state of a host's server after `cfgctl leave`.
 pub enum AfterLeaving {
     /// The server is stopped, and only its files have changed.
     AwaitsStart,
+    /// The server runs with an empty store of its own.
     OwnStore,
     /// The server has a token in its environment, and has used it at once.
     JoinedAgain,
@@ -40,6 +47,7 @@ pub fn created(name: &str, endpoint: &str, member: &str, host: &str, environment
             "\nFor a machine whose programs need secrets, add an option such as `--env {environment}`."
         ));
     }
+    // `fit` adapts the commands in the text if this is a container.
     Machine::this().fit(&text)
 }
 
@@ -53,13 +61,14 @@ pub fn joined(node: &Node, changed: &Changed, was_member: bool) -> String {
         ),
         None => format!("This host is the cluster's application host {}.", node.name),
     };
-    for (what, roles) in [("granted", &changed.granted), ("revoked", &changed.revoked)] {
+    for (verb, roles) in [("granted", &changed.granted), ("revoked", &changed.revoked)] {
         if !roles.is_empty() {
-            text.push_str(&format!("\nRoles {what}: {}", roles.join(", ")));
+            text.push_str(&format!("\nRoles {verb}: {}", roles.join(", ")));
         }
     }
 
     let is_demoted = was_member && node.kind == Kind::Host;
+    // The role `cfgstore:decrypt:NAME` lets a host decrypt the secrets of the environment NAME.
     let lost_environments = changed
         .revoked
         .iter()
@@ -72,7 +81,8 @@ pub fn joined(node: &Node, changed: &Changed, was_member: bool) -> String {
     text
 }
 
-/// Describes a host that has left. `node` is what it was before. With `force`, the cluster has not been told.
+/// Describes a host that has left. `node` is its record from before, with the cluster's members at that time. With
+/// `force`, the cluster has not been told.
 pub fn left(node: &Node, after: AfterLeaving, changed: &Changed, force: bool) -> String {
     let state: &str = match after {
         AfterLeaving::AwaitsStart => &format!(
@@ -131,7 +141,8 @@ fn known_secrets(environments: &[String], was_member: bool) -> Option<String> {
     if environments.is_empty() {
         return None;
     }
-    // A member has the master key, which also opens the data keys that `env rotate ENV` adds.
+    // A member has the master key, which decrypts each environment's own keys, even new ones. So rotating those would
+    // not be enough.
     let rotation = if was_member {
         "`cfgctl env rotate --master FILE` after the rotation of the CA"
     } else {

@@ -24,7 +24,8 @@ const ROOT_YEARS: u32 = 2;
 /// The members' certificates end a month apart, so that a missed renewal first costs only one member.
 const MEMBER_DAYS: [u32; 5] = [365, 335, 305, 275, 245];
 
-/// Checks everything before it writes the first file, and replaces none.
+/// Runs the command. It checks everything before it writes the first file, and replaces none. With --join, the files
+/// are for members that are added to a running cluster.
 pub fn init(arguments: &ClusterInit, output: &mut Output) -> Result<(), Failure> {
     let dir = &arguments.dir;
     let members = members(&arguments.members)?;
@@ -35,7 +36,7 @@ pub fn init(arguments: &ClusterInit, output: &mut Output) -> Result<(), Failure>
             dir.display()
         )));
     }
-    let start = if arguments.join {
+    let bootstrap = if arguments.join {
         "# Append the settings that `cfgctl member add` prints.\nETCD_INITIAL_CLUSTER_STATE=existing"
             .to_owned()
     } else {
@@ -50,13 +51,14 @@ pub fn init(arguments: &ClusterInit, output: &mut Output) -> Result<(), Failure>
             .into_iter()
             .filter(|host| !member.hosts.iter().any(|own| own == host));
         let hosts: Vec<&str> = member.hosts.iter().map(String::as_str).chain(loopback).collect();
+        // On the clients' side, a common name identifies a user. So a member's certificate has none there.
         for (directory, common_name) in [(&mut for_clients, ""), (&mut for_peers, member.name)] {
             let subject = Subject::member(common_name, &hosts).valid_for_days(days);
             issue_once(directory, member.name, &subject, &member.hosts)?;
         }
         files.push((
             format!("{}.env", member.name),
-            member.settings(&member_dir, &start),
+            member.settings(&member_dir, &bootstrap),
         ));
     }
     if !arguments.join {
@@ -68,8 +70,9 @@ pub fn init(arguments: &ClusterInit, output: &mut Output) -> Result<(), Failure>
         ));
     }
 
-    for_clients.write(false, output)?;
-    for_peers.write(false, output)?;
+    let is_renewal = false;
+    for_clients.write(is_renewal, output)?;
+    for_peers.write(is_renewal, output)?;
     for (name, content) in files {
         write_once(&dir.join(name), &content, output)?;
     }
@@ -81,9 +84,10 @@ pub fn init(arguments: &ClusterInit, output: &mut Output) -> Result<(), Failure>
     Ok(())
 }
 
+/// One server of the cluster, from `--member NAME=HOST,…`.
 struct Member<'a> {
     name: &'a str,
-    /// Spelled as a certificate reports them. The first one is the member's address.
+    /// Its IP addresses and host names, spelled as a certificate reports them. The first one is the member's address.
     hosts: Vec<String>,
 }
 
@@ -142,8 +146,9 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Returns the member's settings file. `dir` is where it will find its certificates, and `start` says how it first starts.
-    fn settings(&self, dir: &str, start: &str) -> String {
+    /// Returns the member's settings file. `dir` is where it will find its certificates, and `bootstrap` has the
+    /// settings for its first start.
+    fn settings(&self, dir: &str, bootstrap: &str) -> String {
         let name = self.name;
         let peer_url = self.url(PEER_PORT);
         let client_url = self.url(CLIENT_PORT);
@@ -178,12 +183,13 @@ ETCD_PEER_TRUSTED_CA_FILE={dir}/peer/ca.crt
 ETCD_TRUSTED_CA_FILE={dir}/ca.crt
 ETCD_CLIENT_CERT_AUTH=true
 
-{start}
+{bootstrap}
 "
         )
     }
 }
 
+/// Returns a shell script that points `cfgctl` at the cluster, with root's certificate in `dir`.
 fn client_settings(members: &[Member], dir: &str) -> String {
     let urls: Vec<_> = members.iter().map(|member| member.url(CLIENT_PORT)).collect();
     format!(
@@ -216,7 +222,8 @@ fn first_start(dir: &Path, members: &[Member]) -> Result<String, Failure> {
     let list = members.iter().map(entry).collect::<Vec<_>>().join(",");
     let mut token = format!("cfgstore-{}", cfgstore_os::now_unix_ms());
 
-    // Take the token from the settings files of an earlier run, if there are any.
+    // The token is etcd's name for a string that tells this cluster from others, and is no secret. All first members
+    // need the same one, so it is taken from the settings files of an earlier run, if there are any.
     let paths = dir
         .read_dir()
         .into_iter()
@@ -252,7 +259,8 @@ ETCD_INITIAL_CLUSTER_TOKEN={token}"
     ))
 }
 
-/// Issues a certificate, unless one for `hosts` exists. A key alone is what an interrupted run has left.
+/// Issues a certificate, unless it exists. An existing one must be valid for `hosts`, and still have its authority. A
+/// key without a certificate is left from an interrupted run, and is replaced.
 fn issue_once(
     directory: &mut AuthorityDirectory,
     name: &str,
@@ -280,7 +288,7 @@ fn issue_once(
     )))
 }
 
-/// Keeps a file that exists, because its owner may have edited it.
+/// Writes a file, unless it exists. Its owner may have edited it.
 fn write_once(path: &Path, content: &str, output: &mut Output) -> Result<(), Failure> {
     let failed = |error: io::Error| Failure::internal(cause!("cannot write {}: {error}", path.display()));
     let is_new = !path.try_exists().map_err(failed)?;

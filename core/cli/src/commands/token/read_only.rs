@@ -1,5 +1,6 @@
-//! Creates the role for a token with `--read-only-variables`. A host with that role may use its prefixes, but may only read
-//! the variables of its environments. It is an ordinary role, so every member enforces it.
+//! Creates the role for a token with `--read-only-variables`. A host with that role may use its prefixes, but may only
+//! read the variables of its environments. An environment is a folder with one key for each environment variable of an
+//! application. The role is an ordinary one, so every server enforces it.
 
 use std::collections::BTreeMap;
 
@@ -35,6 +36,7 @@ pub async fn create_role(client: &Client, asked: &CreateToken) -> Result<String,
         client.environment(&name).await?;
         own.push(name);
     }
+    // Other environments may lie below the token's prefixes, so the permissions depend on all of them.
     let all = Vec::from_iter(
         client
             .environments()
@@ -44,18 +46,21 @@ pub async fn create_role(client: &Client, asked: &CreateToken) -> Result<String,
     );
     let permissions = application_permissions(&own, &asked.prefixes, &all);
 
+    // The option requires at least one --env, so `own` is not empty.
     let hash = cfgstore_common::fnv1a(format!("{permissions:?}").as_bytes());
     let role = format!("cfgstore:read-only-variables:{}:{hash:016x}", own[0]);
 
     // An earlier token may have created the role already.
-    if let Err(error) = client.add_role(&role).await
+    let added = client.add_role(&role).await;
+    if let Err(error) = added
         && !client.roles().await?.contains(&role)
     {
         return Err(error.into());
     }
 
-    // Running containers may have this role, and a grant replaces the access to its range. So each range gets only one
-    // grant, with the widest access that it needs.
+    // A grant replaces the role's access to its range. A read-only grant before a wider one would briefly take rights
+    // from the containers that have this role already. So each range gets one grant, with the widest access that it
+    // needs.
     let mut ranges = BTreeMap::new();
     for permission in permissions {
         let access = ranges
