@@ -26,12 +26,13 @@ pub async fn run(
     match command {
         BrowseCommand::Ls { prefix, long } => {
             let with_sizes = long || output.is_json();
-            let listing = list::read(&connect(connection)?, prefix.as_bytes(), 1, with_sizes).await?;
+            let depth = 1;
+            let listing = list::read(&connect(connection)?, prefix.as_bytes(), depth, with_sizes).await?;
             listing.print(output, |listing| list::lines(&listing.entries, long))?;
         }
         BrowseCommand::Tree { prefix, depth } => {
-            let listing =
-                list::read(&connect(connection)?, prefix.as_bytes(), depth, output.is_json()).await?;
+            let with_sizes = output.is_json();
+            let listing = list::read(&connect(connection)?, prefix.as_bytes(), depth, with_sizes).await?;
             listing.print(output, tree::lines)?;
         }
         BrowseCommand::Search(search) => return search::run(&connect(connection)?, search, output).await,

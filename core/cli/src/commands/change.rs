@@ -24,8 +24,14 @@ pub async fn run(
     let client = || connect_with_keyring(connection);
     match command {
         ChangeCommand::Edit(arguments) => edit::run(connection, &arguments, output).await,
-        ChangeCommand::Cp(arguments) => copy::run(&client()?, arguments, false, output).await,
-        ChangeCommand::Mv(arguments) => copy::run(&client()?, arguments, true, output).await,
+        ChangeCommand::Cp(arguments) => {
+            let moves = false;
+            copy::run(&client()?, arguments, moves, output).await
+        }
+        ChangeCommand::Mv(arguments) => {
+            let moves = true;
+            copy::run(&client()?, arguments, moves, output).await
+        }
         ChangeCommand::Exec(arguments) => exec::run(connection, &arguments, output).await,
     }
 }

@@ -1,8 +1,12 @@
 //! `cfgctl change` lists, shows and decides change sets.
 //!
-//! A change set is a stored proposal to change several keys. Others review it, and its publication writes the keys in one
-//! revision, now or at a scheduled time. With a period it is temporary: its old values return at the period's end. Its
-//! timelines give each key's values after every pending start and end, and an approval covers those too.
+//! A change set is a stored proposal to change several keys. Others review it, and its publication writes the keys in
+//! one revision, now or at a scheduled time.
+//!
+//! A change set may have a period: a start, at which only its changed fields are merged into the keys, and perhaps an
+//! end, at which the old values return. One with an end is temporary, and an amendment replaces it while it runs. The
+//! timelines of a change set give each key's values after every pending start and end. An approval covers the period
+//! and those values too. A start is "held back" if it would produce a value that no reviewer has seen.
 
 use bytes::Bytes;
 use cfgstore_client::seal::is_managed;
@@ -23,12 +27,16 @@ use crate::steps::sealed;
 use crate::steps::wait::{Waiter, report_written};
 use crate::time::Time;
 
+/// As the time of a preview, this stands for now: any time in the past does, whatever this host's clock says.
+const NOW_UNIX_MS: i64 = 1;
+
 pub async fn run(
     connection: &Connection,
     command: ChangeSetCommand,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    // Only --reveal decrypts. A variable may name a keyring without the user's knowing, and the output may go to a log.
+    // Only --reveal decrypts. `$CFGSTORE_KEYRING` may be set without the user's knowing, and the output may go to a
+    // log.
     let client = &match command {
         ChangeSetCommand::Show { reveal: true, .. } => connect_with_keyring(connection)?,
         _ => connect_as_stored(connection)?,
@@ -85,7 +93,9 @@ pub async fn run(
             dry_run,
             strict,
         } => {
-            let preview = client.revert(step.id, &step.comment, propose, true).await?;
+            let revert = |is_preview| client.revert(step.id, &step.comment, propose, is_preview);
+            let is_preview = true;
+            let preview = revert(is_preview).await?;
             let mut check = proposal::check(client, &preview, strict);
             check.temporary = ended_temporary_sets(client, step.id, &preview).await?;
             check.report().await?;
@@ -94,9 +104,11 @@ pub async fn run(
             }
 
             text::warn_of_timelines(client, &preview);
+            // Only a revert that is published at once needs a confirmation. Any other stays open for review.
             let is_direct = !propose && preview.requirements.is_empty();
-            ask(&preview.warnings, is_direct && !output.is_json())?;
-            client.revert(step.id, &step.comment, propose, false).await?
+            confirm_warnings(&preview.warnings, is_direct && !output.is_json())?;
+            let is_preview = false;
+            revert(is_preview).await?
         }
         ChangeSetCommand::Unschedule { step, end: true } => client.cancel_end(step.id, &step.comment).await?,
         ChangeSetCommand::Unschedule { step, .. } => client.unschedule(step.id, &step.comment).await?,
@@ -115,7 +127,8 @@ pub async fn run(
             check.write(amend(client, &step, with, until, propose)).await?
         }
         ChangeSetCommand::Extend { step, until, propose } => {
-            amend(client, &step, 0, Some(until), propose).await?
+            let keep_values = 0;
+            amend(client, &step, keep_values, Some(until), propose).await?
         }
         ChangeSetCommand::Approve {
             step,
@@ -167,7 +180,8 @@ async fn set_schedule(
         return Ok(output.json(&ChangeSetSummary::of(&set))?);
     }
     output.line(&text::heading(&set))?;
-    for line in text::timelines(client, &set, false) {
+    let reveals = false;
+    for line in text::timelines(client, &set, reveals) {
         output.line(&line)?;
     }
     Ok(())
@@ -181,7 +195,8 @@ async fn print_dry_run(client: &Client, mut preview: ChangeSet, output: &mut Out
             proposed.change = for_log(client, b"", &proposed.change);
         }
     }
-    print(client, &preview, false, warnings, output)
+    let reveals = false;
+    print(client, &preview, reveals, warnings, output)
 }
 
 /// Approves a change set, and tells the server which period and which values over time the reviewer has agreed to.
@@ -194,7 +209,8 @@ async fn approve(
     yes: bool,
     output: &Output,
 ) -> Result<ChangeSet, Failure> {
-    let previewed = preview(client, step.id, 0, false).await?;
+    let (no_time, merges) = (0, false);
+    let previewed = preview(client, step.id, no_time, merges).await?;
     if let Some(set) = &previewed {
         proposal::warn(client, set).await;
     }
@@ -204,8 +220,9 @@ async fn approve(
         (None, None) => None,
     };
 
-    // The values that were just printed may differ from those that the reviewer saw in `change show`. So they count
-    // only with --yes, or if `confirm_period` has asked.
+    // The digest tells the server which values over time are approved, and an empty one names none. The values that
+    // were just printed may differ from those that the reviewer saw in `change show`. So their digest is sent only with
+    // --yes, or if `confirm_period` has asked.
     let was_asked = |set: &ChangeSet| stated_period.is_none() && set.period.is_some() && set.amends == 0;
     let confirmed = previewed.filter(|set| yes || was_asked(set));
     let digest = stated_digest
@@ -246,7 +263,8 @@ async fn ended_temporary_sets(
     let keys = Range::prefix(&revert.prefix);
     let mut sets = check::temporary(client, &keys, reverted.revision - 1, is_restored).await;
 
-    // A change set that still has a step in the timelines has not ended.
+    // Leave out the reverted change set, the one that it has amended, and those that have not ended, which still have a
+    // step in the timelines.
     let steps = revert.timelines.iter().flat_map(|timeline| &timeline.steps);
     let pending = Vec::from_iter(steps.map(|step| step.change_set));
     sets.retain(|(set_id, _)| ![id, reverted.amends].contains(set_id) && !pending.contains(set_id));
@@ -261,7 +279,7 @@ async fn amend(
     end: Option<Time>,
     propose: bool,
 ) -> Result<ChangeSet, Failure> {
-    let end_unix_ms = end.map_or(0, |end| end.0.max(1));
+    let end_unix_ms = end_in_request(end);
     let set = client
         .amend(step.id, values_from, end_unix_ms, &step.comment, propose)
         .await?;
@@ -269,10 +287,15 @@ async fn amend(
     Ok(set)
 }
 
+/// Encodes an optional end for the server. 0 means that none is given, so a given time is at least 1.
+fn end_in_request(end: Option<Time>) -> i64 {
+    end.map_or(0, |end| end.0.max(1))
+}
+
 fn period_of(start: Time, end: Option<Time>) -> Period {
     Period {
         start_unix_ms: start.0,
-        end_unix_ms: end.map_or(0, |end| end.0.max(1)),
+        end_unix_ms: end_in_request(end),
     }
 }
 
@@ -297,7 +320,8 @@ fn confirm_period(set: &ChangeSet, yes: bool, output: &Output) -> Result<Option<
     Ok(set.period)
 }
 
-/// Reads a change set before a step. Only an outage is an error, because the step explains its own refusal.
+/// Reads a change set before an action such as its approval, with the warnings for a publication at `at_unix_ms`, field
+/// by field if it `merges`. Returns `None` if the server refuses, because the action then reports that itself.
 async fn preview(
     client: &Client,
     id: i64,
@@ -310,7 +334,7 @@ async fn preview(
 }
 
 /// Prints the server's warnings about scheduled changes, which the user of a terminal confirms.
-fn ask(warnings: &[String], may_ask: bool) -> Result<(), Failure> {
+fn confirm_warnings(warnings: &[String], may_ask: bool) -> Result<(), Failure> {
     check::print(warnings);
     if may_ask && !warnings.is_empty() && is_typed_at_shell() {
         confirm_warning("Continue?")?;
@@ -331,6 +355,8 @@ async fn warn_before_schedule(
     };
     check::print(&warnings(client, &set).await);
 
+    // The server's warnings are about collisions with other scheduled change sets. Those can be avoided if all of them
+    // merge field by field, which the last warning then suggests.
     let mut warnings = set.warnings;
     let mut steps = set.timelines.iter().flat_map(|timeline| &timeline.steps);
     let all_merge = period.is_some() && steps.all(|step| step.merges || step.change_set == id);
@@ -346,7 +372,7 @@ async fn warn_before_schedule(
             "The approvals of change set {id} do not cover this schedule, so it needs new ones."
         ));
     }
-    ask(&warnings, may_ask)
+    confirm_warnings(&warnings, may_ask)
 }
 
 async fn list(
@@ -356,6 +382,7 @@ async fn list(
     keys: Option<Range>,
     output: &mut Output,
 ) -> Result<(), Failure> {
+    // An empty list of states selects all of them, and the limit 0 means no limit.
     let states = if all { &[] } else { UNDECIDED };
     let mut sets = match &keys {
         Some(keys) => client.change_sets_of(keys, states, None).await?,
@@ -365,6 +392,7 @@ async fn list(
     // A published change set is still of interest while it awaits its end.
     if !all {
         let running = match &keys {
+            // This lists the temporary change sets that are in effect at the latest revision.
             Some(keys) => client.change_sets_of(keys, states, Some(i64::MAX)).await?,
             None => client.scheduled_change_sets().await?,
         };
@@ -381,7 +409,7 @@ async fn list(
 }
 
 async fn show(client: &Client, id: i64, reveal: bool, output: &mut Output) -> Result<(), Failure> {
-    // The server decrypts the secrets of environments, so --reveal needs no keyring for those.
+    // A managed secret is an environment variable that the server decrypts, so --reveal needs no keyring for it.
     let stored = client.as_stored().change_set(id).await;
     if reveal && client.options().keyring.is_none() && !stored.as_ref().is_ok_and(has_managed_secret) {
         return Err(Failure::invalid(
@@ -452,15 +480,16 @@ async fn publish(
     wait: &Wait,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    // The preview is for the time 1, because a time in the past means now, whatever this host's clock says. An emergency
-    // does not wait for a preview.
+    // A publication in an emergency does not wait for a preview.
+    let merges = false;
     if emergency.is_none()
-        && let Some(set) = preview(client, id, 1, false).await?
+        && let Some(set) = preview(client, id, NOW_UNIX_MS, merges).await?
     {
         proposal::warn(client, &set).await;
-        ask(&set.warnings, !output.is_json())?;
+        confirm_warnings(&set.warnings, !output.is_json())?;
     }
 
+    // With --wait, the command ends only once the hosts have the new values. A single key is its own common prefix.
     let mut waiter = None;
     if wait.wait {
         let ChangeSet { keys, prefix, .. } = client.change_set(id).await?;

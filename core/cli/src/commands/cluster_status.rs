@@ -1,6 +1,7 @@
 //! `cfgctl cluster status` prints the verdict on a cluster's health, with its members and application hosts.
 //!
-//! A caller who may not see the details, as on an application host, gets a status without members.
+//! A member holds a replica of the store, and an application host only keeps a copy of the keys for its programs. A
+//! caller who may not see the details, as on an application host, gets a status with an empty list of members.
 
 use std::process::ExitCode;
 
@@ -40,19 +41,21 @@ pub async fn run(client: &Client, output: &mut Output) -> Result<ExitCode, Failu
     } else {
         print(&status, output)
     };
-    // The verdict comes before an error of printing, because a closed output ends a command successfully.
+    // An unhealthy cluster must fail the command even if printing has failed, because a closed standard output would
+    // otherwise end it with success.
     if !status.healthy {
         return Ok(ExitCode::FAILURE);
     }
     Ok(printed.map(|()| ExitCode::SUCCESS)?)
 }
 
+/// Formats a Unix time. The time 0 stands for a missing one.
 fn time(secs: u64) -> Option<String> {
     (secs > 0).then(|| utc((secs as i64).saturating_mul(1_000)))
 }
 
-/// Returns the hosts that have fallen silent and are no longer expected. No finding names them, because containers may
-/// come and go.
+/// Returns the hosts that are gone without signing off ("silent"), and that nobody expects back ("retired"). No finding
+/// names them, because containers may come and go.
 fn silent_hosts(status: &ClusterStatus) -> Vec<String> {
     status
         .hosts
@@ -117,6 +120,7 @@ fn print_details(status: &ClusterStatus, output: &mut Output) -> std::io::Result
     let when = |secs| time(secs).unwrap_or("-".to_owned());
     let rows = status.members.iter().chain(hosts).map(|node| {
         let lag = node.lag.to_string();
+        // A node without a version has not reported, so its lag is unknown.
         let lag = if node.version.is_empty() { "-" } else { &lag };
         let expires = when(node.certificate_expires);
         [node.name.as_str(), &node.role, &node.state, lag, &expires].map(str::to_owned)

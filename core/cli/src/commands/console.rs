@@ -34,6 +34,7 @@ pub async fn run(
     let mut request = dry_run_request(&asked)?;
     let checked: Enabled = server.call("console/enable", &request).await?;
 
+    // A user is created if --admin names a new one, or as "admin" if nobody could log in otherwise.
     let wanted_admin = asked
         .admin
         .or(checked.needs_administrator.then(|| "admin".to_owned()));
@@ -49,6 +50,7 @@ pub async fn run(
     if let Some(warning) = warning {
         output.warn(&format!("warning: {warning}"));
     }
+    // In a container, the default address cannot be reached through a published port.
     if Machine::this() == Machine::Container && asked.listen.is_none() && listen.ip().is_loopback() {
         output.warn(&format!(
             "warning: the console listens on the container's loopback, which only `kubectl port-forward` reaches; for a published port, add --listen 0.0.0.0:{} --allow-plain-text",
@@ -66,6 +68,7 @@ pub async fn run(
     let url = asked.url;
     let json = json!({ "enabled": true, "url": url, "listen": listen, "user": admin, "password": password });
     output.print(
+        // `fit` adapts the commands in the text if this is a container.
         Machine::this().fit(&format!("{text}The console is at {url}")),
         json,
     )
@@ -94,6 +97,8 @@ fn how_to_log_in(admin: Option<&str>, new_password: Option<&str>) -> String {
     }
 }
 
+/// Builds the request from the options, with the content of the certificate's files. The caller clears `dry_run` to
+/// apply it.
 fn dry_run_request(asked: &EnableConsole) -> Result<Enable, Failure> {
     let is_https = asked.url.to_lowercase().starts_with("https://");
     let has_tls = asked.behind_proxy || asked.certificate.is_some();
@@ -104,7 +109,7 @@ fn dry_run_request(asked: &EnableConsole) -> Result<Enable, Failure> {
         ));
     }
 
-    // The settings include the command that repeats them.
+    // The settings include the command line that recreates them, which the server's messages quote.
     let mut command = format!("sudo cfgctl console enable {}", quoted(&asked.url));
     if asked.behind_proxy {
         command += " --behind-proxy";
@@ -119,6 +124,7 @@ fn dry_run_request(asked: &EnableConsole) -> Result<Enable, Failure> {
     let mut files = None;
     let mut pem = Default::default();
     if let Some(cert) = &asked.certificate {
+        // Without --key-file, the key is in the certificate's file.
         let key = asked.private_key.as_ref().unwrap_or(cert);
         pem = [read_pem(cert)?, read_pem(key)?];
         let [cert, key] = [cert, key].map(|path| quoted(absolute(path).unwrap_or_default()));
@@ -140,6 +146,7 @@ fn dry_run_request(asked: &EnableConsole) -> Result<Enable, Failure> {
     })
 }
 
+/// Reads a PEM file, and normalises its encoding and its line breaks.
 fn read_pem(path: &Path) -> Result<String, Failure> {
     let failed = |error| Failure::invalid(cause!("cannot read {}: {error}", quoted(path)));
     let bytes = read_file(path, MAX_FILE_BYTES).map_err(failed)?;

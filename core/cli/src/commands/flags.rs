@@ -1,7 +1,8 @@
 //! `cfgctl flag` manages feature flags.
 //!
-//! A flag is a key such as `/shop/flags/checkout`, whose value is a definition in the format of flagd: its variants, and a
-//! rule that chooses one for a user. If the key is sealed, no message may quote that definition.
+//! A flag is a key such as `/shop/flags/checkout`, whose value is a definition in the format of flagd: its variants
+//! (the possible values), and a rule that chooses one for a user. If the key is sealed (encrypted), no message may
+//! quote that definition.
 
 mod edit;
 mod file;
@@ -25,10 +26,16 @@ use crate::steps::{check, hints};
 
 pub async fn run(client: &Client, command: FlagCommand, output: &mut Output) -> Result<ExitCode, Failure> {
     match command {
-        FlagCommand::Init(edit) => return edit::run(client, edit, true, output).await,
-        FlagCommand::Set(edit) => return edit::run(client, edit, false, output).await,
-        FlagCommand::Enable(flag) => return edit::run(client, flag.into_edit(true), false, output).await,
-        FlagCommand::Disable(flag) => return edit::run(client, flag.into_edit(false), false, output).await,
+        FlagCommand::Init(edit) => return edit::create(client, edit, output).await,
+        FlagCommand::Set(edit) => return edit::change(client, edit, output).await,
+        FlagCommand::Enable(flag) => {
+            let is_on = true;
+            return edit::change(client, flag.into_edit(is_on), output).await;
+        }
+        FlagCommand::Disable(flag) => {
+            let is_on = false;
+            return edit::change(client, flag.into_edit(is_on), output).await;
+        }
         FlagCommand::Kill { key, comment } => return kill::run(client, key, comment, output).await,
         FlagCommand::Import { file, prefix, intent } => {
             return file::import(client, &file, &folder(&prefix), intent, output).await;
@@ -77,6 +84,7 @@ fn folder(prefix: &str) -> String {
     }
 }
 
+/// Returns the name of a flag, such as `checkout`. Fails if the key is not in a folder of flags.
 fn name_of(key: &str) -> Result<&str, Failure> {
     cfgstore_flags::name_of(key).ok_or_else(|| {
         let key = printable(key);
@@ -136,6 +144,7 @@ fn refusal(key: &str, invalid: &InvalidFlag, is_secret: bool) -> Failure {
     ))
 }
 
+/// Reads a flag's key. If it is missing, the failure suggests a similar key or the command that creates it.
 async fn existing(client: &Client, key: &str) -> Result<KeyValue, Failure> {
     if let Some(found) = client.get(key).await? {
         return Ok(found);
@@ -145,7 +154,9 @@ async fn existing(client: &Client, key: &str) -> Result<KeyValue, Failure> {
     Err(Failure::not_found(key).with_hint(question.as_deref().unwrap_or(otherwise)))
 }
 
-/// Returns the protection rule with the longest prefix of a key. etcd has none.
+/// Returns the most specific protection rule that covers a key. Such a rule demands a review for writes below a prefix.
+/// The rules are sorted, so the last match has the longest prefix. A server that refuses the call, as etcd does, counts
+/// as having none.
 async fn nearest_rule(client: &Client, key: &str) -> Result<Option<ProtectionRule>, Failure> {
     let rules = check::unless_refused(client.protection().await)?.unwrap_or_default();
     Ok(rules
@@ -164,6 +175,7 @@ struct StoredFlag {
 async fn read_flags(client: &Client, prefix: &str) -> Result<Vec<StoredFlag>, Failure> {
     let folder = folder(prefix);
     let mut found = client.range(&Range::prefix(folder.as_bytes())).await?;
+    // The folder's own key may list the flags that `cfgctl promote` leaves out. It is no flag.
     found.kvs.retain(|kv| !is_promotion_list(&kv.key, &kv.value));
     if found.kvs.is_empty() {
         stderr::hint(&format!(
@@ -191,6 +203,7 @@ async fn read_flags(client: &Client, prefix: &str) -> Result<Vec<StoredFlag>, Fa
 
 fn list(flags: &[StoredFlag], output: &mut Output) -> Result<(), Failure> {
     let rows = flags.iter().map(|flag| {
+        // `summary` returns whether the flag is on, and a description of the users who get it.
         let (state, detail) = match (&flag.problem, summary(&flag.definition)) {
             (Some(problem), _) => ("invalid", problem.clone()),
             (None, (true, audience)) => ("on", audience),
@@ -215,7 +228,8 @@ async fn evaluate(client: &Client, key: &str, context: &Value, output: &mut Outp
     warn(flag.warnings(context));
 
     let (outcome, steps) = flag.explain(context, cfgstore_os::now_unix_ms);
-    let mut json: Value = serde_json::from_str(&outcome.to_json("null")).unwrap_or_default();
+    let callers_default = "null";
+    let mut json: Value = serde_json::from_str(&outcome.to_json(callers_default)).unwrap_or_default();
     let value = match outcome.variant {
         Some(variant) => format!("{} (variant {})", json["value"], variant.name),
         None => "the caller's default".to_owned(),

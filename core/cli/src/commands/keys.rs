@@ -23,7 +23,8 @@ use crate::steps::wait::{Waiter, report_written};
 use crate::steps::{hints, proposal};
 use crate::time::seconds;
 
-/// Returns the warnings about which `put`, `set` and `unset` ask at a terminal.
+/// Returns the kinds of warnings that the user must confirm for `put`, `set` and `unset`. With --yes or --json there
+/// are none.
 fn questions(yes: bool, output: &Output) -> &'static [WarningKind] {
     if yes || output.is_json() {
         return &[];
@@ -49,6 +50,7 @@ struct PutArguments {
     wait: Wait,
 }
 
+/// Runs one of these commands. Throughout, the revision 0 stands for the latest one, and the limit 0 for no limit.
 pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> Result<ExitCode, Failure> {
     match command {
         KeysCommand::Get {
@@ -67,6 +69,7 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             }
             let found = client.range(&range).await?;
             output.range(&found, keys_only)?;
+            // A value that could not be decrypted fails the command, after the others have been printed.
             if found.kvs.iter().any(|kv| kv.unopened.is_some()) {
                 return Ok(Failure::code_of_unopened());
             }
@@ -85,7 +88,8 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                 let missing = Failure::not_found(&key);
                 return Ok(hints::report(client, missing, &key, "add --prefix to print them", output).await);
             };
-            output.value(&kv, true)?;
+            let keys_only = true;
+            output.value(&kv, keys_only)?;
         }
         KeysCommand::Get {
             key,
@@ -110,12 +114,16 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             text,
         } => {
             let value = Input::of_argument(&value)?.text()?;
-            // Such a number is stored as a string. The user has not chosen that change of type, so there is no question.
+            // A number such as 12e4567, which no float can hold, is stored as a string. The user has not chosen that
+            // change of type, so they are not asked to confirm it.
             target.yes |= set::is_beyond_floats(&value);
             let json = set::as_json(value, text)?;
             return set::write(client, target, Some(json), output).await;
         }
-        KeysCommand::Unset(target) => return set::write(client, target, None, output).await,
+        KeysCommand::Unset(target) => {
+            let no_value = None;
+            return set::write(client, target, no_value, output).await;
+        }
         KeysCommand::Put {
             key,
             value,
@@ -176,6 +184,7 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
     Ok(ExitCode::SUCCESS)
 }
 
+/// Writes a key, or with --propose stores the write for review.
 async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> Result<ExitCode, Failure> {
     let PutArguments {
         key,
@@ -188,7 +197,8 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
         wait,
     } = arguments;
 
-    // A warning says what has happened to the value. With --strict, any warning keeps it from being written.
+    // The verb completes a warning such as "the value was stored, but it is not valid JSON". With --strict, any warning
+    // prevents the write, so the value was only read.
     let verb = if intent.strict {
         "read"
     } else if intent.proposes {
@@ -216,6 +226,7 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
         return Ok(code);
     }
 
+    // With --wait, the command ends only once the hosts have the new value.
     let waiter = Waiter::prepare(client, &Range::key(&key), &wait).await?;
     let options = PutOptions {
         if_revision,
@@ -269,7 +280,8 @@ async fn delete(
     Ok(hints::report(client, Failure::not_found(key), key, advice, output).await)
 }
 
-/// Prints the changes of a watch. Hints about its key are looked up meanwhile, because a later start would miss changes.
+/// Prints the changes of a watch. Hints about a mistyped key are looked up concurrently, because a delayed watch would
+/// miss changes.
 async fn print_watch(
     client: &Client,
     watch: Watch,
@@ -286,6 +298,7 @@ async fn print_watch(
         if !is_json {
             paths::hint_if_watch_of_field(client, key).await;
         }
+        // This branch never finishes, so that only the printing ends the `select!`.
         std::future::pending().await
     };
     tokio::select! {
@@ -295,6 +308,7 @@ async fn print_watch(
     }
 }
 
+/// Starts a transaction that applies only if the key has the given revision, if there is one.
 fn conditional(key: &str, if_revision: Option<i64>) -> Txn {
     if_revision.map_or_else(Txn::new, |revision| Txn::new().if_revision(key, revision))
 }

@@ -1,4 +1,5 @@
-//! One module for each command or family of commands. None imports another: what two share belongs in `steps` or below.
+//! Dispatches the command line. Each command or family of commands has a module. None imports another: shared code
+//! belongs in `steps` or below.
 
 mod backup;
 mod browse;
@@ -46,8 +47,10 @@ use crate::failure::Failure;
 use crate::output::Output;
 
 pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Failure> {
+    // The host's settings file may choose the store, except for the commands that are listed here.
     let connection = &match &arguments.command {
-        // These use files and no store. A restore must not take its target from a file.
+        // These use files and no store. A restore must take its data directory from the arguments, and not from the
+        // settings.
         Command::Tls(_) | Command::Snapshot(SnapshotCommand::Restore(_) | SnapshotCommand::Status { .. }) => {
             arguments.connection
         }
@@ -55,7 +58,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
             arguments.connection
         }
         Command::Login { .. } | Command::Context(_) => arguments.connection,
-        // It reports a broken settings file instead of failing on it.
+        // `doctor` reports a broken settings file instead of failing on it.
         Command::Doctor(_) => arguments.connection,
         _ => with_host_settings(arguments.connection)?,
     };
@@ -115,6 +118,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
             return flags::run(&connect_with_keyring(connection)?, command, output).await;
         }
         Command::Env(command) => return env::run(connection, command, output).await,
+        // `main` handles this command before it starts the async runtime.
         Command::Entrypoint(_) => unreachable!("it runs without a runtime"),
         Command::Promote(command) => return promote::run(connection, command, output).await,
         Command::Browse(command) => return browse::run(connection, command, output).await,

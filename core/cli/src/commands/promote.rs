@@ -1,7 +1,11 @@
 //! `cfgctl compare` shows how the keys below two prefixes differ, such as those of staging and production.
 //! `cfgctl promote` proposes a change set that copies the differences from the source to the target.
 //!
-//! The crate `cfgstore_promotion` finds the differences. The source may be in another cluster.
+//! A change set is a stored proposal, which others review before it is published. A temporary one restores the old
+//! values at a scheduled end.
+//!
+//! The crate `cfgstore_promotion` finds the differences. Its result, the plan, has a row for each difference, and rows
+//! that are not to be copied are marked as skipped. The source may be in another cluster.
 
 mod report;
 mod sides;
@@ -29,8 +33,11 @@ use sides::{Side, Sides};
 
 const NOT_PRUNED: SkipReason = SkipReason("not_pruned", "is only in the target; --prune deletes it");
 const EXISTS: SkipReason = SkipReason("exists", "exists, and --missing only adds");
+/// The server bounds the work of a comparison with such a callback. This command has no bound.
 const UNLIMITED: Budget = &|_| Ok(());
 
+/// Runs `compare` or `promote`. Unless a change set is proposed, the exit code is a failure if the sides differ, as
+/// with `diff`.
 pub async fn run(
     connection: &Connection,
     mut command: PromoteCommand,
@@ -58,6 +65,7 @@ pub async fn run(
     }
     warn_of_ends(&sides, output).await;
 
+    // This begins the last line of the report.
     let mut outcome = "";
     if let PromoteCommand::Promote(arguments) = &command {
         skip_unrequested(&mut plan, arguments);
@@ -66,7 +74,8 @@ pub async fn run(
         }
         outcome = "nothing is proposed: ";
     }
-    report::print(&plan, &sides, None, outcome, output)?;
+    let no_change_set = None;
+    report::print(&plan, &sides, no_change_set, outcome, output)?;
     let differs = plan.changed().next().is_some();
     Ok(if differs {
         ExitCode::FAILURE
@@ -82,6 +91,7 @@ async fn use_source_context(connection: &Connection, environments: &mut Environm
     };
     let login = crate::contexts::saved(name)?;
     let patience = crate::time::seconds(connection.timeout);
+    // The period of zero renews the login now, however recently that was tried.
     login.refresh(std::time::Duration::ZERO, patience).await?;
 
     environments.from_endpoints = Some(login.folder.node()?.urls());
@@ -121,6 +131,7 @@ async fn propose(
     })?;
     let mut check = WriteCheck::of_txn(&client, &txn, arguments.strict)?;
     check::print(&carried_data(plan, &source.content, &target.content, UNLIMITED));
+    // Warn if a copied value comes from a temporary change set, because the copy would outlast its end.
     let is_copied = |change: &KeyDifference| {
         let name = change.key.strip_prefix(source.prefix.as_bytes());
         plan.changed()
@@ -139,8 +150,8 @@ async fn propose(
     Ok(Some(proposed.map_err(explain)?))
 }
 
-/// Warns if the target has a value of the source only through a temporary change set. That value looks as if it were promoted
-/// already, but the change set's end will undo it.
+/// Warns if the target has a value of the source only through a temporary change set. That value looks as if it were
+/// promoted already, but the change set's end will undo it.
 async fn warn_of_ends(Sides { source, target, .. }: &Sides, output: &mut Output) {
     let is_in_source = |change: &KeyDifference| {
         let name = change.key.strip_prefix(target.prefix.as_bytes());
@@ -162,7 +173,8 @@ async fn warn_of_ends(Sides { source, target, .. }: &Sides, output: &mut Output)
     }
 }
 
-/// Returns the writes, on the condition that their keys, and the lists of what is not promoted, are still as they were read.
+/// Builds the transaction with the plan's writes. It applies only if the written keys, and the stored lists of settings
+/// that are never promoted, are still as they were read.
 async fn txn(plan: &Comparison, target: &Side) -> Result<Txn, Failure> {
     let mut txn = Txn::new();
     for (key, revision) in &plan.lists {
@@ -184,6 +196,7 @@ async fn txn(plan: &Comparison, target: &Side) -> Result<Txn, Failure> {
     Ok(txn)
 }
 
+/// Returns the description of the change set: the user's comment, and where the values came from.
 fn description(arguments: &Promote, sides: &Sides, temporary: &[(i64, Bytes)]) -> String {
     let comment = arguments.comment.as_deref().unwrap_or_default().trim();
     let cluster = arguments.environments.from_endpoints.as_ref();
@@ -199,12 +212,14 @@ fn description(arguments: &Promote, sides: &Sides, temporary: &[(i64, Bytes)]) -
     text
 }
 
-/// Fails if a gradual release is changing one of the keys. Such a change set could be proposed, but the release would hold it
-/// up and then outdate it. A release keeps its new value for a key, the candidate, below `CANARY_PREFIX`.
+/// Fails if a gradual release (a rollout of another change set) is changing one of the keys. The promotion could be
+/// proposed, but the release would hold it up and then outdate it. A release keeps its new value for a key, the
+/// candidate, below `CANARY_PREFIX`.
 async fn refuse_frozen(target: &Side, plan: &Comparison) -> Result<(), Failure> {
     let range = Range::prefix([CANARY_PREFIX, target.prefix.as_bytes()].concat());
     let candidates = match target.client.range(&range).await {
-        // Whoever may read a key may read its candidate, from the store's first release on.
+        // From the store's first release on, whoever may read a key may read its candidate. So a denial means that
+        // there has been no release.
         Err(error) if error.kind == ErrorKind::Denied => return Ok(()),
         found => found?.kvs,
     };
@@ -224,6 +239,7 @@ async fn refuse_frozen(target: &Side, plan: &Comparison) -> Result<(), Failure> 
     Ok(())
 }
 
+/// Adds advice to the error of a proposal that is too large, or whose target has changed.
 fn explain(error: Error) -> Failure {
     if error.kind == ErrorKind::TooLarge || error.code == Some(ErrorCode::TooManyChanges) {
         let why = "the differences do not fit into one change set; promote them in parts, with --only";
@@ -235,15 +251,16 @@ fn explain(error: Error) -> Failure {
     error.into()
 }
 
-/// Prints the differences and the new change set. Nothing is printed before the proposal, because a closed output ends the
-/// command successfully.
+/// Prints the differences and the new change set. Nothing is printed before the proposal, because a closed standard
+/// output would end the command with success, and without a proposal.
 async fn report_proposed(
     plan: &Comparison,
     sides: &Sides,
     set: &ChangeSet,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    report::print(plan, sides, Some(set), "", output)?;
+    let outcome = "";
+    report::print(plan, sides, Some(set), outcome, output)?;
     let client = &sides.target.client;
     if !output.is_json() {
         return proposal::report_proposed(client, set, output).await;

@@ -1,5 +1,6 @@
-//! `cfgctl protect` manages the rules that protect prefixes. Below such a prefix, keys change only through a change set,
-//! which may need approvals or a gradual release.
+//! `cfgctl protect` manages the rules that protect prefixes. Below such a prefix, keys change only through a change set
+//! (a stored proposal), which may need approvals or a gradual release. A rule may also name a kill switch role, whose
+//! users may turn feature flags off without a review.
 
 use cfgstore_client::{ChangeSet, ChangeSetState, Client, ProtectionRule};
 use serde_json::{Value, json};
@@ -30,6 +31,7 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
                 role,
                 require_release: require_release || compare_responses,
                 compare_responses,
+                // `None` keeps the stored role, and the empty string removes it.
                 kill_switch_role: kill_switch.or(no_kill_switch.then(String::new)),
                 ..ProtectionRule::default()
             };
@@ -60,8 +62,10 @@ async fn set_rule(
     mut rule: ProtectionRule,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    // Setting the rule reports whatever hinders this read.
-    let running = client.change_sets(&[ChangeSetState::Releasing], 0).await;
+    // The running releases are read first, because the new rule may end them. They serve only a warning, so an error of
+    // this read is ignored.
+    let no_limit = 0;
+    let running = client.change_sets(&[ChangeSetState::Releasing], no_limit).await;
     client.protect(&rule).await?;
 
     // If the options name no role for the kill switch, the stored rule tells which one it has.
@@ -97,6 +101,7 @@ fn warn_of_blocked_kill_switches(all: &[ProtectionRule], new: &ProtectionRule, o
 /// Warns of the releases that the new rule may end. `running` is from before the rule was set, because the server may have
 /// ended one of them since.
 fn warn_of_releases(running: &[ChangeSet], rule: &ProtectionRule, output: &mut Output) {
+    // A change set's `prefix` is the common prefix of its keys. With several keys, some may lie below a longer rule.
     let overlaps = |set: &&ChangeSet| {
         set.prefix.starts_with(&rule.prefix) || (set.keys > 1 && rule.prefix.starts_with(&set.prefix))
     };

@@ -1,7 +1,8 @@
 //! `cfgctl release` starts and controls the gradual release of a change set.
 //!
-//! A release gives the new values to more readers in each step. The server's judge compares their requests with those of
-//! the other readers, and then advances or withdraws the release.
+//! A change set is a stored proposal to change several keys. A release gives its new values to more readers in each
+//! step. The server's judge (its canary analysis) compares their requests with those of the other readers, and then
+//! advances or withdraws the release.
 
 mod follow;
 mod text;
@@ -29,10 +30,12 @@ pub async fn run(client: &Client, command: ReleaseCommand, output: &mut Output) 
         }
         ReleaseCommand::Advance { id, step } => advance(client, id, step).await?,
         ReleaseCommand::Pause { id } => {
-            repeat_if_unsure(async || client.pause_release(id, false).await).await?
+            let resumes = false;
+            repeat_if_unsure(async || client.pause_release(id, resumes).await).await?
         }
         ReleaseCommand::Resume { id } => {
-            repeat_if_unsure(async || client.pause_release(id, true).await).await?
+            let resumes = true;
+            repeat_if_unsure(async || client.pause_release(id, resumes).await).await?
         }
         ReleaseCommand::Withdraw { id, reason } => {
             repeat_if_unsure(async || client.withdraw_release(id, &reason).await).await?
@@ -57,9 +60,12 @@ async fn start(
     follow: &Follow,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    // Preview the change set as of now, for which any time in the past stands.
-    if let Ok(set) = client.change_set_at(id, 1, false).await {
+    // A preview gives the warnings for a publication now, for which any time in the past stands. Its failure is
+    // ignored, because the start reports its own.
+    let (now_unix_ms, merges) = (1, false);
+    if let Ok(set) = client.change_set_at(id, now_unix_ms, merges).await {
         warn(client, &set).await;
+        // A running release freezes its keys, so a scheduled change of one of them would have to wait.
         let mut steps = set.timelines.iter().flat_map(|timeline| &timeline.steps);
         if let Some(start) = steps.find(|step| step.kind() == TimelineStepKind::Start) {
             output.warn(&format!(
@@ -83,7 +89,10 @@ async fn start(
 
 async fn status(client: &Client, id: i64, follow: &Follow, output: &mut Output) -> Result<(), Failure> {
     if follow.is_set {
-        return Follower::new(client, id, follow).run(None, output).await;
+        let not_started_here = None;
+        return Follower::new(client, id, follow)
+            .run(not_started_here, output)
+            .await;
     }
     let set = client.release_status(id).await?;
     if output.is_json() {
@@ -111,8 +120,9 @@ async fn advance(client: &Client, id: i64, step: Option<u32>) -> Result<ChangeSe
 }
 
 async fn list(client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let mut sets = client.change_sets(&[ChangeSetState::Releasing], 0).await?;
-    // A listing has no verdicts, and there are at most eight releases.
+    let no_limit = 0;
+    let mut sets = client.change_sets(&[ChangeSetState::Releasing], no_limit).await?;
+    // A listing lacks the judge's verdicts, so each release is read again. There are at most eight.
     for set in &mut sets {
         *set = client.release_status(set.id).await?;
     }
@@ -121,7 +131,7 @@ async fn list(client: &Client, output: &mut Output) -> Result<(), Failure> {
         return Ok(output.json(&serde_json::json!({ "releases": sets }))?);
     }
     if sets.is_empty() {
-        // Scripts take each line of the output for a release.
+        // This goes to standard error, because scripts take each line of standard output for a release.
         output.warn("no release is running; `cfgctl change list --all` lists those that have ended");
     }
     Ok(text::list(&sets, output)?)

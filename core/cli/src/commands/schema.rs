@@ -36,6 +36,7 @@ pub async fn run(
             let schema = BoundSchema {
                 schema: match file {
                     Some(file) => read_schema(&file)?.into(),
+                    // With --sealed, there is no schema. The binding only demands that the values are encrypted.
                     None => Default::default(),
                 },
                 sealed,
@@ -51,16 +52,18 @@ pub async fn run(
             )
         }
 
+        // No schema is drafted for a key that the keyring seals (encrypts), because it would reveal the secret's
+        // structure.
         SchemaCommand::Infer { key } if seals(client, &key) => Err(no_draft(&key, &InferError::Sealed)),
-        // This client has no keyring, so a sealed value stays closed, and the draft cannot reveal its structure.
+        // A new client without a keyring leaves any other encrypted value encrypted, for the same reason.
         SchemaCommand::Infer { key } => infer(&connect(connection)?, &key, output).await,
 
         SchemaCommand::List => list(&client.schemas().await?, output),
         SchemaCommand::Check { key, file } => {
-            let (value, unreadable) = read_value(&file, seals(client, &key))?;
+            let (value, parse_error) = read_value(&file, seals(client, &key))?;
             let violations = client.check_value(&key, value).await?;
             if violations.count > 0 {
-                let lines: Vec<_> = [describe(&violations)].into_iter().chain(unreadable).collect();
+                let lines: Vec<_> = [describe(&violations)].into_iter().chain(parse_error).collect();
                 return Err(Failure::schema_violation(lines.join("\n")));
             }
             output.print("valid".to_owned(), json!({ "key": key, "valid": true }))
@@ -85,7 +88,7 @@ async fn bind(
     } else if pattern.ends_with("/*") || !pattern.ends_with('*') {
         hints::about_unmatched(client, pattern.trim_end_matches('*'), output).await;
     }
-    // The server may already have warned about the same field.
+    // Warn if the pattern looks like a path in a document instead of a key, unless the server may have done so already.
     if warnings.is_empty() {
         warn_if_field(Some(client), pattern.as_bytes(), output).await;
     }
@@ -165,22 +168,24 @@ fn format_of(file: &Path) -> Format {
     }
 }
 
-/// Reads a schema as JSON. Clean JSON keeps its bytes, unless it may fit only without its white space.
+/// Reads a schema, and converts it to JSON. A JSON file keeps its bytes, unless it is over the size limit, and may fit
+/// without its white space.
 fn read_schema(file: &Path) -> Result<Vec<u8>, Failure> {
     let input = Input::of_file(file)?;
     if input.bytes.len() <= MAX_SCHEMA_TEXT_BYTES && is_json(&input.bytes) {
         return Ok(input.bytes);
     }
     let schema = input.document(format_of(file))?;
-    // An emptied file must not turn the checks off.
+    // A file without content parses as `{}` with a warning. That schema accepts everything, so it would turn the checks
+    // off.
     if schema.to_json() == "{}" && format_of(file).warning(&input.bytes, &schema).is_some() {
         return Err(input.invalid("it has no schema; write {} for one that accepts every value"));
     }
     Ok(schema.to_json().into_bytes())
 }
 
-/// Reads a value as JSON. Any bytes are valid for a key without a schema, so the server gets those that are
-/// not JSON too, and the cause is returned with them.
+/// Reads the value for `schema check`, converted to JSON if possible. Text that is no JSON is returned as it is,
+/// together with its syntax error, because it is valid for a key without a schema. Invalid YAML is a failure.
 fn read_value(file: &Path, is_secret: bool) -> Result<(Vec<u8>, Option<String>), Failure> {
     let input = Input::of_file(file)?.secret(is_secret);
     let format = format_of(file);

@@ -1,7 +1,8 @@
 //! `cfgctl service` registers and finds the instances of services.
 //!
-//! An instance is registered with the agent on its own host, which runs its health checks and writes it to a key. Any client
-//! can find instances by reading those keys.
+//! An instance is registered with the agent (the server process) on its own host, which runs its health checks and
+//! writes it to a key. Any client can find instances by reading those keys from the members, which are the cluster's
+//! servers.
 
 mod registration;
 mod stored;
@@ -30,11 +31,11 @@ pub async fn run(
     let (change, done) = match command {
         ServiceCommand::List => return list(&crate::clients::connect(connection)?, output).await,
         ServiceCommand::Find(arguments) => return find(connection, arguments, output).await,
-        ServiceCommand::Local => return local(&agent(connection, false)?, output).await,
+        ServiceCommand::Local => return local(&connect_to_agent(connection, AgentUse::Other)?, output).await,
 
         ServiceCommand::Register(arguments) => {
             let registration = registration::read(*arguments)?;
-            let client = agent(connection, true)?;
+            let client = connect_to_agent(connection, AgentUse::Registration)?;
             let change = client.register_service(&registration).await;
             if change.is_ok() && registration.checks.is_empty() && !output.is_json() {
                 output.warn("note: without a check, the instance stays listed after its program has ended");
@@ -42,7 +43,7 @@ pub async fn run(
             (change, "is registered")
         }
         ServiceCommand::Deregister { id } => {
-            let client = agent(connection, false)?;
+            let client = connect_to_agent(connection, AgentUse::Other)?;
             (client.deregister_service(&id).await, "is deregistered")
         }
         ServiceCommand::Heartbeat {
@@ -51,17 +52,18 @@ pub async fn run(
             check,
             note,
         } => {
-            let client = agent(connection, false)?;
+            let client = connect_to_agent(connection, AgentUse::Other)?;
             let change = client.service_heartbeat(&id, &check, status, &note).await;
             (change, "has sent a heartbeat")
         }
         ServiceCommand::Maintain { id, reason, off } => {
-            let client = agent(connection, false)?;
+            let client = connect_to_agent(connection, AgentUse::Other)?;
             let done = if off {
                 "is out of maintenance"
             } else {
                 "is in maintenance"
             };
+            // A reason begins the maintenance, and `None` ends it.
             let change = client.maintain_service(&id, (!off).then_some(&reason)).await;
             (change, done)
         }
@@ -69,14 +71,21 @@ pub async fn run(
     report(&change.map_err(explain_old_agent)?, done, output)
 }
 
-/// Connects to the server of this host. The addresses of members select its agent for them.
+/// The purpose of a connection to the agent.
+#[derive(PartialEq)]
+enum AgentUse {
+    Registration,
+    Other,
+}
+
+/// Connects to the server of this host. If the endpoints name members, that is this host's agent for those members.
 ///
 /// Only a registration starts that agent, because the other commands would leave one behind that has nothing to do.
-fn agent(connection: &Connection, is_registration: bool) -> Result<Client, Failure> {
+fn connect_to_agent(connection: &Connection, purpose: AgentUse) -> Result<Client, Failure> {
     let mut options = crate::clients::options(connection, !connection.no_start)?;
     if let Address::Members(members) = options.address {
         options.address = Address::Agent(members);
-        options.autostart &= is_registration;
+        options.autostart &= purpose == AgentUse::Registration;
         if !options.autostart && crate::clients::has_never_run(&options) {
             return Err(Failure::unreachable(
                 "this command needs the agent of this host, and none has run for these members; name its socket \
@@ -157,7 +166,7 @@ async fn find(connection: &Connection, arguments: Find, output: &mut Output) -> 
     let found = if query.datacenter.is_empty() && !query.fallback {
         find_here(&crate::clients::connect(connection)?, &query, output).await?
     } else {
-        let client = agent(connection, false)?;
+        let client = connect_to_agent(connection, AgentUse::Other)?;
         client
             .find_service_by_agent(&query)
             .await
@@ -165,8 +174,9 @@ async fn find(connection: &Connection, arguments: Find, output: &mut Output) -> 
     };
 
     if arguments.one {
-        // The standard library seeds each process's hasher from the operating system.
-        let chosen = Choice::of(&found).pick(RandomState::new().hash_one(0));
+        // Any hash is random, because the standard library seeds each process's hasher from the operating system.
+        let random = RandomState::new().hash_one(0);
+        let chosen = Choice::of(&found).pick(random);
         let instance = &found[chosen.ok_or_else(|| nothing_found(&query))?];
         return output.print(printable(&instance.endpoint()).into_owned(), json!(instance));
     }
@@ -176,7 +186,8 @@ async fn find(connection: &Connection, arguments: Find, output: &mut Output) -> 
     print_instances(&found, output)
 }
 
-/// Asks the members, and during an outage the host's copy, which programs read too.
+/// Finds instances in this datacenter. During an outage of the members, it asks the agent for its last known answer, if
+/// the client goes through an agent.
 async fn find_here(client: &Client, query: &Query, output: &mut Output) -> Result<Vec<Instance>, Error> {
     let error = match stored::ServiceInstances::read(client, &query.name).await {
         Ok(service) => return Ok(service.matching(query)),
@@ -195,6 +206,7 @@ async fn find_here(client: &Client, query: &Query, output: &mut Output) -> Resul
     Err(error)
 }
 
+/// Prints the matching instances, and again whenever they change.
 async fn watch(client: &Client, query: &Query, output: &mut Output) -> Result<(), Failure> {
     let mut service = stored::ServiceInstances::read(client, &query.name).await?;
     loop {

@@ -1,5 +1,6 @@
-//! `cfgctl status` prints the status of the server that answers. It adds warnings that this server cannot give: about its own
-//! outdated program, and about the expiring certificates of cfgctl and of the other members.
+//! `cfgctl status` prints the status of the server that answers. It adds warnings that this server cannot give: that
+//! its program has been upgraded since it started, and that certificates of cfgctl or of the other members (the
+//! cluster's servers) expire soon.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -34,7 +35,8 @@ pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
         .warnings
         .extend(warnings.into_iter().chain(of_members).map(Into::into));
 
-    // The status must also work without a leader, without a login and against etcd.
+    // The size of the history is optional, because the status must also work without a leader (whose id is then 0),
+    // without a login and against etcd.
     let history = match status.leader_id {
         0 => None,
         _ => timeout(PATIENCE, client.history_usage()).await.ok(),
@@ -72,7 +74,8 @@ async fn other_members(client: &Client, status: &Status) -> BTreeMap<String, Str
 
 /// Describes the certificates of a member that have expired or expire soon.
 async fn member_warnings(mut options: Options, url: String, name: String) -> Vec<String> {
-    // The user of a host's socket may have no access to the members, which is no fault.
+    // A user who has named the members should be able to reach each. One who uses this host's socket may have no access
+    // to them, so no credentials are sent, and a failure is no warning.
     let expects_access = matches!(options.address, Address::Members(_));
     options.call_timeout = options.call_timeout.min(PATIENCE);
     if !expects_access {
@@ -106,7 +109,8 @@ async fn member_warnings(mut options: Options, url: String, name: String) -> Vec
 
 /// Describes the certificates of this command that expire soon.
 fn own_warnings(settings: &ClientSettings) -> Vec<String> {
-    // The files were valid for the call. A pipe cannot be read again.
+    // The files have been read once already, for the status call. A pipe cannot be read again, so only regular files
+    // are examined.
     let files = [&settings.ca_file, &settings.cert_file, &settings.key_file];
     let is_readable = files.into_iter().flatten().all(|path| path.is_file());
     let has_files = settings.ca_file.is_some() || settings.cert_file.is_some();

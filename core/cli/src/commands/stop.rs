@@ -1,4 +1,5 @@
-//! `cfgctl stop` ends this host's server: its embedded store, or an agent for a cluster.
+//! `cfgctl stop` ends this host's server. That is either its embedded store, which serves this host alone, or an agent,
+//! which keeps a local copy of a cluster's keys. Clients start both on demand, each in a data directory of its own.
 //!
 //! The server is the process that holds the lock of its data directory. It gets SIGTERM, and the command waits for its exit.
 
@@ -23,7 +24,7 @@ use crate::sys;
 use crate::time::seconds;
 
 const POLL: Duration = Duration::from_millis(10);
-/// How often to look for the server. A client that starts one takes the lock for a moment.
+/// How often to look for the holder of the lock. A client that starts a server holds it for a moment, too.
 const ATTEMPTS: u32 = 20;
 
 pub async fn run(connection: &Connection, stop: &Stop, output: &mut Output) -> Result<(), Failure> {
@@ -33,9 +34,12 @@ pub async fn run(connection: &Connection, stop: &Stop, output: &mut Output) -> R
         return stop_all(&store, limit, output).await;
     }
 
-    let (dir, reported_id) = locate(crate::clients::options(connection, false)?).await?;
+    let autostart = false;
+    let options = crate::clients::options(connection, autostart)?;
+    let (dir, reported_id) = locate(options).await?;
     stop_in(&dir, reported_id, limit, output).await?;
 
+    // A server runs wherever the lock is taken, which `try_lock` reports as `Ok(false)`.
     let has_server =
         |dir: &PathBuf| open_lock(dir).is_ok_and(|lock| matches!(cfgstore_os::try_lock(&lock), Ok(false)));
     for agent in agents_in(&store).filter(has_server) {
@@ -59,16 +63,19 @@ async fn stop_all(store: &Path, limit: Duration, output: &mut Output) -> Result<
 
     let mut failures = Failures::new();
     for dir in agents_in(store).chain(embedded) {
-        if let Err(failure) = stop_in(&dir, None, limit, output).await {
+        let no_reported_id = None;
+        if let Err(failure) = stop_in(&dir, no_reported_id, limit, output).await {
             failures.add(failure, output);
         }
     }
     failures.result()
 }
 
-/// Lists the directories of the agents that clients have started.
+/// Lists the data directories of the agents that clients have started. They lie two levels below a root, in folders
+/// whose names begin with [`AGENTS`].
 fn agents_in(store: &Path) -> impl Iterator<Item = PathBuf> {
-    // These directories may belong to other users, whose links must not lead root to another server.
+    // This lists only real subdirectories. They may belong to other users, whose symbolic links must not lead root to
+    // another server.
     let list = |dir: &Path| {
         let entries = dir.read_dir().into_iter().flatten().flatten();
         entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
@@ -89,8 +96,10 @@ fn agents_in(store: &Path) -> impl Iterator<Item = PathBuf> {
 /// Returns the data directory, and the process id of the server if it had to be asked for that directory.
 async fn locate(mut options: Options) -> Result<(PathBuf, Option<u32>), Failure> {
     match &options.address {
+        // For the addresses of a cluster, the server to stop is this host's agent for that cluster.
         Address::Members(members) => options.address = Address::Agent(members.clone()),
         Address::Unix(socket) => {
+            // A socket is usually in its server's data directory. If it is not, the server is asked.
             let beside = HostPaths::new(socket.with_file_name(""));
             if beside.socket() == *socket && beside.lock().exists() {
                 return Ok((beside.data_dir().to_owned(), None));
@@ -142,6 +151,7 @@ async fn stop_in(
     output.print(format!("stopped process {} in {name}", server.id), report)
 }
 
+/// Opens a data directory's lock file. Its owner may be another user, so this follows no link, and waits for no pipe.
 fn open_lock(dir: &Path) -> io::Result<File> {
     File::options()
         .read(true)

@@ -60,6 +60,7 @@ pub async fn run(client: &Client, ui: &Ui, output: &mut Output) -> Result<(), Fa
     let mut serving = pin!(console.clone().serve());
     loop {
         tokio::select! {
+            // Serving never ends. Each line of input asks for a new address, and a signal stops the command.
             never = &mut serving => match never {},
             Some(()) = lines.recv() => print_address(&console, output)?,
             _ = signals.next() => return Ok(()),
@@ -91,7 +92,7 @@ fn print_address(console: &Local, output: &mut Output) -> Result<(), Failure> {
     )
 }
 
-/// Reports each line of the standard input, until that ends.
+/// Returns a channel that gets a message for each line of the standard input, until that ends.
 fn lines_of_stdin() -> io::Result<mpsc::Receiver<()>> {
     let (sender, lines) = mpsc::channel(1);
     std::thread::Builder::new().spawn(move || {
@@ -101,6 +102,7 @@ fn lines_of_stdin() -> io::Result<mpsc::Receiver<()>> {
         loop {
             match stdin.skip_until(b'\n') {
                 Ok(1..) if sender.blocking_send(()).is_ok() => {}
+                // The job is in the background, and may get the terminal back later.
                 Err(_) if stdin.is_terminal() => std::thread::sleep(BACKGROUND_PAUSE),
                 _ => return,
             }

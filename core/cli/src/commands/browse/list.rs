@@ -1,4 +1,6 @@
-//! Reads the entries for `ls` and `tree`, and formats them for `ls`.
+//! Reads the entries for `cfgctl ls` and `cfgctl tree`, and formats them for `ls`.
+//!
+//! The store has no directories. A folder is a prefix that ends in a slash, and the server lists it as one entry.
 
 use bytes::Bytes;
 use cfgstore_client::browse::{KeyEntry, ListKeysRequest};
@@ -14,7 +16,8 @@ use crate::steps::hints;
 pub struct FolderListing {
     /// The folder's name with its last slash. It is empty for the top level.
     pub folder: Bytes,
-    /// The entries, sorted by name. One with a `key_count` is a subfolder. The first may be the key that has the folder's name without the slash.
+    /// The entries, sorted by name. One whose `key_count` is not 0 is a subfolder. The first may be the key that has
+    /// the folder's name without the slash.
     pub entries: Vec<KeyEntry>,
 }
 
@@ -56,12 +59,13 @@ pub async fn read(
 
     entries.extend(all_pages(client, &folder, depth, with_sizes).await?);
     if entries.is_empty() {
-        return Err(absent(client, name).await);
+        return Err(not_found(client, name).await);
     }
     Ok(FolderListing { folder, entries })
 }
 
-/// Reads the top level. A first slash is not a level of its own, or the top level of most stores would consist of `/`.
+/// Reads the top level. A leading slash is not a level of its own, or the top level of most stores would consist of
+/// `/`. So this combines the content of `/` with the keys that do not begin with a slash.
 async fn read_top_level(client: &Client, depth: u32, with_sizes: bool) -> Result<FolderListing, Failure> {
     let mut entries = all_pages(client, b"/", depth, with_sizes).await?;
     let others = all_pages(client, b"", depth, with_sizes).await?;
@@ -73,6 +77,7 @@ async fn read_top_level(client: &Client, depth: u32, with_sizes: bool) -> Result
     })
 }
 
+/// Lists `depth` levels below a prefix, following the server's cursor to the last page.
 async fn all_pages(
     client: &Client,
     prefix: &[u8],
@@ -92,7 +97,8 @@ async fn all_pages(
             return Ok(entries);
         }
 
-        // `read_top_level` reads the keys that begin with a slash separately. `0` is the byte that follows `/`.
+        // `read_top_level` reads the keys that begin with a slash separately, so the listing of the empty prefix jumps
+        // over them. `0` is the byte that follows `/`.
         let skips_root = prefix.is_empty() && page.cursor.starts_with(b"/");
         request.cursor = if skips_root {
             Bytes::from_static(b"0")
@@ -112,7 +118,7 @@ async fn first_entry(client: &Client, prefix: &[u8], with_sizes: bool) -> Result
 }
 
 /// Returns the failure for a name without keys. It suggests a longer or a similar name.
-async fn absent(client: &Client, name: &[u8]) -> Failure {
+async fn not_found(client: &Client, name: &[u8]) -> Failure {
     let failure = |message| Failure::from(Error::new(ErrorKind::NotFound, message));
     let message = cause!("\"{}\" is not a key or a folder that you may read", shown(name));
 
@@ -120,8 +126,9 @@ async fn absent(client: &Client, name: &[u8]) -> Failure {
     let with_other_start = name
         .strip_prefix(b"/")
         .map_or_else(|| [b"/", name].concat(), <[u8]>::to_vec);
+    let with_sizes = false;
     for prefix in [name, &with_other_start] {
-        if let Ok(Some(entry)) = first_entry(client, prefix, false).await {
+        if let Ok(Some(entry)) = first_entry(client, prefix, with_sizes).await {
             let similar = if prefix.ends_with(b"/") {
                 prefix
             } else {
@@ -137,6 +144,7 @@ async fn absent(client: &Client, name: &[u8]) -> Failure {
     }
 }
 
+/// Formats each entry for `ls`. With `long`, a key also shows its size and revision, and a folder its number of keys.
 pub fn lines(entries: &[KeyEntry], long: bool) -> Vec<String> {
     let line = |entry: &KeyEntry| {
         let name = shown(&entry.name);

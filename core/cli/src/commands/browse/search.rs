@@ -29,6 +29,7 @@ struct SearchHit {
 
 type HitsByKey = BTreeMap<Bytes, SearchHit>;
 
+/// Prints the keys that match, up to --limit. As with `grep`, the exit code is a failure if there are none.
 pub async fn run(client: &Client, search: Search, output: &mut Output) -> Result<ExitCode, Failure> {
     let scope = match (search.names_only, search.values_only) {
         (true, _) => Scope::Names,
@@ -52,17 +53,20 @@ pub async fn run(client: &Client, search: Search, output: &mut Output) -> Result
     let mut count = 0;
     let mut hits_as_json = Vec::new();
     let mut first_cluster_id = None;
+    // The loop yields whether the limit has hidden further matches.
     let more = loop {
         // One further match shows whether the limit hides any.
         request.limit = (limit - count).saturating_add(1);
         let page = client.search_keys(&request).await?;
         let cluster_id = page.header.map(|header| header.cluster_id);
-        if *first_cluster_id.get_or_insert(cluster_id) != cluster_id {
+        let expected_cluster_id = *first_cluster_id.get_or_insert(cluster_id);
+        if cluster_id != expected_cluster_id {
             return Err(Failure::unreachable(
                 "the store was replaced during the search; repeat the command".to_owned(),
             ));
         }
 
+        // Merge the server's matches with the schema hits in the same range of keys. A key may be in both.
         let mut hits = take_before(&mut schema_hits, &page.cursor);
         for found in page.matches {
             let hit = hits.entry(found.key.clone()).or_default();
@@ -120,8 +124,8 @@ async fn in_schemas(client: &Client, search: &SearchKeysRequest, limit: usize) -
             continue;
         };
 
-        // A schema applies to one key, or with `*` to a prefix. Its keys overlap with the searched ones only if one of the
-        // two prefixes continues the other, and the longer one, which sorts last, then selects the overlap.
+        // A schema applies to one key, or with `*` to a prefix. Its keys overlap with the searched ones only if one of
+        // the two prefixes continues the other. The longer one, which sorts last, then selects the overlap.
         let start = bound.pattern.trim_end_matches('*').as_bytes();
         let is_one_key = start.len() == bound.pattern.len();
         let prefix = start.max(&search.prefix[..]);
@@ -132,12 +136,14 @@ async fn in_schemas(client: &Client, search: &SearchKeysRequest, limit: usize) -
         let mut request = ListKeysRequest {
             prefix: Bytes::copy_from_slice(prefix),
             depth: u32::MAX,
+            // A single key can only be the first entry. Otherwise the limit 0 leaves the page size to the server.
             limit: u32::from(is_one_key),
             ..ListKeysRequest::default()
         };
         let mut count = 0;
         loop {
-            let page = client.list_keys(&request, false).await?;
+            let with_sizes = false;
+            let page = client.list_keys(&request, with_sizes).await?;
             count += page.entries.len();
             for entry in page
                 .entries
@@ -161,6 +167,7 @@ async fn in_schemas(client: &Client, search: &SearchKeysRequest, limit: usize) -
     Ok(hits)
 }
 
+/// Formats a hit: the key, followed by the schema's label or by the matching part of the value.
 fn line(SearchHit { found, label }: &SearchHit) -> String {
     let key = shown(&found.key);
     if let Some(Label { path, text }) = label {
@@ -170,7 +177,7 @@ fn line(SearchHit { found, label }: &SearchHit) -> String {
     match &found.in_value {
         None => key,
         Some(value) if value.path.is_empty() => format!("{key}  {}", printable(&value.excerpt)),
-        // The match is a member's name, which would look like its value.
+        // The text was found in a member's name. The excerpt would repeat that name, and look like its value.
         Some(value) if value.path.replace("\\.", ".").ends_with(&value.excerpt) => {
             format!("{key}  {}", printable(&value.path))
         }

@@ -1,7 +1,7 @@
 //! Draws the entries of a folder as a tree, for `cfgctl tree`.
 //!
-//! The entries are sorted and have their full names. Throughout, `start` is the position in these names at which the
-//! level that is being drawn begins.
+//! The entries are sorted and have their full names. Throughout, `start` is the byte offset in these names at which the
+//! level that is being drawn begins. For `/shop/db/host` and a `start` of 6, that level is `db/`.
 
 use cfgstore_client::browse::KeyEntry;
 
@@ -15,8 +15,9 @@ pub fn lines(listing: &FolderListing) -> Vec<String> {
     let mut lines = Vec::from_iter(namesake.iter().map(|key| shown(&key.name)));
     if folder.is_empty() {
         // The top level has no line from which branches could start.
-        for child in children(inside, 0) {
-            draw(child, 0, "", "", &mut lines);
+        let (start, branch, indent) = (0, "", "");
+        for child in children(inside, start) {
+            draw(child, start, branch, indent, &mut lines);
         }
     } else if !inside.is_empty() {
         lines.push(shown(folder));
@@ -36,6 +37,7 @@ fn children(entries: &[KeyEntry], start: usize) -> impl Iterator<Item = &[KeyEnt
     entries.chunk_by(move |a, b| to_level(a, start) == to_level(b, start))
 }
 
+/// Draws the content of a folder, with a branch for each key or subfolder. `indent` precedes every line.
 fn draw_content(entries: &[KeyEntry], start: usize, indent: &str, lines: &mut Vec<String>) {
     let mut children = children(entries, start).peekable();
     while let Some(child) = children.next() {

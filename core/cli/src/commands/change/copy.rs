@@ -13,6 +13,8 @@ use crate::steps::check::{WriteCheck, temporary};
 use crate::steps::{hints, paths, proposal};
 use crate::value::to_line;
 
+/// Copies the source to the target, and with `moves` deletes the source. With --propose, it stores the transaction for
+/// review instead.
 pub async fn run(
     client: &Client,
     arguments: SourceAndTarget,
@@ -22,6 +24,7 @@ pub async fn run(
     let mut source = arguments.source;
     let mut target = arguments.target;
     if arguments.prefix {
+        // A missing last slash is added, so that `/shop/prod` does not include `/shop/production`.
         source = closed(&source);
         target = closed(&target);
     } else if target.ends_with('/') {
@@ -39,12 +42,14 @@ pub async fn run(
         comment: arguments.intent.comment,
     };
 
-    // --strict writes only what it has checked, so the keys must not change after this revision.
+    // --strict writes only what it has checked, so the keys must not change after the present revision. Without it,
+    // `i64::MAX` accepts any change.
     let unchanged_since = if arguments.intent.strict {
         client.range(&Range::key(&source).keys_only()).await?.revision
     } else {
         i64::MAX
     };
+    // This transaction serves only the warnings and --propose. A direct write builds its own.
     let txn = client.transfer_txn(&transfer).await?;
     if txn.is_empty() {
         return report_missing(client, &source, arguments.prefix, output).await;
@@ -57,7 +62,9 @@ pub async fn run(
         Range::key(&source)
     };
     let is_copied = |change: &KeyDifference| change.key.starts_with(source.as_bytes());
-    check.temporary = temporary(client, &sources, i64::MAX, is_copied).await;
+    // A scheduled change may have set a source's value only for a while. The copy would keep it, which gets a warning.
+    let latest_revision = i64::MAX;
+    check.temporary = temporary(client, &sources, latest_revision, is_copied).await;
     if arguments.intent.proposes {
         return proposal::propose(check, &txn, &transfer.comment, output).await;
     }
@@ -65,6 +72,7 @@ pub async fn run(
     let done = check
         .write(client.transfer_if_unchanged(&transfer, unchanged_since))
         .await?;
+    // The source may have been deleted since it was read above.
     if done.keys.is_empty() {
         return report_missing(client, &source, arguments.prefix, output).await;
     }
@@ -78,6 +86,7 @@ pub async fn run(
         output.json(&json!({ "revision": done.revision, "dry_run": transfer.dry_run, "keys": keys }))?;
         return Ok(ExitCode::SUCCESS);
     }
+    // If the new key is named like an existing folder, the user has probably forgotten the target's last slash.
     if !arguments.prefix && !done.keys[0].replaced {
         hints::about_folder(client, &target_as_folder).await;
     }

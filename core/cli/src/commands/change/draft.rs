@@ -23,23 +23,26 @@ const DIRECTORY_PREFIX: &str = "cfgctl-edit-";
 const KEY: &str = ".key";
 /// The file with the value from which the edit began. It is missing for a new key.
 const BASE: &str = ".base";
-/// An empty file, which exists if the value has to be sealed.
+/// An empty file, which exists if the value has to be sealed (encrypted) when it is written.
 const SEALED: &str = ".sealed";
 /// Limits the search for unfinished edits in a crowded temporary directory.
 const MAX_SEARCHED_FILES: usize = 10_000;
 
+/// One edit in progress: a directory with the user's text, and with the files [`KEY`], [`BASE`] and [`SEALED`].
 pub struct Draft {
     pub directory: PathBuf,
     /// The file that the user edits.
     pub file: PathBuf,
     pub format: EditFormat,
-    /// The stored value that the user has seen.
+    /// The value from which the edit began, or `None` for a new key. Another value in the store means a concurrent
+    /// change.
     pub base: Option<Bytes>,
     /// Whether the files hold the plaintext of a sealed value.
     pub is_sealed: bool,
 }
 
 impl Draft {
+    /// Creates the directory, with the text of `base` in the file for the editor.
     pub fn create(
         key: &str,
         base: Option<Bytes>,
@@ -108,7 +111,8 @@ impl Draft {
         })
     }
 
-    /// Opens a kept edit. Other files are refused, because a finished edit is removed.
+    /// Opens the draft that an earlier run has left, for `--resume`. Any other file is refused, because a finished edit
+    /// removes the file's whole directory.
     pub fn resume(key: &str, file: &Path) -> Result<Draft, Failure> {
         let draft = fs::canonicalize(file)
             .ok()
@@ -124,7 +128,8 @@ impl Draft {
         })
     }
 
-    /// Returns the files of this user's other edits of the key. After a hang-up, nobody has seen where they are.
+    /// Returns the files of this user's other unfinished edits of the key. If a terminal has hung up, its user never
+    /// saw the message that says where the edit is kept.
     pub fn others(&self, key: &str) -> Vec<PathBuf> {
         let owner = |path: &Path| Some(fs::symlink_metadata(path).ok()?.uid());
         let entries = fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten();
@@ -148,7 +153,7 @@ impl Draft {
         fs::read(&self.file).map_err(|error| failure("read", &self.file, &error))
     }
 
-    /// Replaces the text by one that is based on another value.
+    /// Replaces the user's text, and records the value on which the new text is based.
     pub fn replace(&mut self, text: &str, base: Option<Bytes>) -> Result<(), Failure> {
         self.write(&self.file, text.as_bytes())?;
         let path = self.directory.join(BASE);
@@ -163,7 +168,7 @@ impl Draft {
         Ok(())
     }
 
-    /// Writes a file with mode 0600. A full disk leaves the old content.
+    /// Replaces a file atomically, with mode 0600, so that a full disk leaves the old content.
     fn write(&self, path: &Path, content: &[u8]) -> Result<(), Failure> {
         let written = tempfile::NamedTempFile::new_in(&self.directory).and_then(|mut file| {
             file.write_all(content)?;
@@ -217,6 +222,7 @@ pub fn resuming_command(file: &Path) -> String {
             None => (&*text, None),
         };
         match option {
+            // `--resume` must come before a `--`, so that and all later words are held back.
             "--" => after_options.extend(std::iter::once(argument).chain(&mut arguments)),
 
             // These options are dropped with their values, except for the name in `--user NAME:PASSWORD`.

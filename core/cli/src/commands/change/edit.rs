@@ -1,7 +1,8 @@
 //! `cfgctl edit` opens a key's value in the user's editor, and writes the result.
 //!
 //! The text is in a draft on disk, which is kept if it cannot be written, so that `--resume` can continue with it. If
-//! somebody else changes the key meanwhile, that change is merged into the draft.
+//! somebody else changes the key meanwhile, that change is merged into the draft. A sealed value is one that is stored
+//! encrypted. The draft has its plaintext, and the keyring encrypts it again.
 //!
 //! A concurrent change is recognised by the value and not by the revision. So a kept edit can be continued after
 //! a compaction or a restore, and a write that only renews a key's time to live is no conflict.
@@ -37,11 +38,14 @@ use crate::value::to_line;
 
 /// How a round of editing ends, unless it fails.
 enum EditOutcome {
+    /// The value is written, at this revision.
     Written(i64),
+    /// The value is stored as a proposal for review.
     Proposed(Box<ChangeSet>),
     /// Nothing is written, for this reason, and nothing is to be kept.
     Dropped(&'static str),
     EditAgain,
+    /// This signal has ended the edit.
     Interrupted(libc::c_int),
 }
 
@@ -87,6 +91,8 @@ pub async fn run(
 
     let mut signals = Signals::new()?;
     let mut draft = open_draft(&key, arguments, stored, output)?;
+    // Each round runs the editor, which yields `None` unless a signal has ended it, and then reviews the text. An edit
+    // that is finished returns from the function. One that fails or is interrupted leaves the loop, to keep its draft.
     let code = loop {
         let outcome = match editor.run(&draft.file, &mut signals).await {
             Ok(None) => tokio::select! {
@@ -117,6 +123,7 @@ pub async fn run(
                 return Ok(ExitCode::SUCCESS);
             }
             Ok(EditOutcome::Interrupted(number)) => {
+                // This is a shell's exit code for a process that a signal has ended.
                 break Ok(ExitCode::from(128u8.saturating_add(number as u8)));
             }
             Err(failure) => break Err(failure),
@@ -160,7 +167,8 @@ fn open_draft(
     Ok(draft)
 }
 
-/// Ends an edit that has failed or was interrupted. It keeps the draft, unless that holds no work, and says how to go on.
+/// Ends an edit that has failed or was interrupted. It keeps the draft, unless that holds no work, and says how to go
+/// on.
 fn keep_draft(
     key: &EditedKey<'_>,
     draft: &Draft,
@@ -206,19 +214,20 @@ async fn review(key: &EditedKey<'_>, draft: &mut Draft, output: &mut Output) -> 
         };
 
         let format = draft.format;
-        let is_stored = |stored: Option<&[u8]>| {
+        // A stored document counts as equal even if its formatting differs.
+        let equals_edit = |stored: Option<&[u8]>| {
             stored == Some(&value)
                 || format
                     .document(stored)
                     .is_some_and(|document| document.to_json() == value)
         };
-        if is_stored(draft.base.as_deref()) {
+        if equals_edit(draft.base.as_deref()) {
             return Ok(EditOutcome::Dropped("the value is unchanged"));
         }
 
         let current = key.read().await?;
         let stored = current.as_ref().map(|kv| kv.value.clone());
-        if is_stored(stored.as_deref()) {
+        if equals_edit(stored.as_deref()) {
             return Ok(EditOutcome::Dropped("the key has this value already"));
         }
         if stored != draft.base {
@@ -228,13 +237,14 @@ async fn review(key: &EditedKey<'_>, draft: &mut Draft, output: &mut Output) -> 
             }
         }
 
-        let sealed = key.sealed(&value)?;
+        let sealed = key.stored_form(&value)?;
         match key.dry_run(sealed.clone()).await {
             Err(error) if is_about_value(&error) => return offer_editor(error.into(), output).await,
             checked => checked?,
         }
         show(key, format, stored.clone(), Some(value.clone()), output)?;
         let write = PlannedWrite {
+            // A direct write keeps any lease of the key, so it needs no warning that the key becomes permanent.
             expires: !key.proposes,
             ..PlannedWrite::new(key.name.as_bytes(), Some(sealed.clone()))
         };
@@ -330,6 +340,7 @@ async fn offer_editor(failure: Failure, output: &Output) -> Result<EditOutcome, 
     outcome_of(answer, failure)
 }
 
+/// Turns an answer that does not write into an outcome. "Not now" returns the `failure`, which keeps the draft.
 fn outcome_of(answer: Answer, failure: Failure) -> Result<EditOutcome, Failure> {
     match answer {
         Answer::Edit => Ok(EditOutcome::EditAgain),
@@ -339,11 +350,13 @@ fn outcome_of(answer: Answer, failure: Failure) -> Result<EditOutcome, Failure> 
     }
 }
 
-/// Brings the stored value into the draft. Returns false if the user has to choose between two versions.
+/// Merges the key's new `stored` value with the user's edit, `mine`, and makes it the draft's base. Returns false if
+/// the changes overlap, in which case the draft has both versions between conflict markers.
 fn rebase(key: &str, draft: &mut Draft, mine: &[u8], stored: Option<Bytes>) -> Result<bool, Failure> {
     let format = draft.format;
     let sides = [draft.base.as_deref(), Some(mine), stored.as_deref()];
-    // Documents are merged field by field. That gives two versions, which differ only where the changes overlap.
+    // Documents are merged field by field. That gives two versions, which differ only where the changes overlap. Plain
+    // text is not merged, nor are two different rules of a feature flag, whose mixture neither author chose.
     let [mine, theirs] = match sides.map(|side| format.document(side)) {
         [base, mine @ Some(_), theirs @ Some(_)] if !mixes_flags(key, sides) => {
             merge(base.as_ref(), mine.as_ref(), theirs.as_ref()).map(|version| {
@@ -383,7 +396,8 @@ fn show(
         unopened: None,
     };
     if !is_interactive() {
-        difference = secrets::for_log(&key.client, b"", &difference);
+        let no_prefix = b"";
+        difference = secrets::for_log(&key.client, no_prefix, &difference);
     }
 
     if output.is_json() {
@@ -393,12 +407,12 @@ fn show(
     {
         output.line(&format!("~ {}", to_line(&difference.key)))?;
         let [before, after] = [before, after].map(|text| String::from_utf8_lossy(text));
-        for (mark, lines) in ['-', '+']
+        for (sign, lines) in ['-', '+']
             .into_iter()
             .zip(LineComparison::of([&before, &after]).different)
         {
             for line in lines {
-                output.line(&format!("    {mark} {}", printable(line)))?;
+                output.line(&format!("    {sign} {}", printable(line)))?;
             }
         }
     } else {
@@ -408,6 +422,7 @@ fn show(
 }
 
 impl EditedKey<'_> {
+    /// Returns whether the keyring encrypts values for this key, whatever is stored now.
     fn is_sealed(&self) -> bool {
         crate::clients::seals(&self.client, self.name)
     }
@@ -418,7 +433,9 @@ impl EditedKey<'_> {
         Error::new(ErrorKind::Sealed, message)
     }
 
-    /// Returns the key with its plaintext. A value that could not be written back as it is stored is refused.
+    /// Returns the key with its plaintext, or `None` if it does not exist. Refuses a value that could not be written
+    /// back as it is stored: a secret that only the server can decrypt, one that the keyring would not encrypt again,
+    /// and binary data.
     async fn read(&self) -> Result<Option<KeyValue>, Error> {
         let name = self.name;
         let Some(mut kv) = self.client.get(name).await? else {
@@ -443,7 +460,7 @@ impl EditedKey<'_> {
     }
 
     /// Returns the value as it is to be stored, which is encrypted if the keyring covers the key.
-    fn sealed(&self, value: &Bytes) -> Result<Bytes, Error> {
+    fn stored_form(&self, value: &Bytes) -> Result<Bytes, Error> {
         let envelope = match &self.client.options().keyring {
             Some(keyring) => keyring.seal(self.name.as_bytes(), value)?,
             None => None,
@@ -451,7 +468,8 @@ impl EditedKey<'_> {
         Ok(envelope.map_or_else(|| value.clone(), Bytes::from))
     }
 
-    /// Asks the store whether it would take the value. etcd cannot tell, and has no schemas.
+    /// Asks the store whether it would accept the value. An etcd server lacks this call, which is no error, because it
+    /// has no schemas either.
     async fn dry_run(&self, value: Bytes) -> Result<(), Error> {
         let apply = Apply {
             entries: vec![(self.name.into(), value)],
@@ -466,6 +484,7 @@ impl EditedKey<'_> {
 
     /// Replaces `current`, or proposes that. The key keeps its lease, and so the time at which it expires.
     async fn write(&self, value: Bytes, current: Option<&KeyValue>) -> Result<EditOutcome, Error> {
+        // The revision 0 demands that the key does not exist, and the lease 0 is no lease.
         let (revision, lease) = current.map_or((0, 0), |kv| (kv.mod_revision, kv.lease));
         if self.proposes {
             let txn = Txn::new()

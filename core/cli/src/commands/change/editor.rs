@@ -20,6 +20,7 @@ const GRACE: Duration = Duration::from_secs(5);
 pub struct Editor(OsString);
 
 impl Editor {
+    /// Returns the editor from `$VISUAL` or `$EDITOR`, or else `vi`.
     pub fn of_environment() -> Result<Editor, Failure> {
         let mut named = ["VISUAL", "EDITOR"].into_iter().filter_map(std::env::var_os);
         match named.find(|editor| !editor.is_empty()) {
@@ -76,6 +77,7 @@ impl Editor {
     }
 }
 
+/// The user's decision about an edit. `Keep` writes nothing, but leaves the draft on disk for later.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Answer {
     Write,
@@ -86,7 +88,8 @@ pub enum Answer {
     HungUp,
 }
 
-/// Asks until the user types one of `answers` or its first letter. The end of the input keeps the edit.
+/// Asks until the user types one of `answers` or its first letter. The empty word stands for a bare Enter. The end of
+/// the input keeps the edit.
 pub async fn ask(question: &str, answers: &[(&str, Answer)]) -> Answer {
     loop {
         // The terminal may have hung up.

@@ -1,7 +1,9 @@
 //! `cfgctl exec` runs a program with keys of the store as its environment variables.
 //!
 //! The variables come from the keys below some prefixes, or from some documents. Either list is a list of layers, in
-//! which the first takes precedence. While the store is unreachable, this host's copy of the keys is used.
+//! which the first takes precedence. While the store is unreachable, this host's copy of the keys is used. A document
+//! named `env`, such as `/shop/env`, stands for a .env file: each of its members is a variable. An environment is the
+//! newer form of that, a folder with a key for each variable, which this command skips.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -56,7 +58,7 @@ struct LayeredKey {
 /// The keys from which the variables are made.
 #[derive(Default)]
 struct SourceKeys {
-    /// For each name below the prefixes, the keys that count. The one that takes precedence comes first.
+    /// For each name below the prefixes, the keys that contribute to it. The one that takes precedence comes first.
     by_name: BTreeMap<Vec<u8>, Vec<LayeredKey>>,
     /// The environments below the prefixes. Their variables are skipped, because they belong to `cfgctl env run`.
     skipped: Vec<Name>,
@@ -81,7 +83,7 @@ pub async fn run(
         read => read?,
     };
     warn_of_surprises(&keys, &prefixes, output);
-    // This is more likely a wrong prefix than a program without settings.
+    // This is more likely a wrong prefix than a program without settings. With --env, a missing key has failed already.
     if keys.by_name.is_empty() {
         return Ok(hints::report_empty(client, &prefixes[0], output).await);
     }
@@ -159,7 +161,8 @@ fn print_names(variables: &BTreeMap<String, Variable>, revision: i64, output: &m
         .try_for_each(|name| output.line(&printable(name)))
 }
 
-/// Names the keyring to PHP, which may run in another directory.
+/// Returns the keyring's location for --pass-keyring. A path is made absolute, because the program may change its
+/// directory.
 fn keyring_location(connection: &Connection) -> Result<OsString, Failure> {
     match keyring_source(connection)? {
         Some(seal::Source::File(path)) if path.is_file() => Ok(std::path::absolute(path)?.into()),
@@ -180,12 +183,15 @@ fn to_variables(
     let mut variables = Variables::default();
     for (name, found) in &keys.by_name {
         found.iter().try_for_each(|key| check_opened(&key.kv))?;
+        // The documents from --env are read by the same rules as PHP reads them.
         let VariableSource::Prefixes(layers) = source else {
             for LayeredKey { layer, kv } in found {
                 variables.add_for_php(*layer, &to_line(&kv.key), &kv.value)?;
             }
             continue;
         };
+        // The .env documents of all layers contribute their variables. Any other name has one value, which is the first
+        // layer's or the merged one.
         if name == DOTENV_KEY && !layers.merges() {
             for LayeredKey { layer, kv } in found {
                 variables.add(*layer, &kv.key, name, &kv.value)?;
@@ -216,6 +222,7 @@ fn environment(variables: &BTreeMap<String, Variable>) -> ProcessVariables {
 
 /// Reads all layers at one revision, and returns that too.
 async fn read(client: &Client, source: &VariableSource) -> Result<(i64, SourceKeys), Error> {
+    // The revision 0 reads the latest state. The first read then fixes the revision for the others.
     let mut revision = 0;
     let mut found = Vec::new();
     for name in source.names() {
@@ -247,6 +254,7 @@ fn read_host_copy(
         .names()
         .iter()
         .map(|name| copy.read(name, source.has_exact_keys()));
+    // If the copy lacks a document, the outage is reported below instead of a missing key.
     let keys = group_by_name(source, found.collect::<Result<_, _>>()?).unwrap_or_default();
     if keys.by_name.is_empty() {
         return Err(outage);
@@ -276,6 +284,7 @@ fn group_by_name(source: &VariableSource, of_layers: Vec<Vec<KeyValue>>) -> Resu
                 }
                 continue;
             }
+            // Such a key only lists the settings that `cfgctl promote` leaves out, and is no setting itself.
             if is_promotion_list(&kv.key, &kv.value) {
                 continue;
             }
@@ -296,6 +305,7 @@ fn group_by_name(source: &VariableSource, of_layers: Vec<Vec<KeyValue>>) -> Resu
     Ok(keys)
 }
 
+/// Explains that the program cannot start with so many or such large variables, and names the three largest.
 fn too_large(variables: &BTreeMap<String, Variable>) -> Failure {
     let mut by_size: Vec<&Variable> = variables.values().collect();
     by_size.sort_by_key(|variable| std::cmp::Reverse(variable.value.len()));

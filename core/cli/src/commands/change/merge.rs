@@ -11,6 +11,7 @@ pub struct LineComparison<'a> {
 }
 
 impl<'a> LineComparison<'a> {
+    /// Splits off the common start and end. Everything between them counts as different.
     pub fn of(texts: [&'a str; 2]) -> LineComparison<'a> {
         let [mut first, mut second] = texts.map(|text| text.split_terminator('\n').collect::<Vec<_>>());
 

@@ -24,6 +24,7 @@ impl EditFormat {
         self.of_documents().map_or("txt", Format::extension)
     }
 
+    /// Returns the parser's format for JSON and YAML, or `None` for plain text.
     fn of_documents(self) -> Option<Format> {
         match self {
             EditFormat::Json => Some(Format::Json),
@@ -32,7 +33,7 @@ impl EditFormat {
         }
     }
 
-    /// Returns a value as a document, unless it is to be edited as it is stored.
+    /// Parses a stored value. Returns `None` if it is missing, is no JSON, or is edited as plain text.
     pub fn document(self, value: Option<&[u8]>) -> Option<Value> {
         let value = value?;
         if self == EditFormat::Text || !is_json(value) {
@@ -61,7 +62,8 @@ impl EditFormat {
         decode(file).is_ok_and(|text| text.lines().map(str::trim).all(is_blank))
     }
 
-    /// Returns the value of a file that began as the text of `base`.
+    /// Converts the edited file to the value to store. `base` is the value from which the edit began, and `is_secret`
+    /// keeps the content out of syntax errors. Fails if conflict markers remain.
     pub fn parse(self, file: &[u8], base: Option<&[u8]>, is_secret: bool) -> Result<Bytes, Failure> {
         let text = decode(file)
             .map_err(|error| Failure::invalid(format!("line {}: {}", error.line, error.cause)))?;
@@ -87,6 +89,7 @@ impl EditFormat {
             Ok(as_saved) if !was_clean => as_saved,
             _ => &text,
         };
+        // `print` and most editors add a final line break, which a value keeps only if it had one.
         if !base.ends_with(b"\n") {
             text = text.strip_suffix('\n').unwrap_or(text);
         }

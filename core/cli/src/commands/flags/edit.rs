@@ -1,7 +1,8 @@
 //! `cfgctl flag init`, `set`, `enable` and `disable` create or change one feature flag.
 //!
-//! Most flags have a simple form: a list of users, some conditions and a percentage. Options edit that form, and --file
-//! replaces the whole definition. Turning a flag off is a kill switch for incidents, so as little as possible hinders it.
+//! Most flags have a simple form: a list of users, some conditions and a percentage ("share"). Options edit that form,
+//! and --file replaces the whole definition. Turning a flag off is a kill switch for incidents, so as little as
+//! possible hinders it. A flag that is sealed (encrypted) is a secret, whose rule no message may quote.
 
 use std::process::ExitCode;
 
@@ -22,7 +23,19 @@ use crate::stderr;
 use crate::steps::check::WriteCheck;
 use crate::steps::{proposal, sealed};
 
-pub async fn run(
+/// Creates a flag. Fails if its key exists.
+pub async fn create(client: &Client, edit: FlagEdit, output: &mut Output) -> Result<ExitCode, Failure> {
+    let is_new = true;
+    run(client, edit, is_new, output).await
+}
+
+/// Changes an existing flag.
+pub async fn change(client: &Client, edit: FlagEdit, output: &mut Output) -> Result<ExitCode, Failure> {
+    let is_new = false;
+    run(client, edit, is_new, output).await
+}
+
+async fn run(
     client: &Client,
     edit: FlagEdit,
     is_new: bool,
@@ -41,6 +54,7 @@ pub async fn run(
         ));
     }
 
+    // For a new flag, the revision 0 demands that the key does not exist, and the lease 0 is no lease.
     let (revision, lease, before) = if is_new {
         (0, 0, Form::NEW.to_vec())
     } else {
@@ -60,14 +74,16 @@ pub async fn run(
     let state = describe_state(&edit, &definition, is_secret);
     warn_of_likely_mistakes(&edit, &definition, is_secret);
 
-    // When a temporary change set ends, it takes a write that left the flag off and unchanged for a kill switch. So such a
-    // write is left out, unless the user has asked for --off.
+    // A scheduled change may have set this flag for a while. When it ends, the server takes a write that left the flag
+    // off and unchanged for a kill switch, and keeps the flag off. So such a write is left out, unless the user has
+    // asked for --off.
     let (is_on, _) = summary(&definition);
-    let is_idle = !(is_new || edit.off || edit.intent.proposes || is_on)
+    let stays_off_implicitly = !(is_new || edit.off || edit.intent.proposes || is_on);
+    let skips_write = stays_off_implicitly
         && cfgstore_promotion::is_same(&Some(before.into()), &Some(definition.clone().into()))
         && has_scheduled_changes(client, key).await;
     let mut txn = Txn::new().if_revision(key, revision);
-    if !is_idle {
+    if !skips_write {
         txn = txn.put_with_lease(key, definition, lease);
     }
     let mut check = WriteCheck::of_txn(client, &txn, edit.intent.strict)?;
@@ -111,7 +127,7 @@ fn set_variants(edit: &FlagEdit, mut definition: Vec<u8>) -> Result<Vec<u8>, Fai
     Ok(definition)
 }
 
-/// Says whether the flag is on, and for whom.
+/// Says whether the flag is on, and for whom. `is_switch` stands for `enable` and `disable`, which have no --on.
 fn describe_state(edit: &FlagEdit, definition: &[u8], is_secret: bool) -> String {
     match summary(definition) {
         (true, _) if is_secret => "on; its rule is sealed".to_owned(),
@@ -198,6 +214,7 @@ fn apply(edit: &FlagEdit, name: &str, mut definition: Vec<u8>, is_new: bool) -> 
     Ok(definition)
 }
 
+/// Applies the options for users, conditions and the percentage. `form` is `None` if the flag has no simple form.
 fn change_form(form: Option<Form>, edit: &FlagEdit) -> Result<Form, InvalidFlag> {
     let invalid = |cause| InvalidFlag {
         place: String::new(),
@@ -206,7 +223,8 @@ fn change_form(form: Option<Form>, edit: &FlagEdit) -> Result<Form, InvalidFlag>
     let custom = "this flag has a custom rule or custom variants; change it with --file";
     let mut form = form.ok_or_else(|| invalid(custom.to_owned()))?;
 
-    // An argument is split into lines, unless it is a stored id. That may contain line breaks, and must be removable.
+    // An argument may be a list with one id on each line. But a stored id may contain line breaks too, and must be
+    // removable. So an argument that equals a stored id is not split.
     let (mut removed, lists): (Vec<_>, Vec<_>) = edit
         .remove_user
         .iter()
@@ -245,7 +263,8 @@ fn change_form(form: Option<Form>, edit: &FlagEdit) -> Result<Form, InvalidFlag>
     Ok(form)
 }
 
-/// Returns the ids of users in some arguments. Each may be the content of a file, with a byte order mark and one id on each line.
+/// Returns the ids of users in some arguments. Each may be the content of a file, with a byte order mark and one id on
+/// each line.
 fn ids(arguments: &[String]) -> Vec<String> {
     let lines = arguments
         .iter()
@@ -257,6 +276,7 @@ fn ids(arguments: &[String]) -> Vec<String> {
         .collect()
 }
 
+/// Appends the items that the list does not have yet.
 fn add<T: Clone + PartialEq>(list: &mut Vec<T>, further: &[T]) {
     for item in further {
         if !list.contains(item) {

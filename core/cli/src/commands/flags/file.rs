@@ -1,4 +1,5 @@
-//! `cfgctl flag import` and `cfgctl flag export` convert between feature flags in the store and a file of flagd.
+//! `cfgctl flag import` and `cfgctl flag export` convert between feature flags in the store and a file of flagd, the
+//! flag server of OpenFeature.
 //!
 //! The flags of such a file may share rules and metadata. In the store, each flag is one key that stands alone.
 
@@ -24,6 +25,7 @@ use crate::value;
 /// Deeper references are a cycle, or exceed the depth of a flag.
 const MAX_NESTING: usize = 64;
 
+/// Writes each flag of a file to a key below `folder`, in one revision, or proposes that.
 pub async fn import(
     client: &Client,
     path: &Path,
@@ -31,13 +33,15 @@ pub async fn import(
     intent: Intent,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    // Until the file is parsed, any of its flags may be one that the keyring seals.
+    // Until the file is parsed, any of its flags may be one that the keyring encrypts. So with a keyring, a syntax
+    // error must not quote the file.
     let input = Input::of_file(path)?.secret(client.options().keyring.is_some());
     let file: Value =
         serde_json::from_str(&input.any_document()?).map_err(|error| input.invalid(&error.to_string()))?;
     let flags = by_name(&file["flags"]).map_err(|cause| input.invalid(&cause))?;
 
     let mut apply = Apply::default();
+    // A split is a `fractional` rule, which divides the users by percentages.
     let mut has_split = false;
     for (name, flag) in &flags {
         let is_secret = seals(client, format!("{folder}{name}"));
@@ -107,7 +111,8 @@ fn by_name(flags: &Value) -> Result<Map<String, Value>, String> {
     Ok(named)
 }
 
-/// Copies into a flag what it shares with the other flags of its file. Returns its definition and its compiled form.
+/// Makes a flag self-contained, by copying the file's shared rules and metadata into it. Returns its definition and its
+/// compiled form.
 fn standalone(name: &str, mut flag: Value, file: &Value) -> Result<(String, Flag), InvalidFlag> {
     let invalid = |place: &str, cause| InvalidFlag {
         place: place.to_owned(),
@@ -125,6 +130,7 @@ fn standalone(name: &str, mut flag: Value, file: &Value) -> Result<(String, Flag
         expand(rule, &file["$evaluators"], &mut budget_bytes, 0)
             .map_err(|cause| invalid("targeting", cause))?;
     }
+    // The file's metadata supplies the entries that the flag does not have itself.
     if let (Some(shared), Some(flag)) = (file["metadata"].as_object(), flag.as_object_mut())
         && let Some(own) = flag.entry("metadata").or_insert(json!({})).as_object_mut()
     {
@@ -171,6 +177,7 @@ fn expand(
     }
 }
 
+/// Prints the flags as a file of flagd. Fails if any of them is invalid or cannot be decrypted.
 pub fn export(stored: &[StoredFlag], output: &mut Output) -> Result<(), Failure> {
     if let Some((name, problem)) = stored
         .iter()

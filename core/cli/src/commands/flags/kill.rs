@@ -1,5 +1,7 @@
-//! `cfgctl flag kill` turns a feature flag off at once. Below a protected prefix, the server does that without a review
-//! if the rule allows it, and records it as a change set.
+//! `cfgctl flag kill` turns a feature flag off at once.
+//!
+//! Below a protected prefix, a write normally needs a reviewed proposal, which is called a change set. If the prefix's
+//! protection rule allows it, the server turns the flag off without that review, and records this as a change set.
 
 use std::process::ExitCode;
 
@@ -19,7 +21,8 @@ pub async fn run(
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     let name = name_of(&key)?;
-    // In an incident, nobody should have to know whether the flag is protected.
+    // An unprotected flag is turned off as by `flag disable`. In an incident, nobody should have to know which kind it
+    // is.
     if nearest_rule(client, &key).await?.is_none() {
         let mut disable = FlagEdit {
             key,
@@ -28,12 +31,13 @@ pub async fn run(
             ..FlagEdit::default()
         };
         disable.intent.comment = comment;
-        return edit::run(client, disable, false, output).await;
+        return edit::change(client, disable, output).await;
     }
 
     let killed = client.kill_flag(key.as_bytes(), &comment).await?;
     let revision = killed.header.unwrap_or_default().revision;
     let shown = printable(name);
+    // The id 0 means that the server needed no change set.
     let mut lines = vec![match killed.change_set {
         0 => format!("{shown} is already off"),
         id => format!("revision {revision}: {shown} is off (change set {id})"),

@@ -1,5 +1,5 @@
-//! `cfgctl redact` destroys the old values of a key in the history and in change sets, for example after a password was
-//! stored as plaintext. It then lists the places where copies may remain.
+//! `cfgctl redact` destroys the old values of a key in the history and in change sets (stored proposals), for example
+//! after a password was stored as plaintext. It then lists the places where copies may remain.
 
 use cfgstore_client::{Client, cause};
 use cfgstore_common::listed;
@@ -25,10 +25,14 @@ pub async fn run(client: &Client, arguments: &Redact, output: &mut Output) -> Re
         secrets: *secrets,
     };
 
-    // An older member would ignore --secrets. A dry run finds that out before anything is destroyed.
+    // --secrets also destroys the old encrypted values. An older server would ignore it, which a dry run finds out
+    // before anything is destroyed.
     if *secrets && !dry_run {
-        check_obeys_secrets(&client.redact(&request(true), comment).await?)?;
+        let is_dry_run = true;
+        let trial = client.redact(&request(is_dry_run), comment).await?;
+        check_obeys_secrets(&trial)?;
     }
+    // `way_back::watch` warns if the redaction makes the store unreadable for older versions.
     let done = way_back::watch(client, client.redact(&request(*dry_run), comment)).await?;
     if *secrets {
         check_obeys_secrets(&done)?;
@@ -86,6 +90,7 @@ fn summary(done: &RedactResponse, key: &str, dry_run: bool) -> String {
 /// Describes each place that may still hold the value.
 fn remaining_copies(done: &RedactResponse, dry_run: bool, is_json: bool) -> Vec<String> {
     let mut copies = Vec::new();
+    // JSON output has the number of kept secrets as a field of its own.
     if done.kept_secrets() > 0 && !is_json {
         copies.push(
             "its old encrypted values, for whoever may reveal the secret: destroy them with --secrets"

@@ -82,7 +82,8 @@ impl KeyringFile {
         self.keyring
     }
 
-    /// Replaces the file atomically, keeping its owner, its group and their permissions.
+    /// Replaces the file atomically, keeping its owner, its group and their permissions. Fails if this user cannot keep
+    /// them.
     pub fn save(&self) -> Result<(), Failure> {
         stage(&self.path, &self.keyring)
             .and_then(|staged| {
@@ -100,6 +101,7 @@ impl KeyringFile {
     }
 }
 
+/// Writes the keyring to a temporary file, which replaces `path` when it is committed.
 fn stage(path: &Path, keyring: &Keyring) -> io::Result<StagedFile> {
     fill(StagedFile::new(path, 0o600)?, keyring)
 }

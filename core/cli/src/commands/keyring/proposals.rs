@@ -1,7 +1,8 @@
-//! The change sets (stored proposals) that matter when `cfgctl keys` replaces a key of the keyring.
+//! The change sets (stored proposals) that matter when `cfgctl keys` replaces an encryption key of the keyring.
 //!
-//! An undecided change set may hold values that the old key has sealed, so that key is still needed. And a value below a
-//! protected prefix can be sealed again only through a new change set.
+//! An undecided change set may hold values that the old encryption key has sealed (encrypted), so that key is still
+//! needed: [`pending`] finds them. And a value below a protected prefix, where every write needs a review, can be
+//! sealed again only through a new change set: [`Proposer`] creates those.
 
 use bytes::Bytes;
 use cfgstore_client::seal::{is_envelope, is_managed, key_id_of};
@@ -13,19 +14,23 @@ use crate::steps::proposal::UNDECIDED;
 /// A change set stays well below the servers' default limit of 1.5 MiB, although it also keeps the old values.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// A key that a change set will still write, because it is open, being released or waiting for its end.
+/// A key of the store that a change set will still write, because it is open, is being released gradually, or is
+/// temporary and will restore the old value.
 pub struct PendingWrite {
     pub change_set: i64,
-    /// What the user can do to close the change set.
+    /// The advice on how to close the change set.
     pub remedy: &'static str,
     pub key: Bytes,
-    /// The id of the keyring's key that seals the proposed value.
+    /// The id of the encryption key of the value that will be written. It is `None` for a deletion, for plaintext, and
+    /// for a secret that the server manages with its own keys.
     pub sealed_with: Option<String>,
 }
 
 /// Returns the pending changes below a prefix. The client must have no keyring.
 pub async fn pending(client: &Client, prefix: &str) -> Result<Vec<PendingWrite>> {
-    let mut open = match client.change_sets(UNDECIDED, 0).await {
+    // A server without change sets has none pending. But if some are stored, an incomplete answer could lose their key.
+    let no_limit = 0;
+    let mut open = match client.change_sets(UNDECIDED, no_limit).await {
         Err(error) if error.kind == ErrorKind::Unsupported && !has_records(client).await => Vec::new(),
         listed => listed?,
     };
@@ -65,7 +70,8 @@ pub async fn pending(client: &Client, prefix: &str) -> Result<Vec<PendingWrite>>
     Ok(found)
 }
 
-/// Finds change sets behind an older agent, which cannot list them although its members have some.
+/// Returns whether the store has the records of any change sets. An older agent (this host's proxy for the cluster)
+/// cannot list them although the cluster has some.
 async fn has_records(client: &Client) -> bool {
     let found = client.range(&Range::prefix("/_cfgstore/change/").limit(1)).await;
     found.is_ok_and(|found| !found.kvs.is_empty())
@@ -78,15 +84,18 @@ pub struct Proposer {
     /// The protected prefixes in key order, once the first value has arrived.
     prefixes: Vec<Bytes>,
     batch: Batch,
+    /// The ids of the change sets that have been proposed so far.
     change_sets: Vec<i64>,
 }
 
+/// The writes for the next change set.
 #[derive(Default)]
 struct Batch {
     txn: Txn,
     size_bytes: usize,
     /// The longest protected prefix of its keys. The reviewers of one rule may not see the keys of another.
     prefix: Option<Bytes>,
+    /// Whether one of the old values is unencrypted, so that the change set would keep a copy of that plaintext.
     has_plaintext: bool,
 }
 
@@ -138,7 +147,7 @@ impl Proposer {
         Ok(())
     }
 
-    /// Returns the ids of all its change sets.
+    /// Proposes the last batch, and returns the ids of all change sets.
     pub async fn finish(mut self, client: &Client, output: &mut Output) -> Result<Vec<i64>> {
         self.flush(client, output).await?;
         Ok(self.change_sets)

@@ -28,6 +28,7 @@ pub async fn run(client: &Client, prefix: &str, output: &mut Output) -> Result<(
     Ok(output.table("", rows)?)
 }
 
+/// Returns the cells for one holder or waiter. For a read-write lock, the kind is the caller's mode.
 fn row(lock: &ListedLock, caller: &LockCaller, state: &str) -> [String; 8] {
     let kind = caller.mode.map_or(kind_name(lock.kind), mode_name);
     let [host, pid, client, since] = match &caller.process {
@@ -94,7 +95,7 @@ fn mode_name(mode: LockMode) -> &'static str {
     }
 }
 
-/// Writes the lease as `cfgctl lease` takes it.
+/// Formats the id of the lease, with which the caller's claim expires, as `cfgctl lease` takes it.
 fn lease_text(caller: &LockCaller) -> String {
     format!("{:016x}", caller.lease)
 }

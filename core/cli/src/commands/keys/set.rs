@@ -12,7 +12,7 @@ use crate::steps::paths::NameReader;
 use crate::steps::proposal;
 use crate::value;
 
-/// Sets a path to the value of an argument, or removes it.
+/// Sets a path to the value `json`, or removes it if that is `None`. With --propose, it stores the write for review.
 pub async fn write(
     client: &Client,
     target: PathWrite,
@@ -30,10 +30,11 @@ pub async fn write(
         },
     } = target;
 
-    // Refuse a path that seems to mean a field with dots in its name. The write itself reports whatever hinders this read.
+    // Refuse `/app.log.level` if the document has a field named `log.level`, which the user probably means. An error of
+    // this read is ignored, because the write below reports it.
     if json.is_some()
         && path.matches('.').count() > 1
-        && let Ok(Some(document)) = NameReader::new(client, &[], false, 0)?.find(&path).await
+        && let Ok(Some(document)) = NameReader::without_layers(client)?.find(&path).await
         && let Some(meant) = document.with_dots_in_name(&path)
     {
         return Err(Failure::invalid(format!(
@@ -42,19 +43,23 @@ pub async fn write(
         )));
     }
 
-    // A variable whose text is JSON gets the new JSON as text too. As a list or an object, it would no longer be a variable.
+    // The members of a document such as `/shop/env` are environment variables. If one holds JSON as a string, the new
+    // JSON becomes a string too. As a list or an object, it would no longer arrive as one variable.
     if let Some(value @ [b'[' | b'{', ..]) = json.as_deref().map(<[u8]>::trim_ascii)
         && path.contains("/env.")
-        && let Ok(Some(document)) = NameReader::new(client, &[], false, 0)?.find(&path).await
+        && let Ok(Some(document)) = NameReader::without_layers(client)?.find(&path).await
         && document.is_variable_with_json()
     {
-        json = Some(as_json(String::from_utf8_lossy(value).into_owned(), true)?);
+        let is_text = true;
+        json = Some(as_json(String::from_utf8_lossy(value).into_owned(), is_text)?);
     }
 
     let options = PathOptions { if_revision, comment };
+    let no_prefix = b"";
+    // This reads the document, and yields the transaction that edits it, with the check for warnings.
     let prepare = async {
         let txn = client
-            .path_txn(b"", path.as_bytes(), json.as_deref(), &options)
+            .path_txn(no_prefix, path.as_bytes(), json.as_deref(), &options)
             .await?;
         Ok::<_, Error>((WriteCheck::of_txn(client, &txn, strict)?.named(&path), txn))
     };
@@ -67,18 +72,19 @@ pub async fn write(
         let (mut check, txn) = prepare.await?;
         check.asks_about = super::questions(yes, output);
         if strict {
-            // After a conflict, `write_path` would try again with a document that was not checked.
+            // --strict sends exactly the checked transaction. After a conflict, `write_path` would try again with a
+            // document that was not checked.
             Ok(check.write(client.txn(txn)).await?.revision)
         } else {
             check
-                .write(client.write_path(b"", path.as_bytes(), json.as_deref(), &options))
+                .write(client.write_path(no_prefix, path.as_bytes(), json.as_deref(), &options))
                 .await
         }
     };
     match write.await {
         Err(error) if error.kind == ErrorKind::NotFound => {
             let code = Failure::from(error).report(output.is_json());
-            let mut reader = NameReader::new(client, &[], false, 0)?;
+            let mut reader = NameReader::without_layers(client)?;
             if !output.is_json()
                 && let Ok(found) = reader.find(&path).await
             {
@@ -94,7 +100,7 @@ pub async fn write(
 }
 
 /// Converts an argument to JSON. Text that is not JSON becomes a string, as readers would take it, and `is_text` forces
-/// that. What looks like a broken document is refused, because it is more likely a mistake.
+/// that. Text that looks like a broken document is refused, because it is more likely a mistake.
 pub fn as_json(value: String, is_text: bool) -> Result<Vec<u8>, Failure> {
     if !is_text && let Some(error) = value::json_error(value.as_bytes()) {
         return Err(Failure::invalid(format!(

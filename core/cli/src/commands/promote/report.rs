@@ -28,8 +28,8 @@ struct ShownDifferences {
     skipped: Vec<(Bytes, SkipReason)>,
 }
 
-/// Every value that is printed comes from here. The plan has a row for each field that differs. A secret gets only one change,
-/// without values, because the names of its fields are a part of the secret.
+/// Returns the printable form of a plan, which has a row for each field that differs. A secret gets only one change,
+/// without values or paths, because the names of its fields are a part of the secret.
 fn shown_differences(plan: &Comparison, sides: &Sides) -> ShownDifferences {
     let mut shown = ShownDifferences::default();
     for key in &plan.keys {
@@ -50,12 +50,13 @@ fn shown_differences(plan: &Comparison, sides: &Sides) -> ShownDifferences {
             } else if !key.is_secret {
                 changes.push(difference(name, row.before.clone(), row.after.clone()));
             } else if changes.is_empty() {
+                // The first row of a secret stands for all. It only shows whether the key is added, changed or deleted.
                 let existed = key.revision != 0;
-                let stays = row.after.is_some() || !row.path.is_empty();
+                let is_deleted = row.after.is_none() && row.path.is_empty();
                 changes.push(difference(
                     name,
                     existed.then_some(HIDDEN),
-                    stays.then_some(HIDDEN),
+                    (!is_deleted).then_some(HIDDEN),
                 ));
             }
         }
@@ -74,7 +75,8 @@ fn difference(key: Bytes, before: Option<Bytes>, after: Option<Bytes>) -> KeyDif
     }
 }
 
-/// Prints the differences. `set` is the change set that proposes them, and `outcome` begins the last line of text.
+/// Prints the differences. `set` is the change set (the stored proposal) that has them, if one was created. `outcome`
+/// begins the last line of text, and may be empty.
 pub fn print(
     plan: &Comparison,
     sides: &Sides,

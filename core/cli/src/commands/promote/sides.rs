@@ -1,5 +1,9 @@
-//! The two sides of `cfgctl compare` and `cfgctl promote`: the keys below the source's prefix and below the target's, each
-//! read at one revision. They may be in different clusters, with different keyrings.
+//! The two sides of `cfgctl compare` and `cfgctl promote`: the keys below the source's prefix and below the target's,
+//! each read at one revision. They may be in different clusters, with different keyrings.
+//!
+//! There are two kinds of secrets. The client seals (encrypts) ordinary keys with its keyring. The variables of an
+//! environment, which is a folder with a key for each environment variable, are "managed": only the server can encrypt
+//! and decrypt those.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,6 +49,7 @@ fn entry(kv: KeyValue) -> KeyWithValue {
 }
 
 impl Sides {
+    /// Connects to both sides, and reads their keys. With --secrets, it also has the server decrypt the managed ones.
     pub async fn read(connection: &Connection, arguments: &Environments) -> Result<Sides, Failure> {
         let keyring = live_keyring(connection)?;
         let source_keyring = match &arguments.from_keyring {
@@ -58,7 +63,10 @@ impl Sides {
         let client = connect_as_stored(connection)?;
         let security = security::of_source(&arguments.source_security)?;
         let source_client = match &arguments.from_endpoints {
-            Some(address) => Client::new(options_for(connection, address, security, false)?)?,
+            Some(address) => {
+                let autostart = false;
+                Client::new(options_for(connection, address, security, autostart)?)?
+            }
             None if security == Default::default() => client.clone(),
             None => {
                 let message = "the options for the source's login and TLS need --from-endpoints";
@@ -68,10 +76,12 @@ impl Sides {
 
         // The prefixes are checked before the reads, and again once it is known whether both are in one store.
         let [from, to] = [&arguments.source, &arguments.target].map(|prefix| closed(prefix));
-        check_prefixes(from.as_bytes(), to.as_bytes(), false)?;
+        let is_known_as_one_store = false;
+        check_prefixes(from.as_bytes(), to.as_bytes(), is_known_as_one_store)?;
         let mut source = Side::read("source", source_client, source_keyring, from.clone()).await?;
         let mut target = Side::read("target", client, keyring, to.clone()).await?;
-        // Clusters with the same names and addresses of members have the same id, and usually the same prefixes.
+        // Two clusters whose members have the same names and addresses have the same id. So with --from-endpoints,
+        // equal ids prove one store only if the prefixes differ. Equal prefixes are taken for two such twins.
         let is_one_store =
             arguments.from_endpoints.is_none() || (from != to && source.cluster_id == target.cluster_id);
         check_prefixes(from.as_bytes(), to.as_bytes(), is_one_store)?;
@@ -92,6 +102,7 @@ impl Sides {
 }
 
 impl Side {
+    /// Reads the keys below a prefix. `role` is "source" or "target", for the error message.
     async fn read(role: &str, client: Client, keyring: Keyring, prefix: String) -> Result<Side, Failure> {
         let found = client.range(&Range::prefix(&prefix)).await;
         let why = format!("cannot read all of the {role} {prefix:?}");
@@ -125,8 +136,10 @@ impl Side {
                 dry_run: true,
                 ..Default::default()
             };
-            for result in self.client.write_variables(request, "").await?.results {
+            let no_comment = "";
+            for result in self.client.write_variables(request, no_comment).await?.results {
                 let key = Bytes::from(environment.key(&result.name));
+                // The server may take a variable for a secret that the source has in plaintext.
                 if result.secret
                     && plan
                         .changed()
@@ -162,6 +175,7 @@ impl Side {
             };
 
             let name = check_name(name)?;
+            // A secret has been decrypted already, so no keyring is passed.
             let text = Stored::parse(value)
                 .and_then(|stored| stored.open(&planned.key, None))
                 .map_err(|error| error.of(name))?;
@@ -183,7 +197,8 @@ impl Side {
         Ok(by_environment)
     }
 
-    /// Reads the lists of what is not promoted that the folders above this prefix may have.
+    /// Reads the keys of the folders above this prefix, each of which may list settings that are never promoted. A
+    /// missing key has `None`, and one that the user may not read is left out.
     pub async fn read_outer(&self) -> Result<Vec<(Bytes, Option<KeyWithValue>)>, Failure> {
         let mut outer = Vec::new();
         for key in outer_keys(self.prefix.as_bytes()) {

@@ -1,5 +1,8 @@
-//! `--follow` of `cfgctl release` prints the progress of a gradual release until it ends. The exit code tells a pipeline
-//! whether the change was published.
+//! `--follow` of `cfgctl release` prints the progress of a gradual release until it ends. The exit code tells a
+//! pipeline whether the change was published.
+//!
+//! A release gives the values of a change set (a stored proposal) to more readers in each step. The server's verdict
+//! says how the present step is going, and the change set records each event in its `reviews`.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -24,7 +27,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub struct Follower<'a> {
     client: &'a Client,
     id: i64,
+    /// How long the store may be unreachable before the command fails.
     give_up_after: Duration,
+    /// The state as it was last printed.
     printed: ReleaseNews,
 }
 
@@ -48,7 +53,8 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Succeeds only if the change set is published. `started` is the response to the start of the release.
+    /// Follows the release to its end, and succeeds only if the change set is published. `started` is the response to
+    /// the start of the release, if this command has started it.
     pub async fn run(mut self, started: Option<ChangeSet>, output: &mut Output) -> Result<(), Failure> {
         let id = self.id;
         let mut signals = Signals::new()?;
@@ -72,7 +78,8 @@ impl<'a> Follower<'a> {
         };
         let proposed_unix_ms = set.time_unix_ms;
         loop {
-            // A closed output would otherwise end the command with 0, which means a publication.
+            // An error is ignored, because a closed output would end the command with the exit code 0, which means a
+            // publication.
             let _ = self.print_news(&set, output);
             match set.state {
                 ChangeSetState::Published => return Ok(()),
@@ -85,6 +92,7 @@ impl<'a> Follower<'a> {
                 }
             }
             set = self.read(output).await?;
+            // A restored or new store may reuse the id. The time of the proposal tells the two change sets apart.
             if set.time_unix_ms != proposed_unix_ms {
                 return Err(Failure::new(&format!(
                     "the store was replaced, and release {id} is now that of another change set; propose the change again"
@@ -93,7 +101,7 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Reads the release, and outlasts an election or a restart.
+    /// Reads the release. It retries for `give_up_after`, to outlast an election or a restart.
     async fn read(&self, output: &mut Output) -> Result<ChangeSet, Failure> {
         let began = Instant::now();
         let mut has_warned = false;
@@ -115,6 +123,7 @@ impl<'a> Follower<'a> {
         }
     }
 
+    /// Prints the new events and the present state, unless nothing has changed since the last call.
     fn print_news(&mut self, set: &ChangeSet, output: &mut Output) -> io::Result<()> {
         let verdict = set.release.as_ref().map(|release| release.verdict());
         let latest = ReleaseNews {

@@ -1,5 +1,6 @@
-//! Shows a gradual release as text. Each of its steps compares the requests of the canary, which has the new values, with
-//! a baseline. A reason may be a user's text, so it is escaped.
+//! Shows a gradual release as text. A release gives the values of a change set (a stored proposal) to more readers in
+//! each step. It compares the requests of those readers, the canary, with a baseline of stable ones. A reason may be a
+//! user's text, so it is escaped.
 
 use std::io;
 
@@ -40,6 +41,8 @@ pub fn list(sets: &[ChangeSet], output: &mut Output) -> io::Result<()> {
     output.table("", sets.iter().map(row))
 }
 
+/// Prints the state, a table with a row for each planned step, and the limits. A step that has not begun has empty
+/// cells.
 pub fn details(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
     output.line(&heading(set))?;
     output.line(&format!("> {}", printable(&title(set))))?;
@@ -87,6 +90,7 @@ fn options(plan: &ReleasePlan) -> String {
         duration_text(plan.wait_ms()),
         plan.min_requests(),
         duration_text(plan.slow_ms()),
+        // `max_errors` is a fraction, and `Share` prints it as a percentage.
         Share((plan.max_errors() * f64::from(Share::ALL.0)).round() as u32),
         if plan.manual { " --manual" } else { "" }
     )

@@ -33,6 +33,7 @@ pub fn read(Register { name, fields }: Register) -> Result<Registration, Failure
     Ok(registration.completed()?)
 }
 
+/// Builds a registration from options. It has one health check if any option describes one, and otherwise none.
 fn of_fields(name: String, fields: Fields) -> Registration {
     let check = Check {
         ttl: fields.ttl,

@@ -41,8 +41,9 @@ pub async fn summaries(client: &Client) -> Result<Vec<ServiceSummary>> {
     Ok(services.into_values().collect())
 }
 
-/// Returns the keys of all instances that the caller may read. The read of a range fails unless all of it is readable, but a
-/// listing omits the rest. So where a range is refused, this lists that folder and descends into it.
+/// Returns the keys of all instances that the caller may read. Reading a range fails unless all of it is readable,
+/// whereas a listing just omits the forbidden keys. So where a range is refused, this lists that folder and descends
+/// into it.
 async fn readable_keys(client: &Client) -> Result<Vec<KeyValue>> {
     let mut kvs = Vec::new();
     let mut prefixes = vec![Bytes::from(PREFIX)];
@@ -60,8 +61,10 @@ async fn readable_keys(client: &Client) -> Result<Vec<KeyValue>> {
             ..ListKeysRequest::default()
         };
         loop {
-            let page = client.list_keys(&request, false).await?;
+            let with_sizes = false;
+            let page = client.list_keys(&request, with_sizes).await?;
             for entry in page.entries {
+                // An entry without a count of keys is a key itself, and any other is a folder.
                 match entry.key_count {
                     0 => kvs.extend(client.range(&Range::key(&entry.name)).await?.kvs),
                     _ => prefixes.push(entry.name),
@@ -103,7 +106,8 @@ impl ServiceInstances {
         wanted.cloned().collect()
     }
 
-    /// Waits for the next revision that changes a key of the service.
+    /// Waits for the next revision that changes a key of the service, and applies it. If the history has been compacted
+    /// past that revision, it reads everything again.
     pub async fn advance(&mut self, client: &Client) -> Result<()> {
         match self.changes.next().await {
             Err(error) if error.kind == ErrorKind::Compacted => {
@@ -111,6 +115,7 @@ impl ServiceInstances {
             }
             batch => {
                 for change in batch?.changes {
+                    // A deleted or unreadable value removes the instance.
                     match Instance::read(&change.key, &change.value) {
                         Some(instance) => self.instances.insert(change.key, instance),
                         None => self.instances.remove(&change.key),

@@ -1,4 +1,4 @@
-//! Services and instances as tables.
+//! Prints the tables of `cfgctl service`: services, their instances, and the health checks of those.
 
 use std::io;
 
@@ -45,6 +45,7 @@ pub fn instances(instances: &[Instance], output: &mut Output) -> io::Result<()> 
 /// Prints a row for each check, and one for an instance without any.
 pub fn checks(instances: &[Instance], output: &mut Output) -> io::Result<()> {
     let row = |instance: &Instance, check: Option<&CheckState>| {
+        // The last column has the check's output, or else its notes.
         let mut texts = check
             .into_iter()
             .flat_map(|check| [check.output.trim(), check.notes.trim()]);
@@ -73,6 +74,7 @@ pub fn checks(instances: &[Instance], output: &mut Output) -> io::Result<()> {
     )
 }
 
+/// Prints a table with titles, and a dash in each empty cell.
 fn table<const N: usize>(
     titles: [&str; N],
     rows: impl Iterator<Item = [String; N]>,

@@ -15,8 +15,8 @@ pub fn find() -> Option<OsString> {
     given("BROWSER").or_else(|| desktop.map(|_| "xdg-open".into()))
 }
 
-/// Every local user can read a program's arguments, so the browser gets a file with mode 0600 that leads to
-/// `address`. Dropping the result removes that file.
+/// Starts the browser with a private file that redirects to `address`. The address itself cannot be an argument,
+/// because every local user can read those. Dropping the result removes the file.
 pub fn open(program: &OsStr, address: &str) -> io::Result<NamedTempFile> {
     let mut link = tempfile::Builder::new()
         .prefix("cfgctl-ui-")
@@ -37,6 +37,7 @@ pub fn open(program: &OsStr, address: &str) -> io::Result<NamedTempFile> {
         // Ctrl-C must not close the user's other windows.
         .process_group(0)
         .spawn()?;
+    // A thread reaps the browser when it exits.
     std::thread::Builder::new().spawn(move || browser.wait())?;
     Ok(link)
 }
