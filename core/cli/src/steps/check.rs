@@ -1,8 +1,10 @@
-//! How every writing command ends: it checks the write, asks or refuses, writes, and prints the warnings.
+//! The last step of every writing command: it checks the write, asks or refuses, writes, and prints the warnings.
 //!
 //! The crate `cfgstore_write_warnings` finds likely mistakes by comparing the new values with the store. This module
 //! gives it the reads that it needs, and decides what a warning does. Normally it is only printed. With --strict it
 //! prevents the write, and some kinds make a user at a terminal confirm.
+//!
+//! A change set is a stored proposal of writes, which may be scheduled. A sealed value is an encrypted one.
 
 use std::collections::HashMap;
 
@@ -20,13 +22,17 @@ use crate::failure::is_outage;
 pub use crate::print::warnings as print;
 use crate::question::{confirm_warning, is_typed_at_shell};
 
+/// As a revision, this stands for the present state of the store.
+const PRESENT: i64 = 0;
+
 /// The writes of one command, and how their warnings are treated.
 pub struct WriteCheck<'a> {
     pub client: &'a Client,
     pub writes: Vec<PlannedWrite>,
     /// Whether --strict was given, so that a warning prevents the write.
     pub is_strict: bool,
-    /// The kinds of warnings that the user of a terminal must confirm. A released command must not gain a question.
+    /// The kinds of warnings that the user of a terminal must confirm. For compatibility, a command that has been
+    /// released must not get a new question.
     pub asks_about: &'a [WarningKind],
     /// Whether the writes are proposed as a change set. The server then reports the keys' scheduled changes itself.
     pub is_change_set: bool,
@@ -87,7 +93,7 @@ impl<'a> WriteCheck<'a> {
         WriteCheck::new(client, changes.into_iter().map(write).collect(), is_strict)
     }
 
-    /// Notes the key or path that the user has named.
+    /// Records the key or path that the user has named. A warning quotes no other value than that.
     pub fn named(mut self, argument: &str) -> WriteCheck<'a> {
         for write in &mut self.writes {
             write.argument = Some(argument.to_owned());
@@ -97,7 +103,8 @@ impl<'a> WriteCheck<'a> {
 
     /// Runs `write`, unless the user declines or --strict refuses it.
     pub async fn write<T, E: From<Error>>(&self, write: impl Future<Output = Result<T, E>>) -> Result<T, E> {
-        let warnings = match self.warnings(0).await {
+        // A failed check fails the command only if a warning could have stopped the write.
+        let warnings = match self.warnings(PRESENT).await {
             Err(error) if self.may_stop() => return Err(error.into()),
             warnings => warnings.unwrap_or_default(),
         };
@@ -117,8 +124,9 @@ impl<'a> WriteCheck<'a> {
         write.await
     }
 
-    /// Like [`WriteCheck::write`], for a write that must neither wait for a read nor fail with it, such as a script's put or
-    /// a kill switch. Unless a warning could stop it, it is checked afterwards, against the revision before its own.
+    /// Like [`WriteCheck::write`], for a write that must neither wait for a read nor fail with it, such as a script's
+    /// put or a kill switch. Unless a warning could stop it, it is checked afterwards, against the revision before its
+    /// own. `write` yields its revision.
     pub async fn write_at_once(&self, write: impl Future<Output = Result<i64, Error>>) -> Result<i64, Error> {
         if self.may_stop() {
             return self.write(write).await;
@@ -133,7 +141,8 @@ impl<'a> WriteCheck<'a> {
         self.is_strict || (!self.asks_about.is_empty() && is_typed_at_shell())
     }
 
-    /// Ends like [`WriteCheck::write`], for a dry run or a caller that asks its own question.
+    /// Checks and warns like [`WriteCheck::write`], but writes nothing. It is for a dry run, or a caller that writes
+    /// later.
     pub async fn report(&self) -> Result<(), Error> {
         self.write(async { Ok(()) }).await
     }
@@ -167,11 +176,12 @@ impl<'a> WriteCheck<'a> {
 
     /// Asks the server how scheduled change sets will change the written keys later.
     async fn timelines(&self, revision: i64) -> Result<Option<Vec<Timeline>>, Error> {
+        // The response to a proposal has its timelines anyway, but that is too late for --strict.
         if (self.is_change_set && !self.is_strict) || self.is_amendment {
             return Ok(None);
         }
 
-        let is_already_written = revision != 0;
+        let is_already_written = revision != PRESENT;
         if is_already_written {
             let keys = Vec::from_iter(self.writes.iter().map(|write| write.key.clone()));
             return unless_refused(self.client.pending_steps(keys.into_iter()).await);
@@ -191,7 +201,8 @@ impl WriterStore for WriteCheck<'_> {
     async fn range(&self, request: RangeRequest) -> Result<Option<RangeResponse>, Error> {
         use ErrorKind::{Corrupt, Exhausted, Internal};
         match self.client.range_as_is(request).await {
-            // --strict must not take a failed read for a key that its user may only write.
+            // Normally any failed read counts as forbidden, and is skipped. With --strict, a fault of the server must
+            // not let an unchecked write through.
             Err(error) if self.is_strict && matches!(error.kind, Corrupt | Exhausted | Internal) => {
                 Err(error)
             }
@@ -236,11 +247,9 @@ pub async fn temporary_changes(
     keys: &Range,
     revision: Option<i64>,
 ) -> Result<Vec<(i64, KeyDifference)>, Error> {
-    let running = unless_refused(
-        client
-            .change_sets_of(keys, &[], revision.or(Some(i64::MAX)))
-            .await,
-    )?;
+    let any_state = &[];
+    let running_at = revision.unwrap_or(i64::MAX);
+    let running = unless_refused(client.change_sets_of(keys, any_state, Some(running_at)).await)?;
     let mut changes = Vec::new();
     for set in running.iter().flatten() {
         if revision.is_none() && !set.awaits_end {
@@ -252,8 +261,8 @@ pub async fn temporary_changes(
     Ok(changes)
 }
 
-/// Turns every failure of a read into `None`, except an outage. A user may write what it cannot read, and a write explains
-/// its own refusal.
+/// Turns every failure of a read into `None`, except an outage. Users may be allowed to write keys that they cannot
+/// read, and a forbidden write reports its own error.
 pub fn unless_refused<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
     match read {
         Err(error) if is_outage(&error) => Err(error),

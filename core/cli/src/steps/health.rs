@@ -1,6 +1,7 @@
 //! Gets the verdict on health that `cluster status`, `doctor` and `hosts` show.
 //!
-//! Normally a member of the cluster gives it. Where none can or may, this module derives one from what is visible.
+//! Normally a member (a server of the cluster) gives it. Where none can or may, this module derives one from what is
+//! visible.
 
 use std::time::Duration;
 
@@ -17,8 +18,8 @@ const ASK_EACH: &str = "run `cfgctl endpoint health --cluster`";
 /// The shortest timeout for a verdict. The member that gives it waits two seconds for the others.
 const MIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Asks a member for its verdict. Unlike [`find`], this does not ask for the agent's status, which would make a member keep
-/// a mirror and count as a host.
+/// Asks a member for its verdict. Unlike [`find`], this does not ask for the status of the server's agent. That request
+/// would make a member start a mirror (a copy of the keys in shared memory), and count as an application host.
 pub async fn ask_members(client: &Client) -> Result<ClusterStatus> {
     let mut patient = client.options().clone();
     patient.call_timeout = patient.call_timeout.max(MIN_TIMEOUT);
@@ -42,6 +43,7 @@ pub async fn find(client: &Client) -> Result<ClusterStatus> {
         return Ok(partial);
     }
 
+    // A verdict, or any other error, is final. These two errors lead to the partial verdict below.
     let (limitation, remedy) = match ask_members(client).await {
         Err(error) if error.kind == ErrorKind::Denied => ("only administrators see more", ON_A_MEMBER),
         Err(error) if error.kind == ErrorKind::Unsupported => {
@@ -68,6 +70,7 @@ pub async fn find(client: &Client) -> Result<ClusterStatus> {
     for warning in status.warnings {
         findings.push(of_warning(warning.code, warning.message));
     }
+    // The server of a host that has joined a cluster also reports findings about itself.
     if joined.is_some() {
         let own = client.own_status(&ClusterStatusRequest {}).await;
         findings.extend(own.unwrap_or_default().findings);

@@ -1,8 +1,8 @@
 //! Hints for a user who has named a key, a prefix or a field that does not exist, such as "did you mean …?".
 //!
-//! A hint follows the command's own message on standard error, and never changes its result. It rests on listings,
-//! which omit what the caller may not read and so cause no denials. With `--json` there are none, as programs parse
-//! that stream.
+//! A hint follows the command's own message on standard error, and never changes its result. The hints use only
+//! listings of keys, which omit what the caller may not read and so cause no denials. With `--json` there are no hints,
+//! as programs parse that stream.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -54,10 +54,10 @@ pub async fn about_key(client: &Client, key: &str, for_prefix: &str) {
     let folder = as_folder(key);
     within_timeout(client, async {
         if search.has_keys(&folder).await {
-            name_folder(&folder, for_prefix);
+            hint_at_folder(&folder, for_prefix);
         } else if let Some(meant) = search.similar(key).await.filter(|meant| meant != key) {
             if meant.ends_with('/') {
-                name_folder(&meant, for_prefix);
+                hint_at_folder(&meant, for_prefix);
             } else {
                 hint(&format!("did you mean {meant:?}?"));
             }
@@ -93,7 +93,8 @@ pub async fn did_you_mean(client: &Client, name: &str) -> Option<String> {
     (meant != name).then(|| format!("did you mean {meant:?}?"))
 }
 
-/// Prints a hint if a layer such as `/shop` was probably meant to be `/shop/`, and returns whether it did.
+/// Prints a hint if a layer (a prefix from which keys are read) such as `/shop` was probably meant to be `/shop/`.
+/// Returns whether it did.
 pub async fn about_layers(client: &Client, layers: &[&str]) -> bool {
     let mut search = suggestions(client);
     let mut is_printed = false;
@@ -138,7 +139,7 @@ pub async fn about_watched(client: &Client, key: &str) {
         }
 
         if search.has_keys(&folder).await {
-            name_folder(&folder, "add --prefix to watch them");
+            hint_at_folder(&folder, "add --prefix to watch them");
         } else if key.ends_with('/') {
             hint("this watches one key; add --prefix to watch the keys below it");
         }
@@ -146,12 +147,12 @@ pub async fn about_watched(client: &Client, key: &str) {
     .await;
 }
 
-/// Prints where a path leaves the document of `key`. It names members, but shows no value.
+/// Prints the first segment of a path that the document of `key` lacks. The hint names members, but shows no value.
 pub fn about_path(key: &str, document: &[u8], path: &[u8]) {
     let Ok(document) = Value::of_stored(document) else {
         return;
     };
-    let mut place = key.to_owned();
+    let mut reached = key.to_owned();
     let mut value = &document;
     for segment in path::segments(path) {
         let name = String::from_utf8_lossy(&segment);
@@ -160,7 +161,7 @@ pub fn about_path(key: &str, document: &[u8], path: &[u8]) {
                 Some((_, member)) => member,
                 None => {
                     return hint(&format!(
-                        "{place:?} has no field {name:?}; {}",
+                        "{reached:?} has no field {name:?}; {}",
                         suggest_member(&name, members)
                     ));
                 }
@@ -169,14 +170,18 @@ pub fn about_path(key: &str, document: &[u8], path: &[u8]) {
                 Some(item) => item,
                 None => {
                     return hint(&format!(
-                        "{place:?} is a list of {} items, numbered from 0",
+                        "{reached:?} is a list of {} items, numbered from 0",
                         items.len()
                     ));
                 }
             },
-            _ => return hint(&format!("{place:?} exists, but is neither an object nor a list")),
+            _ => {
+                return hint(&format!(
+                    "{reached:?} exists, but is neither an object nor a list"
+                ));
+            }
         };
-        place.extend([".", &name]);
+        reached.extend([".", &name]);
     }
 }
 
@@ -198,7 +203,7 @@ fn suggest_member(name: &str, members: &[(String, Value)]) -> String {
     }
 }
 
-/// Prints a hint if a value that was stored as it is names a file.
+/// Prints a hint if a literal value is the name of a file, because the user has probably forgotten the `@`.
 pub fn about_value(argument: &OsStr) {
     let text = argument.to_string_lossy();
     let is_literal = text != "-" && !text.starts_with('@');
@@ -227,7 +232,8 @@ fn suggestions(client: &Client) -> Suggestions<impl AsyncFnMut(&str, u32) -> Opt
             limit,
             ..ListKeysRequest::default()
         };
-        let page = client.list_keys(&request, false).await.ok()?;
+        let with_sizes = false;
+        let page = client.list_keys(&request, with_sizes).await.ok()?;
         let names = page
             .entries
             .iter()
@@ -240,7 +246,7 @@ fn as_folder(name: &str) -> String {
     format!("{}/", name.strip_suffix('/').unwrap_or(name))
 }
 
-fn name_folder(folder: &str, advice: &str) {
+fn hint_at_folder(folder: &str, advice: &str) {
     hint(&format!(
         "there are keys below {folder:?}, which `cfgctl ls {}` lists; {advice}",
         quoted(folder)

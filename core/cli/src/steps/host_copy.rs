@@ -13,6 +13,7 @@ use cfgstore_site::host_server::with_source;
 use crate::output::Output;
 use crate::value::to_line;
 
+/// One consistent snapshot of the mirror.
 pub struct HostCopy {
     snapshot: Arc<Snapshot>,
     /// The time since the store last confirmed the copy, or `u64::MAX` if that is unknown.
@@ -34,7 +35,12 @@ impl HostCopy {
         let timeout = options.call_timeout;
         let keyring = options.keyring.clone();
         with_source(options, |source| {
-            let stale_ms = source.advance(0, MinRevision::default(), timeout).ok()?.stale_ms;
+            // This takes the newest snapshot. The source is used only once, so any clock reading will do.
+            let now_ms = 0;
+            let stale_ms = source
+                .advance(now_ms, MinRevision::default(), timeout)
+                .ok()?
+                .stale_ms;
             let copy = HostCopy {
                 snapshot: source.snapshot()?.clone(),
                 stale_ms,
@@ -48,6 +54,7 @@ impl HostCopy {
         self.snapshot.revision()
     }
 
+    /// Tells the user that the copy is used because of an outage, and how old it is.
     pub fn warn(&self, outage: &Error, output: &mut Output) {
         let age = match self.stale_ms {
             u64::MAX => "of unknown age".to_owned(),
@@ -61,7 +68,8 @@ impl HostCopy {
 
     /// Returns all keys below a prefix, or with `is_exact` only the key of that name, decrypted.
     pub fn read(&self, prefix: &[u8], is_exact: bool) -> Result<Vec<KeyValue>, Error> {
-        // A user's mirror has only the keys that the user may read, so a missing key proves nothing elsewhere.
+        // A user's mirror has only the keys that the user may read. Outside those, a key may exist although the mirror
+        // lacks it.
         let is_covered = self.snapshot.covers_prefix(prefix) || (is_exact && self.snapshot.covers(prefix));
         if !is_covered {
             let message = cause!(
@@ -81,6 +89,8 @@ impl HostCopy {
                 .keyring
                 .as_ref()
                 .map(|keyring| keyring.open(entry.key, entry.value));
+            // Without a plaintext, the stored value is returned. If its decryption has failed, `unopened` has the
+            // error.
             let (plain, unopened) = match opened {
                 Some(Ok(plain)) => (plain, None),
                 Some(Err(error)) => (None, Some(Box::new(error.into()))),

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use crate::failure::Failure;
 
+/// Returns the hosts that keep a copy of these keys.
 pub async fn discover(client: &Client, keys: &Range) -> Result<Fleet, Failure> {
     Fleet::discover(client, keys)
         .await
@@ -18,8 +19,9 @@ pub async fn discover(client: &Client, keys: &Range) -> Result<Fleet, Failure> {
         })
 }
 
-/// Returns a host's state with respect to `revision`. It is the members' verdict, except that only a host which has
-/// reported that revision is current. If the members gave no verdict, it is derived from the host's report.
+/// Returns a host's state with respect to `revision`. `host.state` is the cluster's verdict, or `None` if it gave none,
+/// in which case the state is derived from the host's own report. A host that is otherwise well counts as behind until
+/// it has reported that revision.
 pub fn state(host: &Host, revision: i64) -> HostState {
     match host.state {
         None if host.is_stopped => HostState::Stopped,

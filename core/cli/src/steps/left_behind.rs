@@ -32,7 +32,8 @@ pub async fn left_behind(client: &Client, user: &str, was_administrator: bool) -
     .concat()
 }
 
-/// Warns of all passwords, because nothing records who has created a user, or has seen its password.
+/// Returns the warning for a former administrator. It is about all passwords, because nothing records who has created a
+/// user, or has seen its password.
 fn passwords(user: &str) -> String {
     format!(
         "{user} was an administrator, and may know other passwords, such as that of the console's first user; review `cfgctl user list`, \
@@ -40,6 +41,7 @@ fn passwords(user: &str) -> String {
     )
 }
 
+/// Warns of the tokens for others that the user has created, or may have created under a shared name.
 async fn tokens(client: &Client, user: &str) -> Vec<String> {
     let mut tokens = client
         .tokens(&pb::ListTokensRequest {})
@@ -78,6 +80,7 @@ async fn tokens(client: &Client, user: &str) -> Vec<String> {
     warnings
 }
 
+/// Warns of the open invitations (links that create a user) whose link the user has, or may have.
 async fn invitations(client: &Client, user: &str) -> Vec<String> {
     let found = client
         .invitations(&pb::ListInvitationsRequest {})
@@ -110,8 +113,10 @@ async fn invitations(client: &Client, user: &str) -> Vec<String> {
     warnings
 }
 
+/// Warns of the secrets that the user has had decrypted, by environment (an application's set of variables).
 async fn reveals(client: &Client, user: &str) -> Vec<String> {
     let request = pb::ListRevealsRequest {
+        // The empty name selects all environments.
         environment: String::new(),
         person: user.to_owned(),
     };
@@ -120,7 +125,7 @@ async fn reveals(client: &Client, user: &str) -> Vec<String> {
 
     let mut warnings = Vec::new();
 
-    // A record without an environment stands for the recovery key.
+    // A record without an environment stands for the recovery key, which decrypts the secrets of all environments.
     if environments.remove("") {
         warnings.push(format!(
             "{user} has saved the recovery key; replace it with `cfgctl env rotate --master FILE`"

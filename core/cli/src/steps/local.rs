@@ -45,8 +45,10 @@ pub fn failed(path: &Path) -> impl Fn(std::io::Error) -> Failure {
     move |error| Failure::invalid(cause!("cannot use {}", path.display()).because(error.to_string()))
 }
 
+/// Returns the paths of this host's server. If only a socket is named, its directory is taken for the data directory.
 pub fn host_paths(connection: &Connection) -> Result<HostPaths, Failure> {
-    let options = clients::options(connection, false)?;
+    let autostart = false;
+    let options = clients::options(connection, autostart)?;
     Ok(match (&options.address, &connection.data_dir) {
         (Address::Unix(socket), None) => HostPaths::new(socket.with_file_name("")),
         _ => options.host_paths(),
@@ -57,6 +59,7 @@ pub fn host_paths(connection: &Connection) -> Result<HostPaths, Failure> {
 /// in the data directory, so root must not touch them with its own rights.
 pub fn become_owner(connection: &Connection) -> Result<HostPaths, Failure> {
     let paths = host_paths(connection)?;
+    // The owner is that of the directory, or that of the lock file if the directory is root's.
     let files = [paths.data_dir().metadata(), paths.lock().symlink_metadata()];
     let owner = files
         .iter()
@@ -76,6 +79,7 @@ pub fn become_owner(connection: &Connection) -> Result<HostPaths, Failure> {
 /// Locks a file until the result is dropped. Fails with the message `if_taken` if another process holds the lock.
 pub fn lock(path: &Path, if_taken: &str) -> Result<File, Failure> {
     let file = File::open(path).map_err(failed(path))?;
+    // Only a lock that is known to be taken is a failure. If locking itself fails, the command goes on without it.
     match cfgstore_os::try_lock(&file) {
         Ok(false) => Err(Failure::unreachable(if_taken.to_owned())),
         _ => Ok(file),
@@ -94,15 +98,19 @@ pub fn lock_stopped(paths: &HostPaths) -> Result<File, Failure> {
 pub struct LocalServer(pub Client);
 
 impl LocalServer {
-    /// Starts the server if necessary, even where `require_endpoints` keeps programs from that.
+    /// Connects, and starts the server if necessary, even where the host's setting `require_endpoints` forbids that to
+    /// programs.
     pub async fn connect(connection: &Connection) -> Result<LocalServer, Failure> {
-        LocalServer::open(connection, true).await
+        let may_start = true;
+        LocalServer::open(connection, may_start).await
     }
 
     pub async fn open(connection: &Connection, may_start: bool) -> Result<LocalServer, Failure> {
+        // With autostart, `clients::options` would enforce `require_endpoints`, so it is enabled only afterwards.
+        let autostart = false;
         let options = Options {
             autostart: may_start && !connection.no_start,
-            ..clients::options(connection, false)?
+            ..clients::options(connection, autostart)?
         };
         if !matches!(options.address, Address::Embedded | Address::Unix(_)) {
             return Err(Failure::invalid(
@@ -141,7 +149,8 @@ impl LocalServer {
         serde_json::from_slice(&answer).map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))
     }
 
-    /// Makes a call, and waits until the server works in its new role.
+    /// Makes a call that changes the server's role, and waits until it has restarted in that role. Returns the new
+    /// role, and the rights that the call has changed.
     pub async fn switch(&self, name: &str, request: &impl Serialize) -> Result<(Role, Changed), Failure> {
         let changed = self.call(name, request).await?;
 
@@ -152,7 +161,7 @@ impl LocalServer {
                     refusal: Some(reason),
                     ..
                 }) => return Err(Failure::invalid(reason)),
-                // An older server reports its refusal only to a repetition.
+                // The server still belongs to no cluster. An older one says why only if the call is repeated.
                 Ok(Role { node: None, .. }) if ["create", "join"].contains(&name) => {
                     self.call::<serde_json::Value>(name, request).await?;
                 }

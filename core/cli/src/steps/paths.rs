@@ -2,6 +2,7 @@
 //!
 //! A name is a key, or a key followed by a path into its JSON document, as in `/shop/db.pool.size`. It may be looked up
 //! in several layers. These are prefixes, of which the first that has the key wins, unless their documents are merged.
+//! A sealed value is an encrypted one, which only a keyring can decrypt.
 
 use std::process::ExitCode;
 
@@ -20,7 +21,7 @@ use crate::value::{self, to_line};
 
 /// Fails if a name that is no key is a path, for a command that takes only keys.
 pub async fn refuse_path(client: &Client, name: &str) -> Result<(), Failure> {
-    match NameReader::new(client, &[], false, 0)?.find(name).await {
+    match NameReader::without_layers(client)?.find(name).await {
         Ok(Some(document)) if document.has_selected_field() => Err(Failure::invalid(
             cause!(
                 "{name:?} is a path in the key {}, and this command takes whole keys",
@@ -34,7 +35,7 @@ pub async fn refuse_path(client: &Client, name: &str) -> Result<(), Failure> {
 
 /// Prints a hint if a watched name is a field of a document, and no key begins with it.
 pub async fn hint_if_watch_of_field(client: &Client, name: &str) {
-    let Ok(mut reader) = NameReader::new(client, &[], false, 0) else {
+    let Ok(mut reader) = NameReader::without_layers(client) else {
         return;
     };
     if path::parent(name.as_bytes()).is_some()
@@ -50,8 +51,8 @@ pub async fn hint_if_watch_of_field(client: &Client, name: &str) {
     }
 }
 
-/// Warns of a rule's key, prefix or pattern that looks like a path. It may also name a future key.
-/// Without a client, it is unknown whether the name selects a key.
+/// Warns if the key, prefix or pattern of a protection rule or schema looks like a path, such as `/shop/db.port`,
+/// because those cover only whole keys. With a client, there is no warning if some key begins with the name.
 pub async fn warn_if_field(client: Option<&Client>, name: &[u8], output: &mut Output) {
     let name = name.strip_suffix(b"*").unwrap_or(name);
     if output.is_json() {
@@ -120,7 +121,8 @@ impl SelectedDocument<'_> {
         self.path.map_or(Some(value), |path| json::find(value, path))
     }
 
-    /// Returns whether the name selects a variable whose text is a JSON list or object.
+    /// Returns whether the name selects an environment variable (a member of a document such as `/shop/env`) whose
+    /// string contains a JSON list or object.
     pub fn is_variable_with_json(&self) -> bool {
         let text = self
             .selected()
@@ -161,11 +163,12 @@ pub struct NameReader<'a> {
     layers: Layers,
     /// The revision of all reads. It is 0 until the first read has chosen one.
     revision: i64,
-    /// Why the document at the start of the name could not be examined.
+    /// The denial or decryption error that has ended the search of [`Self::find`]. It is kept for [`Self::hint`].
     obstacle: Option<Error>,
 }
 
 impl<'a> NameReader<'a> {
+    /// Creates a reader for the `layers`, whose documents it combines if `merge` is set. The revision 0 is the latest.
     pub fn new(
         client: &'a Client,
         layers: &'a [String],
@@ -184,6 +187,12 @@ impl<'a> NameReader<'a> {
             revision,
             obstacle: None,
         })
+    }
+
+    /// Creates a reader of the latest revision, for names that include their prefix.
+    pub fn without_layers(client: &'a Client) -> Result<NameReader<'a>, Error> {
+        let (merge, latest_revision) = (false, 0);
+        NameReader::new(client, &[], merge, latest_revision)
     }
 
     /// Returns the longest key at the start of a name. A key that the caller may not read is skipped, unless
@@ -211,7 +220,8 @@ impl<'a> NameReader<'a> {
             }
         }
 
-        // Scripts rely on the exit code for a refused key, so a shorter key changes it only if it has the path.
+        // If the whole name was forbidden, that error stands, because scripts rely on its exit code. Only a shorter key
+        // that really has the path overrides it.
         match denial {
             Some(denial) if found.as_ref().and_then(SelectedDocument::selected).is_none() => Err(denial),
             _ => Ok(found),
@@ -238,6 +248,7 @@ impl<'a> NameReader<'a> {
 
             let layer_counts = layers.is_empty() || self.layers.merges();
             if layer_counts && let Some(entry) = read.kvs.pop() {
+                // The keyring has failed to decrypt the value.
                 if let Some(error) = entry.unopened {
                     return Err(*error);
                 }
@@ -302,9 +313,11 @@ impl<'a> NameReader<'a> {
 /// How `get` prints a value as text.
 #[derive(Clone, Copy)]
 pub enum ValueShape {
+    /// The bytes as they are stored.
     Stored,
     /// A JSON string loses its quotes and escapes.
     Raw,
+    /// The value is converted to the text of a file, such as YAML.
     File(Format),
 }
 
@@ -323,7 +336,8 @@ impl ValueShape {
     }
 }
 
-/// Prints the value that a reader with these layers gets for a key or a path, or the layer of each of its leaves.
+/// Prints the value that a reader with these layers gets for a key or a path, or the layer of each of its leaves. With
+/// `is_exact`, the name is never taken for a path.
 pub async fn get(
     client: &Client,
     name: &str,
@@ -375,13 +389,12 @@ pub async fn get(
             shape
         };
         let value = shape.apply(name, value)?;
-        output.value(
-            &KeyValue {
-                value,
-                ..document.top_entry().clone()
-            },
-            false,
-        )?;
+        let entry = KeyValue {
+            value,
+            ..document.top_entry().clone()
+        };
+        let keys_only = false;
+        output.value(&entry, keys_only)?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -27,11 +27,12 @@ const GATHER_TIME: Duration = Duration::from_millis(250);
 /// The pause after a problem. Some end without a write, such as an outage or an outdated keyring.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
+/// A program to run, with everything that its starts need besides the variables from the store.
 pub struct ProgramWithVariables<'a> {
     pub client: &'a Client,
     /// The command line, which is not empty, and the options for restarts.
     pub running: &'a Running,
-    /// Variables for cfgstore's own clients in the program.
+    /// Further variables, which configure the cfgstore client inside the program, such as the location of its keyring.
     pub settings: Vec<(&'static str, OsString)>,
     /// This process's variables that the program must not inherit.
     pub withheld: Vec<OsString>,
@@ -73,11 +74,11 @@ impl ProgramWithVariables<'_> {
         if !self.running.watch {
             return Err(command(&first).exec());
         }
-        let (sender, wanted) = watch::channel(first);
+        let (sender, latest_variables) = watch::channel(first);
         let stop_timeout = Duration::from_millis(self.running.stop_timeout_ms);
         tokio::select! {
             never = follow(self, read, &sender) => match never {},
-            ended = supervise(command, wanted, stop_timeout) => ended.map(sys::exit_code),
+            ended = supervise(command, latest_variables, stop_timeout) => ended.map(sys::exit_code),
         }
     }
 }
@@ -93,7 +94,7 @@ pub fn report_start(program: &OsStr, error: &io::Error, output: &Output) -> Exit
     })
 }
 
-/// Sends each new valid environment, and reports each problem once.
+/// Keeps sending the program's new variables, and retries after each problem. A problem that repeats is reported once.
 async fn follow(
     program: &ProgramWithVariables<'_>,
     read: impl AsyncFn() -> Result<ProcessVariables, Failure>,

@@ -71,9 +71,14 @@ pub fn check<'a>(client: &'a Client, set: &ChangeSet, is_strict: bool) -> WriteC
     }
 }
 
-/// Returns the warnings about a change set's values for a reviewer, who need not have the keyring.
+/// Returns the warnings about a change set's values for a reviewer. A reviewer need not have the keyring, so the
+/// warning that an encrypted value could not be verified is left out.
 pub async fn warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
-    let warnings = check(client, set, false).warnings(0).await.unwrap_or_default();
+    let (is_strict, present_revision) = (false, 0);
+    let warnings = check(client, set, is_strict)
+        .warnings(present_revision)
+        .await
+        .unwrap_or_default();
     let warnings = warnings
         .iter()
         .filter(|warning| warning.kind != WarningKind::UnverifiedSecret);
@@ -81,7 +86,8 @@ pub async fn warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
 
     let has_variables =
         (set.differences.iter()).any(|difference| Name::of_key(&difference.change.key).is_some());
-    // The preview of a revert is not stored, and has no id.
+    // Only the server can examine environment variables, because only it can decrypt them. It needs a stored change
+    // set, and the preview of a revert, which has the id 0, is none.
     if has_variables && set.state == ChangeSetState::Open && set.id != 0 {
         match client.examine_variables(set.id).await {
             Ok(found) => warnings.extend(found),
@@ -127,7 +133,7 @@ pub async fn explain_refusal(client: &Client, id: i64, error: Error, output: &mu
     if error.kind == ErrorKind::Conflict
         && let Ok(set) = client.change_set(id).await
     {
-        // A closed output must not turn the refusal into a success.
+        // An error of printing is ignored, because a closed output would end the command with success.
         let _ = if output.is_json() {
             output.json(&ChangeSetDetails::of(&set, Vec::new()))
         } else {

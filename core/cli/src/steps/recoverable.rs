@@ -31,6 +31,7 @@ const POLL: Duration = Duration::from_millis(250);
 /// advice.
 pub const BACKUPS_STAY_HERE: &str = "the recovery key restores secrets such as APP_KEY only from a backup of the store, and no command copies those to another machine";
 
+/// The answer to that question. `No` has the reason and its remedy.
 pub enum Recoverable {
     Yes,
     No(Message),
@@ -41,19 +42,22 @@ pub enum Recoverable {
 /// Checks that the recovery key is saved, and that a backup on this host has the present variables. It waits for an
 /// automatic backup that is about to be taken.
 pub async fn check(connection: &Connection, environment: &Name) -> Result<Recoverable, Failure> {
-    let address = clients::options(connection, false)?.address;
+    let autostart = false;
+    let address = clients::options(connection, autostart)?.address;
     if !matches!(address, Address::Embedded | Address::Unix(_)) {
         return Ok(on_member_only(environment));
     }
     let server = LocalServer::connect(connection).await?;
     let request = json!({});
     let mut overview: Overview = server.call("backups", &request).await?;
+    // The server is no member: it holds no replica of the store, and so takes no backups.
     if overview.cluster_id == 0 {
         return Ok(on_member_only(environment));
     }
 
     let client = &server.0;
-    let variables = client.variables(environment, 0).await?;
+    let latest_revision = 0;
+    let variables = client.variables(environment, latest_revision).await?;
     if variables.values().any(Stored::is_secret)
         && let Some(problem) = recovery_key_problem(client).await?
     {
@@ -92,7 +96,7 @@ pub async fn backups_stay_here(client: &Client) -> bool {
         return false;
     }
 
-    // The cluster's status keeps its advice only if every member has it.
+    // Another member may copy its backups away. The cluster's status has this advice only if no member does.
     let is_advice = |finding: &Finding| finding.message.contains(BACKUPS_NEVER_LEAVE);
     overview.members.len() <= 1
         || health::find(client)
@@ -166,6 +170,8 @@ fn load(path: &Path) -> Option<Loaded> {
     options
         .read(true)
         .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
-    let (_, snapshot) = open_file(options.open(path).ok()?, path, &cfgstore_os::scratch_dir(), false).ok()?;
+    let file = options.open(path).ok()?;
+    let skip_hash_check = false;
+    let (_manifest, snapshot) = open_file(file, path, &cfgstore_os::scratch_dir(), skip_hash_check).ok()?;
     snapshot.load().ok()
 }

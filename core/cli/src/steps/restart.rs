@@ -43,6 +43,7 @@ pub async fn supervise(
 
     let start = |environment: &ProcessVariables| {
         let mut command = command(environment);
+        // In its own session, the program leads a process group with its own id, which `stop` can end as a whole.
         sys::terminate_with_parent(&mut command);
         sys::start_in_new_session(&mut command);
         if ignores_hangup {
@@ -60,6 +61,7 @@ pub async fn supervise(
         tokio::select! {
             biased;
             at = Signal::first_of(&mut stops) => return stop(&mut child, id, STOP_SIGNALS[at], stop_timeout).await,
+            // Even if the program has ended by itself, the rest of its group must be stopped.
             _ = child.wait() => return stop(&mut child, id, SIGTERM, stop_timeout).await,
             at = Signal::first_of(&mut forwarded) => sys::send_signal(id, FORWARDED_SIGNALS[at]),
             Ok(()) = wanted.changed() => if *wanted.borrow() != in_use {
@@ -84,7 +86,8 @@ pub async fn supervise(
     }
 }
 
-/// Ends the program and its children, which could otherwise keep a port that the next run needs.
+/// Sends a signal to the program's process group, and kills the group if it has not ended within `patience`. The
+/// program's children could otherwise keep a port that the next run needs.
 async fn stop(child: &mut Child, group: u32, signal: c_int, patience: Duration) -> io::Result<ExitStatus> {
     let mut end = async |signal| {
         sys::signal_group(group, signal);
@@ -95,7 +98,7 @@ async fn stop(child: &mut Child, group: u32, signal: c_int, patience: Duration) 
     };
     if timeout(patience, end(signal)).await.is_err() {
         say("warning: killing the program, because it has not ended within --stop-timeout");
-        // A zombie that nobody reaps stays in the group.
+        // This wait is limited too, because a zombie that nobody reaps stays in the group.
         let _ = timeout(Duration::from_secs(1), end(SIGKILL)).await;
     }
     child.wait().await

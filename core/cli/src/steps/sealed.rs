@@ -1,7 +1,8 @@
 //! Reads sealed (encrypted) values for commands that work on plaintexts, but must remember which keys were sealed.
 //!
-//! A client decrypts most of them with its own keyring. The secrets of an environment are managed instead: only the
-//! server can decrypt them.
+//! A client decrypts most of them with its own keyring, whose patterns say which keys it encrypts. The secret variables
+//! of an environment (an application's set of variables) are "managed" instead: only the server can decrypt them. The
+//! encrypted form of a value is called an envelope.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -17,7 +18,7 @@ use crate::value::to_line;
 /// The stored form of each sealed value, by key.
 pub type Envelopes = HashMap<Bytes, Bytes>;
 
-/// Reads a range, and decrypts what the keyring can.
+/// Reads a range, and decrypts what the keyring can. A value whose decryption fails has the error in `unopened`.
 pub async fn read(client: &Client, range: &Range) -> Result<(RangeResult, Envelopes), Error> {
     let keyring = client.options().keyring.as_ref();
     let mut found = client.as_stored().range(range).await?;

@@ -7,15 +7,19 @@ use cfgstore_common::prefix_range_end;
 use cfgstore_proto::etcdserverpb::RangeRequest;
 use cfgstore_write_warnings::{are_siblings, may_read, shared_data};
 
-/// Warns of a shared Redis or database. It reveals no secret, and skips what it cannot read.
+const LATEST_REVISION: i64 = 0;
+
+/// Returns the warnings about a shared Redis or database. It reveals no secret, and skips what it cannot read.
 pub async fn warnings(client: &Client, environment: &Name) -> Vec<String> {
-    match client.variables(environment, 0).await {
-        Ok(variables) => warnings_with(client, environment, &variables, None).await,
+    let no_source = None;
+    match client.variables(environment, LATEST_REVISION).await {
+        Ok(variables) => warnings_with(client, environment, &variables, no_source).await,
         Err(_) => Vec::new(),
     }
 }
 
-/// Like [`warnings`], for variables that need not be stored. The `source` of a copy counts whatever its name is.
+/// Like [`warnings`], for variables that need not be stored yet. If they are copied from another environment, that
+/// `source` is compared too, even if it belongs to another application.
 pub async fn warnings_with(
     client: &Client,
     environment: &Name,
@@ -40,7 +44,7 @@ pub async fn warnings_with(
         };
         // The permission is checked first, because a refused read would appear in the audit log.
         if may_read(identity.as_ref().ok(), &read)
-            && let Ok(theirs) = client.variables(&other, 0).await
+            && let Ok(theirs) = client.variables(&other, LATEST_REVISION).await
         {
             warnings.extend(shared_data((environment, variables), (&other, &theirs)));
         }

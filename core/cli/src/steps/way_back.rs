@@ -16,6 +16,7 @@ pub async fn watch<T>(client: &Client, step: impl Future<Output = T>) -> T {
     let before = oldest_version(client).await;
     let result = step.await;
 
+    // A store that is at the highest level that this program knows already is not asked again.
     if let Some(before) = before
         && before != FeatureLevel::SUPPORTED.first_version()
         && let Some(now) = oldest_version(client).await

@@ -18,6 +18,7 @@ use crate::value::quoted;
 
 /// These commands deal with the server itself, and report its state in their own words.
 const ABOUT_THE_SERVER: [&str; 7] = ["backup", "cluster", "doctor", "join", "leave", "status", "stop"];
+/// These commands use no store at all.
 const WITHOUT_STORE: [&str; 4] = ["completion", "context", "login", "tls"];
 const REJOIN: &str =
     "if it was a member, run `cfgctl cluster remove NAME` on another one, and `cfgctl join TOKEN` here";
@@ -32,7 +33,8 @@ enum WrongStore {
     StartedEmpty,
 }
 
-/// Returns the data directory of the server that is a container's command, if that server has its socket there.
+/// Returns the data directory of a container's main server, if there is one. It is found through process 1, or else
+/// through `$ETCD_DATA_DIR`, and counts only if it has a server's socket.
 pub fn of_main_server() -> Option<PathBuf> {
     data_dir_of_first_process()
         .or_else(|| Some(std::env::var_os("ETCD_DATA_DIR")?.into()))
@@ -76,6 +78,7 @@ fn detect(connection: Connection, command: &str) -> Option<WrongStore> {
         _ => return None,
     };
 
+    // A user who has named the store means it, even if the container's server uses another.
     let is_chosen = connection.data_dir.is_some() || !endpoints.is_empty();
     if !is_chosen
         && let Some(of_server) = of_main_server()
@@ -84,6 +87,7 @@ fn detect(connection: Connection, command: &str) -> Option<WrongStore> {
         return Some(WrongStore::OtherDirectory { used: dir, of_server });
     }
 
+    // The server leaves these marker files in its data directory.
     if ABOUT_THE_SERVER.contains(&command) {
         None
     } else if dir.join(AWAITS_CLUSTER).exists() {
