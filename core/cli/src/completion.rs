@@ -37,8 +37,9 @@ pub fn complete_if_asked() -> Option<ExitCode> {
     }
 
     let arguments: Result<Vec<_>, _> = arguments.map(OsString::into_string).collect();
+    let ignore_case = false;
     if let Ok([shell, before, after, replaced @ ..]) = arguments.as_deref()
-        && let Ok(shell) = Shell::from_str(shell, false)
+        && let Ok(shell) = Shell::from_str(shell, ignore_case)
     {
         let lines = candidates(shell, before, after, replaced.first().map_or("", String::as_str));
         // A shell that no longer reads needs no message.
@@ -51,11 +52,13 @@ pub fn complete_if_asked() -> Option<ExitCode> {
 /// cursor, and `replaced` is the end of `before` that bash replaces with a candidate.
 fn candidates(shell: Shell, before: &str, after: &str, replaced: &str) -> Vec<String> {
     let line = CommandLine::split(before);
+    // The word at the cursor has a `$` or a backtick, so its final text is unknown.
     if line.has_expansion {
         return Vec::new();
     }
 
     let typed = line.words.last().map_or("", String::as_str);
+    // Options after the cursor count too, because they may select the store.
     let all_words = CommandLine::split(&format!("{before}{after}")).words;
     let command = ids::attach(crate::arguments::command(), &all_words);
     let keys = ArgValueCompleter::new(move |typed: &OsStr| keys::complete(&all_words, typed));
@@ -69,7 +72,8 @@ fn candidates(shell: Shell, before: &str, after: &str, replaced: &str) -> Vec<St
     let format = |candidate: &CompletionCandidate| {
         let value = candidate.get_value().to_str()?;
         let rest = value.strip_prefix(typed)?;
-        // Options would crowd out the keys, and a key that begins with a hyphen would become an option.
+        // Before anything is typed, candidates that begin with a hyphen are dropped: options would crowd out the keys,
+        // and such a key would be taken for an option.
         if (typed.is_empty() && value.starts_with('-')) || value.contains(is_unprintable) {
             return None;
         }
@@ -93,7 +97,8 @@ fn with_completers(command: Command, keys: &ArgValueCompleter) -> Command {
         };
         match name.as_str() {
             "KEY" | "PREFIX" | "PREFIX,…" | "PATTERN" => argument.add(keys.clone()),
-            // As options, these name things outside the store.
+            // These name keys only as positional arguments. As the values of options, they name things outside the
+            // store.
             "PATH" | "SOURCE" | "TARGET" | "DESTINATION" if argument.is_positional() => {
                 argument.add(keys.clone())
             }

@@ -34,6 +34,7 @@ impl Input {
     pub fn of_argument(argument: &OsStr) -> Result<Input, Failure> {
         match argument.as_bytes() {
             b"-" => Input::of_file(Path::new("-")),
+            // `@-` is a file that is really named `-`.
             [b'@', b'-'] => Input::of_file(Path::new("./-")),
             [b'@', path @ ..] => Input::of_file(Path::new(OsStr::from_bytes(path))),
             literal => Ok(Input {
@@ -75,8 +76,8 @@ impl Input {
         Input { is_secret, ..self }
     }
 
-    /// Returns the bytes that `put` stores, and a warning if readers will not get what the user may expect.
-    /// `verb` tells the user what happened to the value.
+    /// Returns the bytes that `put` stores, and a warning if readers will not get what the user may expect. `format` is
+    /// from --format. `verb` completes a warning such as "the value was stored, but it is not valid JSON".
     pub fn into_stored(
         self,
         format: Option<ValueFormat>,
@@ -108,7 +109,8 @@ impl Input {
         Ok((stored, None))
     }
 
-    /// Explains why a value that is not JSON is stored byte for byte. `text` is `None` if it is binary.
+    /// Returns the warning for a value that is not JSON, and is stored byte for byte, or `None` if that is no surprise.
+    /// `text` is the decoded value, or `None` if it is binary.
     fn warning(&self, text: Option<String>, verb: &str) -> Option<String> {
         let start = text
             .as_ref()
@@ -174,9 +176,11 @@ impl Input {
 
     /// Returns a failure that names the file.
     pub fn invalid(&self, why: &str) -> Failure {
-        Failure::invalid(Message::naming(&self.about(""), &self.about(why)))
+        let origin_only = self.about("");
+        Failure::invalid(Message::naming(&origin_only, &self.about(why)))
     }
 
+    /// Puts the name of the file before a message.
     fn about(&self, text: &str) -> String {
         format!("{}: {text}", self.origin.as_deref().unwrap_or("the value"))
     }

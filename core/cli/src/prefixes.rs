@@ -6,7 +6,7 @@ use cfgstore_common::namespace::{Namespace, Writers};
 
 use crate::failure::Failure;
 
-/// Ends a prefix after its last word, so that `/shop/prod` does not include `/shop/production`.
+/// Adds a slash to a prefix that ends in a letter or digit, so that `/shop/prod` does not include `/shop/production`.
 pub fn closed(prefix: &str) -> String {
     let slash = if is_open_ended(prefix) { "/" } else { "" };
     format!("{prefix}{slash}")

@@ -22,7 +22,7 @@ pub fn leads_terminal() -> bool {
     is_interactive() && crate::sys::leads_foreground_job()
 }
 
-/// Returns whether somebody may have typed this command.
+/// Returns whether somebody may have typed this command, so that a question would get a real answer.
 pub fn is_typed_at_shell() -> bool {
     leads_terminal() && !is_script_fed_to_shell()
 }
@@ -37,7 +37,8 @@ fn is_script_fed_to_shell() -> bool {
 
 /// Fails unless the user agrees.
 pub fn confirm(question: &str) -> Result<(), Error> {
-    ask(question, false)
+    let goes_on_alone = false;
+    ask(question, goes_on_alone)
 }
 
 /// Fails unless the user agrees, or has done so with --yes.
@@ -54,7 +55,8 @@ pub fn confirm_unless(is_agreed: bool, question: &str) -> Result<(), Error> {
 
 /// Fails if the user declines to go on despite a warning. With nobody there, the command goes on, as in a script.
 pub fn confirm_warning(question: &str) -> Result<(), Error> {
-    ask(question, true)
+    let goes_on_alone = true;
+    ask(question, goes_on_alone)
 }
 
 /// Fails unless the answer is yes. `goes_on_alone` decides what it means if nobody answers in time.
@@ -73,6 +75,7 @@ fn ask(question: &str, goes_on_alone: bool) -> Result<(), Error> {
         tv_sec: PATIENCE_SECS,
         tv_nsec: 0,
     };
+    // `poll` returns 0 if no input has arrived in time.
     let is_silent =
         !is_attended && poll(&mut [PollFd::new(&io::stdin(), PollFlags::IN)], Some(&patience)) == Ok(0);
     let answer = if is_silent {
@@ -83,6 +86,7 @@ fn ask(question: &str, goes_on_alone: bool) -> Result<(), Error> {
 
     let agrees = match answer {
         Some(answer) => matches!(&*answer.unwrap_or_default().trim().to_lowercase(), "y" | "yes"),
+        // Either nobody has answered, or the input has ended, as with Ctrl-D. The latter always means no.
         None => {
             eprintln!();
             goes_on_alone && is_silent

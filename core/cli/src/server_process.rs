@@ -23,7 +23,8 @@ pub fn locking(file: &File) -> io::Result<Option<Process>> {
         let table = fs::read_to_string("/proc/locks")?;
         let mut holders = table.lines().filter_map(|line| exclusive_holder(line, &wanted));
         if let Some(first) = holders.next() {
-            // The subvolumes of btrfs have the same device and inode numbers, so this can be ambiguous.
+            // Files in different subvolumes of btrfs can have the same device and inode numbers. If several processes
+            // match, the holder is unknown.
             return Ok(holders.all(|other| other == first).then_some(first));
         }
     }
@@ -32,6 +33,7 @@ pub fn locking(file: &File) -> io::Result<Option<Process>> {
 
 /// Returns the process in a line of `/proc/locks`, if that line is an exclusive `flock` on the wanted file.
 fn exclusive_holder(line: &str, wanted: &str) -> Option<Process> {
+    // A line looks like `1: FLOCK ADVISORY WRITE 4242 fd:01:131 0 EOF`.
     match line.split_whitespace().collect::<Vec<_>>()[..] {
         [_, "FLOCK", _, "WRITE", id, locked, ..] if locked == wanted => Process::find(id.parse().ok()?),
         _ => None,
@@ -45,7 +47,8 @@ fn replaced_program(process: &Process) -> Option<PathBuf> {
     let started_as = std::str::from_utf8(arguments.split(|&byte| byte == 0).next()?).ok()?;
 
     let Ok(program) = fs::read_link(proc.join("exe")) else {
-        // In a container, even root may not see the program of another user's process. The times must then decide.
+        // In a container, even root may not see the program of another user's process. The file then counts as replaced
+        // if it has changed after the process started, with a second of tolerance for rounding.
         let changed_secs = fs::metadata(started_as).ok()?.ctime();
         let is_newer = started_as.starts_with('/') && changed_secs > start_unix_secs(process)? + 1;
         return is_newer.then(|| started_as.into());
@@ -54,7 +57,8 @@ fn replaced_program(process: &Process) -> Option<PathBuf> {
         return Some(path.into());
     }
 
-    // An installation can also rename the old file, or change a symbolic link.
+    // An installation can also rename the old file, or change a symbolic link. So compare the running file with the one
+    // that the same path leads to now, within the process's own root directory.
     let file_id = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
     let installed = file_id(&proc.join("root").join(started_as.strip_prefix('/')?))?;
     let running = file_id(&proc.join("exe"))?;
@@ -106,7 +110,7 @@ pub fn outdated_warning(agent: &AgentStatus) -> Option<String> {
     ))
 }
 
-/// Returns `false` for an application that runs a member in its own process.
+/// Returns whether a process is `cfgstored`. An application that embeds the store can hold the lock too.
 pub fn is_server(process: &Process) -> bool {
     process.name.starts_with("cfgstored")
 }

@@ -7,7 +7,7 @@ use cfgstore_common::printable;
 use cfgstore_os::Machine;
 use indicatif::MultiProgress;
 
-/// All bars of the process. It draws on standard error, unless that is no terminal or a dumb one.
+/// The progress bars of the process. They are drawn on standard error, unless that is no terminal or a dumb one.
 pub static BARS: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 
 /// Prints a line on standard error, which may be closed.
@@ -15,6 +15,7 @@ pub fn say(text: &str) {
     let _ = writeln!(io::stderr(), "cfgctl: {}", printable(text));
 }
 
+/// Prints a hint. The commands in it are adapted if this is a container.
 pub fn hint(text: &str) {
     say(&format!("hint: {}", Machine::this().fit(text)));
 }

@@ -35,6 +35,7 @@ pub fn attach(program: Command, words: &[String]) -> Command {
     })
 }
 
+/// Returns the states of the change sets that `cfgctl GROUP COMMAND` is usually given.
 fn applicable_states(group: &str, command: &str) -> &'static [ChangeSetState] {
     match (group, command) {
         ("change", "show") => &[Open, Releasing],

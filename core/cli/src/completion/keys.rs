@@ -16,13 +16,14 @@ pub fn complete(words: &[String], typed: &OsStr) -> Vec<CompletionCandidate> {
         prefix: Bytes::copy_from_slice(typed.as_bytes()),
         ..ListKeysRequest::default()
     };
-    let list = async move |client: &Client| client.list_keys(&request, false).await;
+    let with_sizes = false;
+    let list = async move |client: &Client| client.list_keys(&request, with_sizes).await;
     let Some(page) = store::ask(words, list) else {
         return Vec::new();
     };
     let names = page.entries.iter().map(|entry| OsStr::from_bytes(&entry.name));
-    // If there are more pages, the typed word is a candidate too. A shell would otherwise insert a beginning that only
-    // the names of the first page share.
+    // A shell inserts the common beginning of all candidates, which may be wrong if they are only the first page. So if
+    // there are more pages, the typed word is added as a candidate, which keeps the shell from extending it.
     let unchanged = (!page.cursor.is_empty()).then_some(typed);
     names.chain(unchanged).map(CompletionCandidate::new).collect()
 }

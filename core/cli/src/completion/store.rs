@@ -12,7 +12,7 @@ use crate::arguments::Connection;
 /// How long the store may take. It is short, because the shell is frozen while it waits.
 const PATIENCE: Duration = Duration::from_millis(700);
 
-/// Returns nothing if the store that `words` select does not respond in time.
+/// Makes a call to the store that the command line `words` selects. Returns `None` if it fails or takes too long.
 pub fn ask<T: Send + 'static>(
     words: &[String],
     call: impl AsyncFnOnce(&Client) -> Result<T> + Send + 'static,

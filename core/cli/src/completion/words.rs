@@ -8,8 +8,9 @@ use std::str::Chars;
 pub struct CommandLine {
     /// The words without their quoting. The last one is unfinished, and may be empty.
     pub words: Vec<String>,
-    /// The last word has a substitution whose result is unknown.
+    /// Whether the last word has a `$` or a backtick, so that the shell may replace a part of it.
     pub has_expansion: bool,
+    /// The quotation mark that is still open at the cursor.
     open_quote: Option<char>,
     ends_with_backslash: bool,
 }
@@ -32,6 +33,7 @@ impl CommandLine {
                 (_, Some(quote)) if character == quote => line.open_quote = None,
                 (_, Some('\'')) => word.push(character),
                 ('\'' | '"', None) => line.open_quote = Some(character),
+                // Within double quotes, a backslash escapes only a few characters, and otherwise stands for itself.
                 ('\\', quote) => match characters.next() {
                     None => line.ends_with_backslash = true,
                     Some('\n') => {}
@@ -49,8 +51,8 @@ impl CommandLine {
         line
     }
 
-    /// Returns `end`, which is the end of this line, followed by `text` in the quoting of bash. Returns `None` if the
-    /// open quotation cannot hold the text.
+    /// Returns the replacement that bash inserts: `end`, which is the typed end of this line, followed by `text`,
+    /// escaped to suit the quoting at the cursor. Returns `None` if an open quotation cannot hold the text.
     pub fn continued(&self, end: &str, text: &str) -> Option<String> {
         let mut result = if self.ends_with_backslash {
             end.strip_suffix('\\')?.to_owned()

@@ -7,8 +7,8 @@ use serde::Serialize;
 
 /// Formats an author, marking the names of unauthenticated clients as unverified.
 pub fn author_text(author: &Author) -> String {
-    // The server signs its own changes as "judge" or "scheduler". A client can choose these names too, but it has an
-    // address.
+    // The server signs its own changes as "judge", which decides gradual releases, or as "scheduler". A client can
+    // choose these names too, but it has an address.
     let is_server = author.user.is_empty() && author.address.is_empty();
     match author.name() {
         "" => "unknown".to_owned(),

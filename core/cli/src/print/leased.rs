@@ -5,14 +5,14 @@ use cfgstore_client::KeyValue;
 use crate::output::Output;
 use crate::value::to_line;
 
-/// Says what happens to those of the keys that have a lease, if there are any.
-pub fn warn<'a>(what: &str, keys: impl IntoIterator<Item = &'a KeyValue>, output: &mut Output) {
+/// Prints a warning that lists the keys with a lease, if there are any. `consequence` says what happens to them.
+pub fn warn<'a>(consequence: &str, keys: impl IntoIterator<Item = &'a KeyValue>, output: &mut Output) {
     let names = cfgstore_common::listed(
         keys.into_iter()
             .filter(|kv| kv.lease != 0)
             .map(|kv| to_line(&kv.key)),
     );
     if !names.is_empty() {
-        output.warn(&format!("warning: {what}: {names}"));
+        output.warn(&format!("warning: {consequence}: {names}"));
     }
 }

@@ -1,5 +1,9 @@
 //! The warnings that `snapshot restore` and `backup restore` share. Each says what a restored store loses or brings
 //! back, and what the operator should do about it.
+//!
+//! An environment holds the variables of one application. A site is a directory on some host that is linked to an
+//! environment, so that its PHP gets those variables. The store encrypts secret variables under a master key, and the
+//! recovery key is the operator's saved copy of that.
 
 use std::collections::BTreeSet;
 
@@ -71,10 +75,12 @@ pub fn way_back() -> String {
     ))
 }
 
-/// Names the machines for which `env status` will wait. `first` is the restored member.
+/// Warns of the machines that have not reported to the restored store yet, for which `env status` will wait. `first` is
+/// the restored member itself.
 pub fn warn_of_unheard(restore: &cfgstore_backup::Restore, first: &Node, output: &mut Output) {
     let state = restore.loaded.store.state();
     let users = state.auth().users().map(|(name, _)| name);
+    // Each machine that has joined has a user, which is named after it.
     let of_backup = users.filter_map(|user| user.strip_prefix(HOST_USER_PREFIX));
 
     let mut names = BTreeSet::from_iter(of_backup.map(String::from));

@@ -1,4 +1,6 @@
 //! Shows the two things that can refuse a write: a rule that protects a prefix, and the violation of a schema.
+//!
+//! A rule demands a change set (a stored proposal), and perhaps approvals and a gradual release of it.
 
 use cfgstore_client::{ProtectionRule, Violation};
 use cfgstore_common::printable;
@@ -10,8 +12,8 @@ use crate::value::to_line;
 pub fn rule_line(rule: &ProtectionRule) -> String {
     let prefix = to_line(&rule.prefix);
     let role = &rule.role;
-    // A rule without approvals names its `least` demand. Any other adds the `release` to its approvals.
-    let (least, release) = if !rule.require_release {
+    // The first phrase completes "/shop/ needs …, but no approval". The second follows the number of approvals.
+    let (without_approvals, after_approvals) = if !rule.require_release {
         ("a change set", "")
     } else if rule.compare_responses {
         (
@@ -23,9 +25,9 @@ pub fn rule_line(rule: &ProtectionRule) -> String {
     };
 
     let demand = match rule.approvals {
-        0 => format!("{prefix} needs {least}, but no approval"),
-        1 => format!("{prefix} needs 1 approval by the role {role:?}{release}"),
-        count => format!("{prefix} needs {count} approvals by the role {role:?}{release}"),
+        0 => format!("{prefix} needs {without_approvals}, but no approval"),
+        1 => format!("{prefix} needs 1 approval by the role {role:?}{after_approvals}"),
+        count => format!("{prefix} needs {count} approvals by the role {role:?}{after_approvals}"),
     };
     match &rule.kill_switch_role {
         Some(role) => format!("{demand}; the role {role:?} may turn flags off at once"),

@@ -22,12 +22,14 @@ pub fn is_sealed(value: &[u8]) -> bool {
     is_envelope(value) && Value::of_stored(value).is_ok_and(|value| value.is_sealed())
 }
 
-/// Returns whether a value is neither sealed nor the placeholder of a redacted one.
+/// Returns whether a value is plaintext: neither sealed, nor the placeholder for one that `cfgctl redact` has
+/// destroyed.
 fn is_readable(value: &[u8]) -> bool {
     !is_sealed(value) && !is_placeholder(value)
 }
 
-/// Hides the other versions of a key if one is sealed. After `keys reseal`, for example, they are the same secret.
+/// Returns the versions of one key, with every plaintext hidden if any version is sealed. After `cfgctl keys reseal`,
+/// for example, they are the same secret. `None` is a version in which the key does not exist.
 pub fn masked<const N: usize>(versions: [&Option<Bytes>; N]) -> [Option<Bytes>; N] {
     let is_secret = versions.into_iter().flatten().any(|value| is_sealed(value));
     versions.map(|version| match version {
@@ -73,7 +75,8 @@ pub fn mask_history(changes: &mut [HistoryChange], keyring: Option<&Keyring>) {
     }
 }
 
-/// Hides whatever looks like a secret in a difference that a writing command prints, since that output often goes to a log.
+/// Hides likely secrets in a difference that a writing command prints, since that output often goes to a log. `prefix`
+/// is the part of the key that the difference omits, and may be empty.
 pub fn for_log(client: &Client, prefix: &[u8], difference: &KeyDifference) -> KeyDifference {
     cfgstore_write_warnings::without_likely_secrets(
         prefix,

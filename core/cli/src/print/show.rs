@@ -24,6 +24,7 @@ const CONTEXT: usize = 40;
 /// Output style. Colours are used only on a terminal.
 pub struct DifferenceStyle {
     colours: bool,
+    /// Whether everything is shown in full, as the reviewer of a proposal needs it.
     is_unabridged: bool,
 }
 
@@ -48,8 +49,8 @@ impl DifferenceStyle {
         if self.is_unabridged { text } else { truncate(&text) }
     }
 
-    /// Formats the change of a value so that its first difference is visible.
-    fn pair(&self, before: String, after: String) -> String {
+    /// Formats `before → after`. If cutting would hide the first difference, both texts begin shortly before it.
+    fn before_and_after(&self, before: String, after: String) -> String {
         let common_chars = before
             .chars()
             .zip(after.chars())
@@ -63,7 +64,8 @@ impl DifferenceStyle {
         format!("{} → {}", excerpt(before), excerpt(after))
     }
 
-    fn bytes(&self, bytes: &[u8]) -> String {
+    /// Formats a whole stored value, without cutting it.
+    fn format_stored(&self, bytes: &[u8]) -> String {
         if self.is_unabridged && !is_sealed(bytes) && bytes != HIDDEN_PLAINTEXT {
             to_line(bytes)
         } else {
@@ -71,7 +73,8 @@ impl DifferenceStyle {
         }
     }
 
-    fn value(&self, value: &Value) -> String {
+    /// Formats a part of a document, without cutting it.
+    fn format_part(&self, value: &Value) -> String {
         if self.is_unabridged {
             printable(&value.to_json()).into_owned()
         } else {
@@ -89,34 +92,35 @@ impl DifferenceStyle {
         if old.is_sealed() || new.is_sealed() || is_redacted {
             return None;
         }
-        // The paths would hide a change of the format or of the order.
+        // A list of paths would not show a change of the formatting or of the order, which a reviewer must see.
         if self.is_unabridged && (old == new || is_reordered(&old, &new)) {
             return None;
         }
         Some((old, new))
     }
 
-    /// Prints a line with a mark: `+` in green, `-` in red, and `~` in yellow.
-    fn line(&self, output: &mut Output, indent: &str, mark: char, text: &str) -> io::Result<()> {
-        let colour = match mark {
+    /// Prints a line with a sign: `+` in green, `-` in red, and `~` in yellow.
+    fn print_line(&self, output: &mut Output, indent: &str, sign: char, text: &str) -> io::Result<()> {
+        let colour = match sign {
             '+' => 32,
             '-' => 31,
             _ => 33,
         };
         if self.colours {
-            output.styled_line(&format!("{indent}\x1b[{colour}m{mark} {text}\x1b[0m"))
+            output.styled_line(&format!("{indent}\x1b[{colour}m{sign} {text}\x1b[0m"))
         } else {
-            output.line(&format!("{indent}{mark} {text}"))
+            output.line(&format!("{indent}{sign} {text}"))
         }
     }
 
     /// Prints the difference for one key.
     pub fn change(&self, output: &mut Output, difference: &KeyDifference) -> io::Result<()> {
-        self.change_below(output, b"", difference)
+        let no_prefix = b"";
+        self.change_below(output, no_prefix, difference)
     }
 
-    /// Like [`DifferenceStyle::change`], for a key that is named without its prefix. The change of a feature flag is described in
-    /// words, and its values follow only if the words leave something out.
+    /// Like [`DifferenceStyle::change`], for a key that is named without its prefix. The change of a feature flag is
+    /// described in words, and its values follow only if the words leave something out.
     pub fn change_below(
         &self,
         output: &mut Output,
@@ -127,44 +131,48 @@ impl DifferenceStyle {
         let before = difference.before.as_deref();
         let after = difference.after.as_deref();
         let Some(flag) = FlagChange::of(&[prefix, &difference.key].concat(), before, after) else {
-            return self.values(output, difference);
+            return self.print_values(output, difference);
         };
 
-        let mark = match difference.kind() {
+        let sign = match difference.kind() {
             DifferenceKind::Added => '+',
             DifferenceKind::Changed => '~',
             DifferenceKind::Deleted => '-',
         };
         let audiences = flag.audiences(|text| printable(text).into_owned());
-        self.line(
+        self.print_line(
             output,
             "",
-            mark,
+            sign,
             &format!("{}: {audiences}", to_line(&difference.key)),
         )?;
         for detail in &flag.details {
-            self.line(output, "    ", mark, &printable(detail))?;
+            self.print_line(output, "    ", sign, &printable(detail))?;
         }
         if flag.complete {
             Ok(())
         } else {
-            self.values(output, difference)
+            self.print_values(output, difference)
         }
     }
 
-    fn values(&self, output: &mut Output, difference: &KeyDifference) -> io::Result<()> {
+    /// Prints the old and the new value of a key, path by path if both are documents.
+    fn print_values(&self, output: &mut Output, difference: &KeyDifference) -> io::Result<()> {
         let key = to_line(&difference.key);
-        let shown = |bytes: &[u8]| self.abridged(self.bytes(bytes));
+        let shown = |bytes: &[u8]| self.abridged(self.format_stored(bytes));
         match (&difference.before, &difference.after) {
-            (None, Some(after)) => self.line(output, "", '+', &format!("{key}: {}", shown(after))),
-            (Some(before), None) => self.line(output, "", '-', &format!("{key}: {}", shown(before))),
+            (None, Some(after)) => self.print_line(output, "", '+', &format!("{key}: {}", shown(after))),
+            (Some(before), None) => self.print_line(output, "", '-', &format!("{key}: {}", shown(before))),
             (Some(before), Some(after)) => match self.documents(difference) {
-                Some((old, new)) => self.paths(output, &key, &old, &new),
-                None => self.line(
+                Some((old, new)) => self.print_paths(output, &key, &old, &new),
+                None => self.print_line(
                     output,
                     "",
                     '~',
-                    &format!("{key}: {}", self.pair(self.bytes(before), self.bytes(after))),
+                    &format!(
+                        "{key}: {}",
+                        self.before_and_after(self.format_stored(before), self.format_stored(after))
+                    ),
                 ),
             },
             (None, None) => Ok(()),
@@ -176,30 +184,33 @@ impl DifferenceStyle {
         let text = format!(
             "{}: (no longer kept) → {}",
             to_line(key),
-            self.abridged(self.bytes(after))
+            self.abridged(self.format_stored(after))
         );
-        self.line(output, "", '~', &text)
+        self.print_line(output, "", '~', &text)
     }
 
     /// Prints each path in which two documents differ. A change of the whole value stays on the key's line.
-    fn paths(&self, output: &mut Output, key: &str, old: &Value, new: &Value) -> io::Result<()> {
+    fn print_paths(&self, output: &mut Output, key: &str, old: &Value, new: &Value) -> io::Result<()> {
         let differences = diff(old, new);
         if let [only] = &differences[..]
             && only.path.is_empty()
             && !only.is_order()
         {
-            return self.line(
+            return self.print_line(
                 output,
                 "",
                 '~',
-                &format!("{key}: {}", self.pair(self.value(old), self.value(new))),
+                &format!(
+                    "{key}: {}",
+                    self.before_and_after(self.format_part(old), self.format_part(new))
+                ),
             );
         }
 
-        self.line(output, "", '~', key)?;
+        self.print_line(output, "", '~', key)?;
         for difference in differences {
             let path = printable(&difference.path);
-            let (mark, text) = match (difference.before, difference.after) {
+            let (sign, text) = match (difference.before, difference.after) {
                 _ if difference.is_order() => (
                     '~',
                     format!(
@@ -209,13 +220,19 @@ impl DifferenceStyle {
                 ),
                 (Some(before), Some(after)) => (
                     '~',
-                    format!("{path}: {}", self.pair(self.value(before), self.value(after))),
+                    format!(
+                        "{path}: {}",
+                        self.before_and_after(self.format_part(before), self.format_part(after))
+                    ),
                 ),
-                (None, Some(after)) => ('+', format!("{path}: {}", self.abridged(self.value(after)))),
-                (Some(before), None) => ('-', format!("{path}: {}", self.abridged(self.value(before)))),
+                (None, Some(after)) => ('+', format!("{path}: {}", self.abridged(self.format_part(after)))),
+                (Some(before), None) => (
+                    '-',
+                    format!("{path}: {}", self.abridged(self.format_part(before))),
+                ),
                 (None, None) => continue,
             };
-            self.line(output, "    ", mark, &text)?;
+            self.print_line(output, "    ", sign, &text)?;
         }
         Ok(())
     }

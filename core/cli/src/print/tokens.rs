@@ -9,6 +9,7 @@ pub fn expiry(token: &TokenInfo) -> String {
     utc(token.expires.cast_signed().saturating_mul(1_000))
 }
 
+/// Returns who has created a token. A local user is recorded by their uid, which is spelled out for root.
 pub fn creator(token: &TokenInfo) -> &str {
     match token.creator.as_str() {
         "" => "unknown",

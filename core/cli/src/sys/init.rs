@@ -11,7 +11,7 @@ use rustix::process::{
     Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper, wait,
 };
 
-/// Makes signals wait for [`next_signal`], and orphans become this process's children.
+/// Blocks all signals, so that they wait for [`next_signal`], and makes orphans become this process's children.
 pub fn become_init() {
     cfgstore_os::block_all_signals();
     // SAFETY: this installs no handler. If the parent ignored the signal, the kernel would discard exit codes.
@@ -34,7 +34,8 @@ pub fn next_signal(timeout: Duration) -> Option<c_int> {
     (number > 0).then_some(number)
 }
 
-/// Returns a child that has exited. It continues those that Ctrl-Z has suspended, because no shell would.
+/// Reaps a child that has exited, and returns its id and status, or `None` if there is none. On the way, it resumes the
+/// children that Ctrl-Z has suspended, because no shell would.
 pub fn reap() -> Option<(u32, ExitStatus)> {
     loop {
         let (id, status) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED).ok()??;
@@ -63,6 +64,7 @@ pub fn spawn(command: &mut Command) -> io::Result<u32> {
             if libc::setpgid(0, 0) == 0 && has_terminal {
                 libc::tcsetpgrp(libc::STDIN_FILENO, libc::getpid());
             }
+            // The child must not inherit the signals that `become_init` has blocked.
             libc::sigprocmask(libc::SIG_SETMASK, &std::mem::zeroed(), std::ptr::null_mut());
             Ok(())
         })
@@ -80,7 +82,8 @@ pub fn reclaim_terminal(child: u32) {
     }
 }
 
-/// Removes a variable, also from the memory that `/proc` shows to the application.
+/// Removes an environment variable, and overwrites its value, which `/proc` would otherwise still show to the
+/// application.
 pub fn erase_variable(name: &str) {
     let name = CString::new(name).unwrap_or_default();
     // SAFETY: only one thread runs, and the values that the kernel has passed are writable C strings.

@@ -26,15 +26,25 @@ pub struct ChangeSetSummary<'a> {
     time: String,
     time_unix_ms: i64,
     revision: i64,
+    /// The number of keys.
     keys: u64,
+    /// The longest prefix that the keys share.
     prefix: String,
+    /// The number of keys that have changed since the proposal.
     conflicts: u64,
+    /// The events since the proposal, such as approvals.
     reviews: Vec<Value>,
+    /// The protection rules that cover the keys, each with its approvers so far.
     requirements: Vec<Value>,
+    /// The progress of a gradual release, once one has started.
     release: Option<Value>,
+    /// The planned time of publication.
     schedule: Option<Value>,
+    /// The start, and the end at which the old values return, as the approvals cover them.
     period: Option<Value>,
+    /// Whether it is published, and its end is still to come.
     awaits_end: bool,
+    /// The id of the temporary change set that this one replaces.
     #[serde(skip_serializing_if = "Option::is_none")]
     amends: Option<i64>,
 }
@@ -49,10 +59,12 @@ pub struct ChangeSetDetails<'a> {
     violation_count: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
+    /// The original proposal, for the keys whose published change differs because it was merged with other edits.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     as_proposed: Vec<JsonChange>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     timelines: Vec<JsonTimeline>,
+    /// Identifies the values in `timelines`, so that a reviewer can approve exactly those.
     #[serde(skip_serializing_if = "str::is_empty")]
     timelines_digest: &'a str,
 }
@@ -63,6 +75,7 @@ struct JsonTimeline {
     key: String,
     now: Option<Box<RawValue>>,
     steps: Vec<JsonTimelineStep>,
+    /// Whether later steps are left out.
     is_cut: bool,
 }
 
@@ -76,7 +89,8 @@ struct JsonTimelineStep {
 }
 
 fn timeline_json(timeline: &Timeline) -> JsonTimeline {
-    // Each value is masked beside a sealed version of the key, if there is any.
+    // `masked` hides a plaintext if another value in the same call is sealed. So each value is paired with a sealed
+    // version of the key, or with the present value if no step has one.
     let mut versions = timeline.steps.iter().map(|step| &step.value);
     let sealed_version = versions
         .find(|version| version.as_deref().is_some_and(is_sealed))

@@ -1,7 +1,10 @@
 //! Shows a change set (a stored proposal to change several keys) as text, for listings and for its reviewers.
 //!
-//! What users have written is escaped, so that it cannot imitate a line with an approval. A change set may have a
-//! period, after which its old values return. Its timelines give each key's values after every pending start and end.
+//! Text from users is escaped, so that it cannot imitate a line with an approval.
+//!
+//! A change set may be scheduled. With a period, it sets only its changed fields at a start, and is temporary if the
+//! old values return at an end. Its timelines give each key's values after every pending start and end. Its `reviews`
+//! are all events since the proposal. A dry run has the id 0.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -84,8 +87,8 @@ fn has_just_missed(set: &ChangeSet) -> bool {
         .is_some_and(|review| review.kind == NotificationKind::Missed)
 }
 
-/// Returns whether the scheduled start cannot happen. A listing has no timelines, so it knows this only of a start whose
-/// time has come.
+/// Returns whether the scheduled start is held back, because it would produce a value that no reviewer has approved. A
+/// listing has no timelines, so it knows this only of a start whose time has come.
 fn is_held_back(set: &ChangeSet) -> bool {
     let mut steps = set.timelines.iter().flat_map(|timeline| &timeline.steps);
     let is_foreseen =
@@ -114,7 +117,8 @@ pub fn timelines(client: &Client, set: &ChangeSet, reveals: bool) -> Vec<String>
         )
     }));
 
-    // The id 0 means no change set. A dry run has it too, and so cannot amend another.
+    // Suggest an amendment if the proposal overwrites a value that a running temporary change set has set. The id 0
+    // means that there is none. A dry run has that id too, and cannot be used to amend another.
     let overwritten = set
         .timelines
         .iter()
@@ -133,7 +137,8 @@ pub fn timelines(client: &Client, set: &ChangeSet, reveals: bool) -> Vec<String>
 
 /// Prints the values over time on standard error, because scripts read the command's result on standard output.
 pub fn warn_of_timelines(client: &Client, set: &ChangeSet) {
-    for line in timelines(client, set, false) {
+    let reveals = false;
+    for line in timelines(client, set, reveals) {
         crate::stderr::say(&line);
     }
 }
@@ -152,7 +157,8 @@ fn end_note(set: &ChangeSet) -> String {
     }
 }
 
-/// Describes the period of an open change set, which an approval covers besides the values.
+/// Describes the period of an open change set, which an approval covers besides the values. The text lacks its subject,
+/// as in "sets only the changed fields at …, with no end".
 pub fn period(set: &ChangeSet) -> Option<String> {
     if set.state != ChangeSetState::Open {
         return None;
@@ -189,6 +195,7 @@ pub fn heading(set: &ChangeSet) -> String {
     }
 }
 
+/// Names the only key, or the common prefix and the number of keys.
 pub fn keys_text(set: &ChangeSet) -> String {
     match set.keys {
         1 => to_line(&set.prefix),
@@ -364,7 +371,8 @@ pub fn conflicts(client: &Client, set: &ChangeSet, output: &mut Output) -> io::R
     Ok(())
 }
 
-/// Returns the base, the current and the proposed value. Each is hidden as in a logged change from the base to it.
+/// Returns the base, the current and the proposed value, with their secrets hidden. Each is masked as the new side of a
+/// change from the base, so that a hidden secret says whether it differs from the base's.
 fn sides_without_secrets(client: &Client, proposed: &ProposedChange) -> [Option<Bytes>; 3] {
     let ProposedChange { change, current, .. } = proposed;
     let sides = masked([&change.before, current, &change.after]);
@@ -375,7 +383,8 @@ fn sides_without_secrets(client: &Client, proposed: &ProposedChange) -> [Option<
             after: side,
             ..change.clone()
         };
-        for_log(client, b"", &from_base).after
+        let no_prefix = b"";
+        for_log(client, no_prefix, &from_base).after
     })
 }
 
