@@ -204,7 +204,8 @@ def host(world):
 
 
 def test_the_table_has_every_kind():
-    variants = re.findall(r"^    (\w+),$", (harness.ROOT / "core/write-warnings/src/warning.rs").read_text(), re.MULTILINE)
+    source = (harness.ROOT / "core/write-warnings/src/warning.rs").read_text()
+    variants = re.findall(r"^    (\w+),$", source, re.MULTILINE)
     # Other tests have the kinds that need a declared environment, and that --strict accepts.
     kinds = [case.kind for case in CASES] + ["laravel_identity", "hidden_from_review", "unquoted_variable"]
     kinds.append("forgotten_env")
