@@ -276,7 +276,7 @@ async fn delete(
     if !key.ends_with('/') && !io::stderr().is_terminal() {
         return Err(Failure::not_found(key));
     }
-    let folder = quoted(&hints::as_folder(key));
+    let folder = quoted(hints::as_folder(key));
     let empty_directory = "\"$(mktemp -d)\"";
     let advice = format!(
         "`del` takes one key, so apply an empty directory to delete a prefix: \
