@@ -61,6 +61,7 @@
    <file name="core/cli/src/arguments/join.rs" role="src"/>
    <file name="core/cli/src/arguments/keyring.rs" role="src"/>
    <file name="core/cli/src/arguments/keys.rs" role="src"/>
+   <file name="core/cli/src/arguments/mistakes.rs" role="src"/>
    <file name="core/cli/src/arguments/notify.rs" role="src"/>
    <file name="core/cli/src/arguments/operate.rs" role="src"/>
    <file name="core/cli/src/arguments/paths.rs" role="src"/>
@@ -156,6 +157,7 @@
    <file name="core/cli/src/commands/env/run/recording.rs" role="src"/>
    <file name="core/cli/src/commands/env/setup.rs" role="src"/>
    <file name="core/cli/src/commands/env/status.rs" role="src"/>
+   <file name="core/cli/src/commands/env/swapped.rs" role="src"/>
    <file name="core/cli/src/commands/env/variables.rs" role="src"/>
    <file name="core/cli/src/commands/env/wording.rs" role="src"/>
    <file name="core/cli/src/commands/env/write.rs" role="src"/>
