@@ -1,4 +1,7 @@
-"""Follows docs/operate/cluster.md while php-fpm serves requests. tests/operations/packages does the same under systemd."""
+"""Follows docs/operate/cluster.md while php-fpm serves requests.
+
+tests/operations/packages does the same under systemd.
+"""
 
 import contextlib
 import itertools

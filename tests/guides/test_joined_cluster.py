@@ -1,4 +1,4 @@
-"""Follows docs/operate/cluster.md with the packages' scripts, and then the other tasks of an operator on that cluster."""
+"""Follows docs/operate/cluster.md with the packages' scripts, and then an operator's other tasks there."""
 
 import pytest
 from guides.hosts import Host, Hosts

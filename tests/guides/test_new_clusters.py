@@ -1,4 +1,4 @@
-"""Starts a cluster as docs/other/manual-cluster.md says, and with the commands of compose.yaml. A host is a container."""
+"""Starts a cluster as docs/other/manual-cluster.md says, and with compose.yaml's commands. A host is a container."""
 
 import shlex
 

@@ -53,7 +53,8 @@ def test_a_cleaned_laravel_cannot_fall_back_to_sqlite(move):
 @pytest.mark.parametrize("has_containers", [True, False])
 def test_no_file_is_cleaned_that_compose_gives_to_containers(move, has_containers):
     move.write({".env": DOTENV, "compose.yaml": "services: {app: {env_file: .env}}"}).plan()
-    assert "docs/operate/docker.md#run-in-production-with-docker-compose" in refusal(move.host, "env", "clean", move.dir, "--yes")
+    page = "docs/operate/docker.md#run-in-production-with-docker-compose"
+    assert page in refusal(move.host, "env", "clean", move.dir, "--yes")
     if has_containers:
         move.write({"compose.yaml": "services: {app: {environment: {CFGSTORE_ENVIRONMENT: shop/prod}}}"})
     else:

@@ -1,6 +1,7 @@
 """The situations that every feature with state must hold in, as operations on a site.
 
-A row of the table is one file, named after its heading in docs/reference/situations.md, with a cell for each of `COLUMNS`:
+A row of the table is one file, named after its heading in docs/reference/situations.md, with a cell for each
+of `COLUMNS`:
 
     class ExpiringKeys(situations.Row):
         def test_restart(self):

@@ -82,7 +82,9 @@ class ExpiringKeys(situations.Row):
         self.assertTrue(is_gone(site.host, "/late"))
 
     def test_full_store(self):
-        """Keys still expire, but writes fail. Expiring keys [cannot fill the store](../troubleshooting/code.md#exhaustedexception-when-you-write-an-expiring-key) themselves.
+        """Keys still expire, but writes fail. Expiring keys
+        [cannot fill the store](../troubleshooting/code.md#exhaustedexception-when-you-write-an-expiring-key)
+        themselves.
 
         A write is refused with all steps that end the alarm, which the status shows.
         """

@@ -41,7 +41,8 @@ class LocksAndRecipes(situations.Row):
                 client.transaction().if_held(lock).put("late", 1).commit()
 
     def test_restart(self):
-        """Holders keep their locks and jobs if the [agent is back within `ttl`](../operate/hosts.md#locks-when-the-agent-restarts-or-fails).
+        """Holders keep their locks and jobs if the
+        [agent is back within `ttl`](../operate/hosts.md#locks-when-the-agent-restarts-or-fails).
 
         Nobody else gets them, and a release passes them on.
         """

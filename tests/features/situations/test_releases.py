@@ -123,8 +123,9 @@ class Releases(situations.Row):
 
     @pytest.mark.long
     def test_lost_host(self):
-        """After 300 s, the release [continues](../troubleshooting/changes.md#a-canary-release-waits-for-a-lost-host), or is rolled back if the host had
-        the new values. The status names the host and says what to do.
+        """After 300 s, the release
+        [continues](../troubleshooting/changes.md#a-canary-release-waits-for-a-lost-host),
+        or is rolled back if the host had the new values. The status names the host and says what to do.
         """
         sites = []
         for ring in "ring=kept", "ring=lost":

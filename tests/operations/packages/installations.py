@@ -176,7 +176,8 @@ def systemd(artefacts: Artefacts) -> str:
         machine.run("systemctl start cfgstored")
         machine.run("systemctl show -P After php8.2-fpm | grep -w cfgstored.service")
         machine.run("""cd /usr/share; ls man/man1/cfg{ctl,stored}.1.gz bash-completion/completions/cfgctl \
-            zsh/vendor-completions/_cfgctl doc/cfgstore/{docs/operate/cluster.md,html/index.html,examples/{member,agent}.env}""")
+            zsh/vendor-completions/_cfgctl \
+            doc/cfgstore/{docs/operate/cluster.md,html/index.html,examples/{member,agent}.env}""")
         machine.run("ls /etc/cfgstore; systemctl is-enabled cfgstore-agent || true", "client.conf\ndisabled")
         return f"{timing}; {life_cycle(artefacts, machine)}"
 
