@@ -1,6 +1,7 @@
 # A Laravel application and its store on one machine (see docs/operate/docker.md#run-in-production-with-docker-compose). Add your web server and your database.
 x-application: &application
-  # Your image, with the lines of docs/operate/docker.md#build-the-images. Give it no env_file, which would outrank the store.
+  # Your image, with the lines of docs/operate/docker.md#build-the-images.
+  # Give it no env_file, whose values would outrank the store in workers and commands.
   image: shop
   user: www-data
   environment: &environment
