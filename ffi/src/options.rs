@@ -35,7 +35,7 @@ pub enum cfgstore_release_t {
     CFGSTORE_RELEASE_OFF = 0,
     /// Each request is randomly assigned to the canary or baseline, and counted. Other reads see the old values.
     CFGSTORE_RELEASE_REQUEST = 1,
-    /// While the step includes this host. The program must read again, because no watch reports a rollback.
+    /// While the step includes this host. The program must read again, because only a watch of a value reports a rollback.
     CFGSTORE_RELEASE_HOST = 2,
     /// Always, as a preview. Nothing is counted.
     CFGSTORE_RELEASE_CANARY = 3,
