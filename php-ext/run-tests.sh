@@ -47,7 +47,7 @@ done
 
 # The runner writes files next to itself and the tests, so concurrent runs need separate copies.
 mkdir "$directory/copy"
-cp -r tests tracing cfgstore.stub.php README.md "$directory/copy"
+cp -r tests tracing cfgstore.stub.php ../docs/reference/settings.md "$directory/copy"
 # Under valgrind the runner kills a test after 300 s, regardless of --set-timeout, and a busy machine may need longer.
 # The runner would also repeat a failed test that reads a clock or reports a timeout.
 sed 's/$timeout = $valgrind ? 300 :/$timeout = $valgrind ? 3000 :/; /goto retry;/d' "$runner" >"$directory/copy/run-tests.php"

@@ -11,11 +11,11 @@ $of_extension = $run('-d extension=' . escapeshellarg(getenv('CFGSTORE_SO')) . '
 foreach (array_diff($of_stub, $of_extension) as $line) { echo "only in the stub: $line\n"; }
 foreach (array_diff($of_extension, $of_stub) as $line) { echo "only in the extension: $line\n"; }
 // The extension must define no other classes, functions or constants, and its settings and their defaults must match
-// the table in the README.
+// the manual's page on settings, which run-tests.sh copies.
 $extension = new ReflectionExtension('cfgstore');
 $elsewhere = fn (array $names) => preg_grep('/^cfgstore(\\\\|_)/i', $names, PREG_GREP_INVERT);
 echo json_encode([$elsewhere($extension->getClassNames()), $elsewhere(array_keys($extension->getFunctions())), $extension->getConstants()]), "\n";
-preg_match_all('/^\| `(cfgstore\.\w+)` \| (\S+) \|/m', file_get_contents(dirname(__DIR__) . '/README.md'), $documented);
+preg_match_all('/^\| `(cfgstore\.\w+)` \| (\S+) \|/m', file_get_contents(dirname(__DIR__) . '/settings.md'), $documented);
 $documented = str_replace(['empty', 'on'], ['', '1'], array_combine($documented[1], $documented[2]));
 $settings = json_decode(implode($run('-d extension=' . escapeshellarg(getenv('CFGSTORE_SO')) . ' -r '
     . escapeshellarg('echo json_encode(array_map(strval(...), ini_get_all("cfgstore", false)));'))), true);

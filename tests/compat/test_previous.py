@@ -20,7 +20,8 @@ COMMIT = list(RELEASES)[-1]
 # The parts of the product that the tests take from the source instead of the build, and the scripts that package them.
 PRODUCT = [
     *(path.relative_to(ROOT) for path in ROOT.glob("bindings/*/*") if path.name != "tests"),
-    "php-ext/tracing", "php-ext/cfgstore.stub.php", "docs/code/composer.md", "Cargo.toml", "CHANGELOG.md", "scripts",
+    "php-ext/tracing", "php-ext/cfgstore.stub.php", "docs/code/composer.md", "docs/reference/settings.md",
+    "Cargo.toml", "CHANGELOG.md", "scripts",
     "deploy", "core/os/src/data_dir/mod.rs",
 ]
 # The release shares the unpacked frameworks with today's tests, and other lists would replace them.
