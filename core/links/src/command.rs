@@ -42,7 +42,7 @@ impl Invocation {
         // `words` splits at everything but letters, so `php8.3` gives `php` and some empty words.
         let is_php = words(program).all(|word| ["php", "phpdbg", ""].contains(&word));
         if !is_php {
-            // The only other such program is `frankenphp php-cli`.
+            // Apart from those, only `frankenphp php-cli` runs PHP commands.
             if program != "frankenphp" {
                 return None;
             }
@@ -69,7 +69,7 @@ impl Invocation {
                 break;
             }
 
-            // An option's value is the next word, follows its letter directly, or follows a `=`.
+            // An option's value has one of three forms: `-d a=1`, `-da=1` or `--define=a=1`.
             let (option, value) = if PHP_OPTIONS_WITH_VALUE.contains(&word) {
                 (word, rest.next().unwrap_or_default())
             } else if let Some((short, value)) = word.split_at_checked(2)
@@ -154,7 +154,8 @@ impl Command {
                 };
             }
 
-            // Symfony's Console, on which the tools are built, lets the flags `-n`, `-q` and `-v` share the dash.
+            // A short option may follow the flags `-n`, `-q` and `-v` behind one dash, as in `-nvrDIR`. Symfony's
+            // Console, on which the tools are built, allows that.
             let letters = word.strip_prefix('-')?.trim_start_matches(['n', 'q', 'v']);
             match letters.strip_prefix(option.trim_start_matches('-'))? {
                 "" => next,

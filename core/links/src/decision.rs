@@ -10,7 +10,8 @@
 //! except that [`apply_last_rules`] can still withdraw a grant.
 //!
 //! A [`Place`] is a path together with the link that covers it. A *site* is one application with its database. The PHP
-//! setting `cfgstore.environment` acts as a link of every script.
+//! setting `cfgstore.environment` acts as a link of every script. `cfgctl env run` starts a program with variables that
+//! it has read itself, and turns the switch off for that program.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -65,8 +66,8 @@ pub struct Decision {
     pub reason: Reason,
     /// The link that concerns the program. It is never `None` if the outcome is [`LinkOutcome::Variables`].
     pub place: Option<Rc<Place>>,
-    /// The pending part of rule 8, with one reason for each `APP_ENV` that the program asks for. The stored `APP_ENV`
-    /// is not known yet, so [`Decision::overruled_by`] compares them later.
+    /// One refusal for each `APP_ENV` that the program asks for (rule 8). A refusal applies only if that value differs
+    /// from the stored `APP_ENV`, which is not known yet. [`Decision::overruled_by`] compares them later.
     app_env_conditions: Vec<Reason>,
 }
 
@@ -100,8 +101,8 @@ fn for_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision {
     let may_guess = facts.process.switch != Switch::On;
     let tool_decision = for_tool(command, script_place.as_deref(), facts);
     let could_get_variables = script_place.is_some() || tool_decision.is_some();
-    // A test runner may be installed outside of the link. Its decision must still name the link, so that the tests do
-    // not load the application's configuration cache.
+    // Finds the link to name in a refusal. A test runner may be installed outside of the link, but PHP must still know
+    // the link, to keep the tests from loading Laravel's configuration cache with the real values.
     let concerned_place = || {
         script_place
             .clone()
@@ -110,8 +111,8 @@ fn for_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision {
 
     // Rule 2: Tests get nothing, and neither does a command whose link is switched off.
     if let Some(reason) = reason_to_exclude(command, could_get_variables, facts) {
-        // Composer is the exception. Without a link in its decision it stays untouched, so that Laravel's scripts in it
-        // can delete the real configuration cache.
+        // Composer's refusal names no link, so PHP does not hide the configuration cache from it. Laravel's scripts run
+        // inside Composer, and must be able to delete that cache.
         let place = if is_composer(command) {
             None
         } else {
@@ -173,8 +174,9 @@ fn for_request(request: Request<'_>, facts: &ProgramFacts<'_>) -> Decision {
     // `cfgctl env run` turns the switch off, but a php-fpm below it still follows a link to the same environment.
     let is_under_env_run = || facts.process.run_environment == place.link.environment().trim_matches('/');
 
-    // A test may start PHP's built-in server, so rule 2 applies to it as to a command. Another server can be switched
-    // off only from a container's link, because a directory's link names its site.
+    // A test may start PHP's built-in server, so rule 2 applies to that server as to a command. Other servers obey
+    // `CFGSTORE_LINK=off` only in a container, whose link covers everything. They ignore it for the link of a
+    // directory, which somebody has made for that very site.
     let reason = if request.is_built_in_server && is_off {
         facts.reason_for_switch_off()
     } else if request.is_built_in_server && facts.is_under_test_runner() {
@@ -201,7 +203,8 @@ fn for_container(facts: &ProgramFacts<'_>) -> Decision {
     Decision::new(reason, place)
 }
 
-/// Decides again for a tool without variables, once a file that it loads has shown its site.
+/// Decides again for a tool that started without variables, because its site was unknown. The tool has now opened a
+/// file such as `wp-config.php`, which belongs to `site`.
 pub(crate) fn for_loaded_site(command: &Command, site: Rc<Place>, facts: &ProgramFacts<'_>) -> Decision {
     let may_guess = facts.process.switch != Switch::On;
     let could_get_variables = true;
@@ -311,7 +314,8 @@ fn for_tool(command: &Command, script_place: Option<&Place>, facts: &ProgramFact
         return Some(Decision::new(reason, site));
     }
 
-    // If the script's own link names no such tool, another link's option must not change what the script gets.
+    // The script lies in a linked directory, and only other links name it as a tool. Their options must not change what
+    // it gets, so rule 5 does not apply.
     if script_place.is_some() && !is_listed_by_own_link {
         return None;
     }
@@ -336,6 +340,8 @@ fn for_child_of_tool(
         Some(place) => place.nested.is_some() || !place.link.has_environment_of(&site.link),
         None => command.script.is_file() && sites::is_in_any_site(&command.script),
     };
+    // A child does not get the tool's variables if it belongs to another site, if the link forbids passing them on, or
+    // if it may be a test. The empty path means that no folder is examined for signs of a test.
     if is_of_other_site || site.link.has(NO_CHILDREN) || test_runners::may_be_test(command, Path::new("")) {
         return None;
     }
@@ -399,9 +405,13 @@ fn app_env_conditions(place: &Place, facts: &ProgramFacts<'_>) -> Vec<Reason> {
         Program::Command(command) => requested_app_envs(command, facts.process)
             .map(other_app_env)
             .collect(),
-        // A web server's `APP_ENV` counts only if it is one for tests, because a forgotten line in its configuration
-        // must not take a site's variables away. For the built-in server, any value counts, as for a command. php-fpm
-        // hides the variables of its process from a request, but in a container a value for tests counts there too.
+        // Which `APP_ENV` of a request counts:
+        //
+        // - Under the built-in server, any value, as for a command.
+        // - Under another server, only a value for tests. A forgotten line in the server's configuration must not take
+        //   a site's variables away.
+        // - If the request has none, a value for tests in the server's own process, but only in a container. php-fpm
+        //   hides that variable from the request.
         Program::Request(request) => match (request.app_env, of_process) {
             (Some(value), _) if request.is_built_in_server || app_env::is_for_tests(value) => {
                 vec![other_app_env(value)]
@@ -434,8 +444,8 @@ impl ProgramFacts<'_> {
         self.links.around(path).or_else(|| self.place_under_parent(path))
     }
 
-    /// Treats the parent's `cfgstore.environment` as the link of a path. That setting concerns only what a shell
-    /// starts: commands, and PHP's built-in server.
+    /// Treats the parent's `cfgstore.environment` as the link of a path. Returns `None` if the parent has no such
+    /// setting, or if the program is neither a command nor PHP's built-in server.
     fn place_under_parent(&self, path: &Path) -> Option<Rc<Place>> {
         let link = self.process.parent_link.as_ref()?;
         match self.program {

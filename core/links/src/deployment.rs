@@ -46,26 +46,29 @@ impl LinkDirectory {
 
         let real = real_directory(&named)?;
         let current = real.join(CURRENT);
-        // `current` may be missing, but it must not lead to the files of another user.
+        // A missing `current` is fine. One that leads to the files of another user is an error.
         let live_copy = match real_path(&current) {
             Err(error) if ForeignSymlink::of(&error).is_some() => return Err(error),
             resolved => resolved.ok(),
         };
 
+        // A path in one release becomes a pattern: `/srv/shop/current` gives `/srv/shop/releases/*`.
         if let Some(pattern) = pattern_for_all_releases(&named, &real) {
             return Ok(LinkDirectory {
                 path: pattern,
                 is_symlink: false,
             });
         }
-        // If the live copy lies elsewhere, a link of the real directory would not cover it.
+        // If `current` leads out of the directory, as to `/builds/8`, a link of the directory would miss the live copy.
+        // So `current` itself is linked.
         if live_copy.is_some_and(|copy| !copy.starts_with(&real)) {
             return Ok(LinkDirectory {
                 path: current,
                 is_symlink: true,
             });
         }
-        // The user has named a symbolic link, which a deployment may point elsewhere.
+        // The typed path has a symbolic link, which a deployment may point elsewhere, so it is kept as typed. That is
+        // not possible with a `..` in it, because such a directory matches no script.
         if named != real && named.iter().all(|part| part != "..") {
             return Ok(LinkDirectory {
                 path: named,
@@ -110,7 +113,8 @@ impl LinkDirectory {
     }
 }
 
-/// Returns the real path of a directory, if a line of the file of links can hold both of its names.
+/// Returns the real path of a directory. It fails unless both the typed and the real path can be written into the file
+/// of links.
 fn real_directory(named: &Path) -> io::Result<PathBuf> {
     let real = real_path(named)?;
     if !real.is_dir() {
@@ -245,6 +249,7 @@ pub fn copies(directory: &Path) -> BTreeSet<PathBuf> {
 
     // `current` may also switch between folders such as `blue` and `green`.
     if let Some(live_symlink) = LiveSymlink::of(directory) {
+        // `after_switch` returns the path that the application would have if the symbolic link pointed to `folder`.
         let as_copy = |folder: PathBuf| after_switch(&live_symlink.application(), &folder);
         paths.extend(live_symlink.candidates().filter_map(as_copy));
     }
@@ -265,7 +270,8 @@ pub fn live_first(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     });
     let is_live = |copy: &Path| live_folder.as_ref().is_some_and(|live| copy.starts_with(live));
 
-    // The copies come sorted by name. Releases are numbered, so a longer name is a newer one, as 10 follows 9.
+    // Sort from the oldest to the live one, and then reverse. The copies come sorted by name, and the stable sort by
+    // length puts numbered releases in order, with `9` before `10`.
     let mut sorted = Vec::from_iter(copies(directory));
     sorted.sort_by_key(|copy| (is_live(copy), copy.as_os_str().len()));
     sorted.into_iter().rev()

@@ -1,9 +1,15 @@
 //! Reads an application's dotenv files (`.env` and its relatives), and finds what a link changes about them.
 //!
 //! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
-//! in the store. A link's variables outrank those files. That surprises users in three ways, which this module detects:
-//! an edited line is [`ignored`], the application's code is [`overwriting`] the link's values, or `.env` is
-//! [displaced](displaced_by_laravel) by another file.
+//! in the store. A link's variables outrank the dotenv files. This module detects three surprises that follow:
+//!
+//! - An edited line is [`ignored`], because the link has another value for its name.
+//! - The application's code is [`overwriting`] the link's values with those of the files.
+//! - Laravel loads a file such as `.env.production` [in place of](displaced_by_laravel) `.env`.
+//!
+//! Symfony has two special kinds of file. Its *defaults* are the files that a project commits to git, such as a `.env`
+//! with `APP_ENV=dev`, which a server overrides in `.env.local`. Its *dump* is `.env.local.php`, a PHP array into which
+//! `composer dump-env` merges the dotenv files, and which Symfony then loads instead of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -17,23 +23,26 @@ use crate::{document_roots, file, name_of, wording};
 
 /// The files that most applications load, under any `APP_ENV`.
 ///
-/// An application inside a linked one is exempt from the outer link only if it has a `.env`. So `cfgctl env link`
-/// refuses a directory with a nested application that has only the other two files.
+/// Only `.env` marks a subfolder as a separate application. If `/srv/shop` is linked, `/srv/shop/staging` with its own
+/// `.env` stays outside of the link. With only `.env.local` or the dump, it would get the shop's variables, so `cfgctl
+/// env link` refuses to link `/srv/shop` then.
 pub const USUAL: [&str; 3] = [".env", symfony::LOCAL, symfony::DUMP];
 /// With one of these parts in its name, as in `.env.example`, a file is only a sample.
 const SAMPLES: [&str; 4] = ["dist", "example", "sample", "template"];
 /// With one of these parts in its name, a file is meant for tests.
 const FOR_TESTS: [&str; 2] = ["test", "testing"];
 
-/// The start of a comment that `cfgctl env clean` leaves in a dotenv file, followed by the names whose lines it has
-/// removed. Those lines had already overridden Symfony's committed defaults, so [`ignored`] does not report these
-/// defaults.
+/// The start of a comment in a dotenv file, which goes on with a list of names. `cfgctl env clean` writes it when it
+/// removes lines whose values are now in the store.
+///
+/// For example, `DB_HOST=db1` moves from Symfony's `.env.local` into the store. That uncovers the default
+/// `DB_HOST=localhost` in `.env`, which had no effect before either. The comment tells [`ignored`] not to report it.
 pub const MOVED: &str = "Moved from here, and so not taken from the defaults:";
 
 /// Names with their values.
 pub type Values = BTreeMap<String, String>;
 
-/// Reads a site's files. `cfgctl` must not do that with root's rights.
+/// A way to read an application's files. It is a trait because `cfgctl` must not read them with root's rights.
 pub trait ReadText {
     /// Returns the text of a small regular file, or an empty string for anything else.
     fn text_of(&self, file: &Path) -> String;
@@ -68,7 +77,8 @@ pub fn exists_in(folder: &Path) -> bool {
     USUAL.iter().any(|name| folder.join(name).is_file())
 }
 
-/// Returns whether any framework would load a file of this name by itself, under the stored `APP_ENV`.
+/// Returns whether any framework would load a file of this name by itself, under the stored `APP_ENV`. Under `prod`,
+/// that holds for `.env`, `.env.local` and `.env.prod.local`, but not for `.env.staging` or `tenant.env`.
 pub fn is_named_for(file: &Path, stored_app_env: Option<&str>) -> bool {
     let name = name_of(file).trim_end_matches(".php").trim_end_matches(".local");
     match name.strip_prefix(".env.") {
@@ -88,7 +98,7 @@ pub fn files(reader: &dyn ReadText, application: &Path, app_env: Option<&str>) -
         .collect()
 }
 
-/// Like [`files`], but returns only Symfony's dump if that takes their place.
+/// Returns Symfony's dump alone if Symfony would load it, and otherwise the [`files`].
 pub fn files_or_dump(reader: &dyn ReadText, application: &Path, app_env: Option<&str>) -> Vec<PathBuf> {
     let dump = application.join(symfony::DUMP);
     let dumped_app_env = assignments(reader, &dump).remove(APP_ENV);
@@ -102,8 +112,8 @@ pub fn files_or_dump(reader: &dyn ReadText, application: &Path, app_env: Option<
     files(reader, application, app_env)
 }
 
-/// Reads a dotenv file or Symfony's dump line by line, which works even if the file is malformed. Of a value with
-/// several lines, it returns only the first.
+/// Returns the names and values in a dotenv file or in Symfony's dump. It takes each line on its own, and so works even
+/// if the file is malformed. A value that spans several lines is cut off after its first line.
 pub fn assignments(reader: &dyn ReadText, file: &Path) -> Values {
     let assignment = |line: &str| {
         let (name, value) = line.trim().trim_start_matches("export ").split_once('=')?;
@@ -129,7 +139,8 @@ pub struct DotenvLine {
 pub fn lines(reader: &dyn ReadText, files: &[PathBuf], existing: &Values) -> BTreeMap<String, DotenvLine> {
     let mut lines = BTreeMap::<String, DotenvLine>::new();
     for file in files {
-        // References can multiply the text of a small file, so the values of each file have a budget.
+        // References can multiply the text of a small file, as in `B=${A}${A}` and `C=${B}${B}`. So all values of one
+        // file together may have at most twice the size of the largest allowed file.
         let mut bytes_left = 2 * file::MAX_FILE_BYTES;
         for (name, pieces) in parse_file(reader, file) {
             let value_of = |name: &str| existing.get(name).or_else(|| lines.get(name)?.value.as_ref());
@@ -160,8 +171,8 @@ fn parse_file(reader: &dyn ReadText, file: &Path) -> Vec<(String, Vec<ValuePiece
             .into_iter()
             .filter_map(|entry| Some((entry.name, entry.pieces?)))
             .collect(),
-        // A malformed file is read line by line. The last line of a key in base64 ends with `=`, and must not be taken
-        // for a name.
+        // A malformed file is read line by line. The last line of a multi-line value in base64, such as `dGVzdA==` in a
+        // private key, then looks like an assignment. So values that are empty or consist of `=` are dropped.
         Err(_) => assignments(reader, file)
             .into_iter()
             .filter(|(_, value)| !value.trim_matches('=').is_empty())
@@ -174,8 +185,10 @@ fn parse_file(reader: &dyn ReadText, file: &Path) -> Vec<(String, Vec<ValuePiece
 fn dialect_of(file: &Path) -> Dialect {
     let dialect_in = |application: &Path| {
         let framework = Framework::of(application);
+        // Neither APP_ENV nor the text of a file affects the syntax, so both are left out.
         framework.dotenv(application, None, &|_| String::new()).dialect
     };
+    // CakePHP's file is `config/.env`, so its application is two levels up.
     if file.ends_with(cakephp::DOTENV)
         && let Some(application) = file.ancestors().nth(2)
         && dialect_in(application) == Dialect::Cakephp
@@ -228,23 +241,27 @@ pub fn ignored(
         let (Some(value), Some(stored_value)) = (value, stored.get(&name)) else {
             continue;
         };
+        // An equal value is no surprise. Vite and Mix read their variables from the file, so those lines do work.
         if value == *stored_value || laravel::is_for_build(&name) {
             continue;
         }
 
-        // A placeholder is not reported, because nobody expects it to have an effect. That is an emptied secret, or a
-        // default that Symfony projects commit: a dummy secret, `APP_ENV=dev`, or a value that a moved line had
-        // overridden.
+        // The remaining lines differ from the link. Skip those that nobody expects to have an effect.
         let is_default = dialect_of(&file) == Dialect::Symfony && symfony::is_committed(name_of(&file));
-        let is_placeholder = if secrets.contains(&name) {
-            is_default || ["", "null"].contains(&value.as_str())
-        } else {
-            is_default && (name == APP_ENV || moved.contains(&name))
-        };
-        let is_dumped_default = file.ends_with(symfony::DUMP) && moved.contains(&name);
-        if !is_placeholder && !is_dumped_default {
-            ignored.entry(file).or_default().push(name);
+        let is_secret = secrets.contains(&name);
+        // A secret that was blanked out, as in `DB_PASSWORD=`.
+        if is_secret && ["", "null"].contains(&value.as_str()) {
+            continue;
         }
+        // A default of Symfony that every server overrides: a dummy secret, or `APP_ENV=dev`.
+        if is_default && (is_secret || name == APP_ENV) {
+            continue;
+        }
+        // A default that `cfgctl env clean` has uncovered (see `MOVED`), or its copy in the dump.
+        if moved.contains(&name) && (is_default || file.ends_with(symfony::DUMP)) {
+            continue;
+        }
+        ignored.entry(file).or_default().push(name);
     }
     ignored
 }
@@ -288,15 +305,18 @@ pub fn describe_ignored(
 
 /// A file that tells the application's dotenv library to overwrite existing variables.
 pub struct Overwriting {
-    /// The finding, with its cure.
+    /// A sentence that names the file and says how to fix it.
     pub sentence: String,
-    /// Whether `cfgctl env link` refuses because of the file. For one in a rarer document root it only warns, because
-    /// users' scripts rely on that.
+    /// Whether `cfgctl env link` refuses to link the application. That is so for the usual places of such code, like
+    /// `public/index.php` or `bootstrap/app.php`. For an `index.php` in a less common folder, like `htdocs`, the
+    /// command only warns, so that users' scripts which link such a site keep working.
     pub prevents_link: bool,
 }
 
-/// Finds the files whose code lets the dotenv files overwrite the link's variables. It finds none unless the dotenv
-/// files have a name that `is_stored`, because nothing is overwritten otherwise.
+/// Finds the files whose code lets the dotenv files overwrite the link's variables, as `Dotenv::createMutable()` does.
+///
+/// `is_stored` says whether the link has a variable. If the dotenv files assign none of those, nothing can be
+/// overwritten, and the result is empty.
 pub fn overwriting(
     reader: &dyn ReadText,
     application: &Path,
@@ -311,6 +331,7 @@ pub fn overwriting(
         return Vec::new();
     }
 
+    // Search the files that usually load `.env`, and the `index.php` of each folder that a web server may serve.
     let usual_loaders = frameworks::LOADERS.concat();
     let usual_loaders = BTreeSet::from_iter(usual_loaders.iter().map(|loader| application.join(loader)));
     let index_pages = BTreeSet::from_iter(document_roots(application).map(|root| root.join("index.php")));
@@ -346,10 +367,10 @@ pub fn displaced_by_laravel(
     if !laravel::is_in_use(application) || !exists(".env") {
         return None;
     }
-    let own_file = application.join(laravel::own_dotenv(Some(app_env), exists)?);
+    let app_env_file = application.join(laravel::own_dotenv(Some(app_env), exists)?);
 
     let before = assignments(reader, &application.join(".env"));
-    let after = assignments(reader, &own_file);
+    let after = assignments(reader, &app_env_file);
     // Vite reads a `.env.production` too, so its variables there are no mistake.
     let changes = |name: &&String| {
         !is_set(name) && before.get(*name) != after.get(*name) && !laravel::is_for_build(name)
@@ -358,5 +379,5 @@ pub fn displaced_by_laravel(
     if changed.is_empty() {
         return None;
     }
-    Some(wording::displaced_dotenv(&own_file, changed))
+    Some(wording::displaced_dotenv(&app_env_file, changed))
 }

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use crate::frameworks::laravel;
 
-/// The option with which Laravel uses its configuration cache.
+/// The option that lets Laravel use its own configuration cache on disk, which a link otherwise hides from it.
 pub const KEEP_CONFIG_CACHE: &str = "keep-config-cache";
 /// The option with which the extension caches Laravel's configuration in memory, once for each set of values.
 pub const CACHE_CONFIG: &str = "cache-config";
@@ -24,8 +24,8 @@ pub const NO_RESTART: &str = "no-restart";
 pub const NO_CHILDREN: &str = "no-children";
 /// The option for a directory that is named through a symbolic link, which readers must resolve.
 pub const SYMLINK: &str = "symlink";
-/// The start of an option that says where the application has the cache of [`KEEP_CONFIG_CACHE`], if not in the usual
-/// file.
+/// The start of an option that gives the path of Laravel's configuration cache below the application, as in
+/// `cache-file:storage/config.php`. It goes with [`KEEP_CONFIG_CACHE`], and is absent for the usual path.
 pub const CACHE_FILE_PREFIX: &str = "cache-file:";
 /// The placeholder after [`CACHE_FILE_PREFIX`] for a path that an option cannot hold, such as one with a space.
 pub const UNKNOWN_FILE: &str = "?";
@@ -94,12 +94,13 @@ impl Link {
         self.options().any(|word| word == option)
     }
 
-    /// Returns whether [`CACHE_CONFIG`] applies. Older versions know only [`KEEP_CONFIG_CACHE`], so that one wins.
+    /// Returns whether [`CACHE_CONFIG`] applies. If a link also has [`KEEP_CONFIG_CACHE`], that option wins, so that
+    /// older versions, which know no other, behave the same.
     pub fn caches_config(&self) -> bool {
         self.has(CACHE_CONFIG) && !self.has(KEEP_CONFIG_CACHE)
     }
 
-    /// Returns whether an option can have this word in it.
+    /// Returns whether a word can be written into an option without breaking the syntax of the line.
     pub fn can_hold(word: &str) -> bool {
         let is_special = |letter: char| letter == '=' || letter.is_whitespace() || letter.is_control();
         !word.is_empty() && !word.contains(is_special)

@@ -82,6 +82,8 @@ pub struct OpenedFiles {
 impl OpenedFiles {
     /// Starts to watch a command. Returns `None` if no file can change what it gets.
     pub fn of(command: &Command, decision: &Decision) -> Option<OpenedFiles> {
+        // No file can give variables to a test, to a command whose link is switched off, to Composer, or to a PHP that
+        // takes its variables from the setting `cfgstore.env`.
         if decision.reason.excludes_children()
             || matches!(decision.reason, Reason::Documents | Reason::Composer)
         {
@@ -126,12 +128,13 @@ impl OpenedFiles {
                 self.has_own_settings = true;
                 FileVerdict::Proceed
             }
+            // A test, or a command whose link is switched off, never gets variables later.
             None if running.decision.reason.excludes_children() => FileVerdict::Proceed,
             None => self.check_without_variables(file, running),
         };
 
-        // Update the state for later files. Only the first `Log` verdict is kept. A `Decide` means that this file has
-        // revealed the site, and so is one of its own.
+        // Remember this file for the checks of later ones. Only the first `Log` verdict is passed on. `Decide` means
+        // that the file has revealed the command's site, so the file belongs to that site.
         if self.first_dotenv.is_none() && dotenv::is_dotenv(file) && file.is_file() {
             self.first_dotenv = Some(file.clone());
         }
@@ -183,13 +186,15 @@ impl OpenedFiles {
         if running.facts.process.switch == Switch::On || symfony::dumps_variables(running.command) {
             return FileVerdict::Proceed;
         }
-        // Where no APP_ENV is stored, the application's first file may have set it, and not the script.
+        // If no APP_ENV is stored and a dotenv file was already loaded, the present APP_ENV may come from that file. It
+        // then says nothing about the script's intent.
         if stored_app_env.is_none() && self.first_dotenv.is_some() {
             return FileVerdict::Proceed;
         }
 
-        // Collect each APP_ENV that the script has chosen against the stored one. It can also choose by loading
-        // `.env.testing` first. A console cannot, because it loads its usual files before any other.
+        // Collect each APP_ENV that the script has chosen and that differs from the stored one. A script chooses by
+        // setting the variable, or by having a dotenv library load an unusual file such as `.env.testing` first. The
+        // second way does not count for a framework's console, which loads its usual files before any other.
         let is_usual_file =
             dotenv::is_named_for(file, stored_app_env) && !is_below_other_dotenv(file, running.facts.links);
         let mut chosen_app_envs = running.app_envs.to_vec();
@@ -248,7 +253,8 @@ impl OpenedFiles {
     }
 }
 
-/// Returns whether a file such as `tenants/acme/.env` lies in an application that has another `.env` as its own.
+/// Returns whether a dotenv file is a secondary one of its application. `shop/tenants/acme/.env` is, if `shop` has its
+/// own `.env` and `acme` is no application.
 fn is_below_other_dotenv(file: &Path, links: &Links) -> bool {
     let depth_in_link = place_of(file, links).map_or(0, |place| place.rest.iter().count());
     if file.parent().is_some_and(is_application) {

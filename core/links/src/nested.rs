@@ -73,7 +73,8 @@ fn real_dotenv(folder: &Path) -> Option<PathBuf> {
     folder.join(".env").canonicalize().ok()
 }
 
-/// Returns whether a folder is the root of a PHP application, and not just the document root of its parent.
+/// Returns whether a folder is the root of a PHP application, and not just the document root of its parent. For
+/// example, `shop/public/index.php` does not make `shop/public` an application if `shop` has a `composer.json`.
 pub fn is_application(folder: &Path) -> bool {
     if is_document_root(folder) && folder.parent().is_some_and(has_root_file) {
         has_root_file(folder)
@@ -84,9 +85,15 @@ pub fn is_application(folder: &Path) -> bool {
 
 /// Returns whether `outer` is no application of its own, but only holds the document root of `inner`.
 ///
-/// Shared hosting puts `public_html` beside the application's folder, and its `index.php` names that folder in a path.
+/// That is the usual layout on shared hosting:
+///
+/// ```text
+/// outer/public_html/index.php    requires '../shop/vendor/autoload.php'
+/// outer/shop/.env                `inner` is `outer/shop`
+/// ```
 fn is_only_document_root(outer: &Path, inner: &Path) -> bool {
-    // If `inner` is a copy in a deployment, the page names the deployment's folder instead.
+    // Find the folder name that `index.php` would mention. That is the name of `inner`, except in a deployment: for
+    // `shop/releases/7`, it is `shop`.
     let deploys_inner =
         |folder: &&Path| inner.starts_with(folder.join(RELEASES)) || folder.join(CURRENT).is_symlink();
     let parent_and_grandparent = inner.ancestors().skip(1).take(2);
@@ -129,7 +136,8 @@ fn has_other_application(outer: &Path, inner: &Path) -> bool {
     let real_inner = inner.canonicalize().unwrap_or_else(|_| inner.into());
     let current = outer.join(CURRENT);
 
-    // A release of `outer`, or a copy to which its `current` may switch, is the same application.
+    // A release of `outer` is the same application. So is a folder to which `outer/current` may be pointed, such as
+    // `green` beside `blue`.
     if inner.parent() == Some(&outer.join(RELEASES)) {
         return false;
     }

@@ -60,7 +60,8 @@ impl Place {
 pub struct Links {
     /// The links of the host's file, in its order.
     lines: Vec<Link>,
-    /// The positions of the lines by their directory, up to a `*`. A look-up then takes no longer with more sites.
+    /// An index of `lines` by directory, so that a look-up takes no longer with more sites. A directory such as
+    /// `/srv/shop/releases/*` is listed under `/srv/shop/releases`.
     by_directory: HashMap<PathBuf, Vec<usize>, RandomState>,
     /// The positions of the lines that have the option [`SYMLINK`].
     symlinked: Vec<usize>,
@@ -110,8 +111,8 @@ impl Links {
             }
             Err(error) if self.lines.is_empty() => {
                 self.text = None;
-                // The error counts only if this user can see the file. It cannot if its directory is closed, which may
-                // hold only the keys of a server, and no links.
+                // The error counts only if this user can see that the file exists. A closed directory hides that, and
+                // may well hold only a server's keys and no file of links.
                 self.error = path.exists().then_some(error);
             }
             // The text is unchanged, or the read has failed and the known lines stay.
@@ -230,7 +231,8 @@ impl Links {
             innermost_fair_claim(claims.collect())
         };
 
-        // First try where each symbolic link leads now, and then where it would lead after a deployment's next switch.
+        // First try where each symbolic link leads now. Then try where it could lead after the next deployment, which
+        // runs commands in a new release before it points `current` there.
         through_symlink(&|directory| directory.canonicalize().ok())
             .or_else(|| through_symlink(&|directory| after_switch(directory, real)))
             .or(literal)
@@ -291,9 +293,9 @@ impl<'a> SymlinkClaim<'a> {
     fn of(link: &'a Link, target: &Path, real: &Path) -> Option<SymlinkClaim<'a>> {
         let rest = part_below(target, real)?;
 
-        // The route must pass no symbolic link to another user's files (an *exit*). It must also end at `target`,
-        // because the site may have changed its symbolic link since that was resolved. Otherwise `target` counts only
-        // as another copy in the same deployment.
+        // Resolve the link's directory again, this time noting who owns each symbolic link. The claim holds if no
+        // symbolic link leads to another user's files (an *exit*), and the route still ends at `target`. Otherwise it
+        // holds only if `target` is another copy in the link's own deployment.
         let route = match Route::to(&link.directory) {
             Ok(route) if route.exits().is_empty() && route.real == target => route,
             _ => route_to_deployment(link, target)?,
@@ -304,7 +306,8 @@ impl<'a> SymlinkClaim<'a> {
         })
     }
 
-    /// Returns whether this site's symbolic link leads into the site of another link.
+    /// Returns whether this site's symbolic link leads into the site of another link. For example, if `/srv/a/current`
+    /// and `/srv/b/current` both lead to `/srv/b/releases/1`, the claim of `a` intrudes on that of `b`.
     fn intrudes_on(&self, other: &SymlinkClaim<'_>) -> bool {
         // A link that leaves its own site to get here has no better right to the path.
         if other.route.leaves_site() {

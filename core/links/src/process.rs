@@ -17,8 +17,8 @@ use crate::{Command, Link};
 /// The variable with which a user steers a link. `off` keeps the link from a command and its children. `on` overrules
 /// the guess that a command is a test or a tool.
 pub const SWITCH: &str = "CFGSTORE_LINK";
-/// In a container, this variable names the environment of the `cfgctl env run` that has turned the switch off. A
-/// php-fpm below that command may clear its variables, and so still follows a link to that environment.
+/// In a container, `cfgctl env run` names its environment in this variable. That command turns [`SWITCH`] off, but a
+/// php-fpm below it may clear the variables that it got. So php-fpm still follows a link to the environment named here.
 pub const RUN_ENVIRONMENT: &str = "CFGSTORE_RUN_ENVIRONMENT";
 /// The variable in which `cfgctl env run` tells its program what it has set. It holds a [`Run`].
 pub const RUN_VARIABLES: &str = "CFGSTORE_RUN_VARIABLES";
@@ -29,7 +29,7 @@ pub const PARENT_LINK: &str = "CFGSTORE_PARENT_LINK";
 pub const TOOL_SITE: &str = "CFGSTORE_TOOL_SITE";
 
 const MAX_ANCESTORS: usize = 32;
-/// Linux starts no program that has a variable of more than 128 KiB.
+/// The size limit of [`RUN_VARIABLES`]. Linux starts no program that has a variable of more than 128 KiB.
 const MAX_RUN_BYTES: usize = 120 << 10;
 
 /// The value of [`SWITCH`].
@@ -109,9 +109,9 @@ impl Process {
             },
             run: text(RUN_VARIABLES).map(Run::parse),
             parent_link: text(PARENT_LINK).map(Link::of_everything),
-            // A linked parent lists a hash of each variable that it passes on in `MARK`, with commas between them. A
-            // parent that was denied the variables, such as a test, passes on only APP_CONFIG_CACHE. So a comma shows
-            // that the parent had the real ones.
+            // The variable `MARK` has one hash for each variable that a linked parent has passed on, separated by
+            // commas. A parent without the link's variables, such as a test, passes on only APP_CONFIG_CACHE. So a
+            // comma, which means two or more, shows that the parent had the link's variables.
             has_linked_parent: text(MARK).is_some_and(|mark| mark.contains(',')),
             run_environment: text(RUN_ENVIRONMENT).unwrap_or_default().into(),
             tool_site: variables.get(OsStr::new(TOOL_SITE)).map(PathBuf::from),

@@ -4,6 +4,9 @@
 //! Inside the site's own folder that is harmless, because the user could as well move the target. A symbolic link that
 //! leaves this folder is followed only if its owner has a right to the target. Otherwise it is a [`ForeignSymlink`], or
 //! *exit*. Root's symbolic links are trusted, because no other user can create one.
+//!
+//! For example, alice may point `/srv/alice/current` to `/srv/alice/releases/8`, or to her own `/data/build`. If she
+//! points it to bob's `/srv/bob`, that is an exit.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -154,11 +157,14 @@ impl UserSymlink {
     }
 }
 
-/// Returns the top folder of the deployment in one of whose copies `folder` lies. That is the folder with the symbolic
-/// link `current`. It counts as a part of the site, because each release has symbolic links into the `shared` there.
+/// Returns the top folder of the deployment around `folder`, which is the one with the symbolic link `current`. For
+/// `/srv/shop/releases/8/public`, that is `/srv/shop`.
+///
+/// The whole deployment counts as one site, because each release has symbolic links into `/srv/shop/shared`.
 fn deployment_around(folder: &Path) -> Option<&Path> {
     folder.ancestors().skip(1).find(|top| {
         let current = top.join(CURRENT);
+        // Any user can create a `current` in a sticky folder such as `/tmp`, so that proves nothing.
         let is_sticky = top
             .metadata()
             .is_ok_and(|metadata| metadata.mode() & libc::S_ISVTX != 0);
@@ -169,13 +175,15 @@ fn deployment_around(folder: &Path) -> Option<&Path> {
         let is_release = folder
             .ancestors()
             .any(|releases| releases.parent() == Some(top) && is_named_for_releases(releases));
+        // `folder` must lie in a release, or in another copy to which `current` may be pointed.
         is_release || after_switch(&current, folder).is_some()
     })
 }
 
 /// Follows a path one name at a time, and notes the symbolic links on the way.
 ///
-/// Each step opens an entry of the folder before it, so a site cannot swap a symbolic link between two looks at it.
+/// Each entry is opened relative to its open parent, and is then examined through that handle. So a site cannot swap a
+/// symbolic link between the check of its owner and the reading of its target.
 struct Walk {
     /// The root, and each folder from there on.
     entries: Vec<OpenEntry>,

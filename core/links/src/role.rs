@@ -9,7 +9,8 @@ use crate::{Command, Link, NO_RESTART, Process, is_in};
 
 /// The kind of a process. It chooses only the advice, and never who gets variables.
 ///
-/// Hosts report a role by its number, so new ones must be appended.
+/// Hosts report a role by its number, so new ones must be appended. A role that begins with `Staying` is a queue worker
+/// that keeps running with its old values after a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// A command that has none of the roles below.
@@ -77,13 +78,14 @@ impl Role {
             (_, word) if is_in(laravel::HORIZON, word) => StayingHorizon,
             (_, laravel::QUEUE_WORKER) => StayingQueue,
             (_, word) if is_in(symfony::FOLLOWING, word) => StayingMessenger,
+            // RoadRunner sets this variable for its workers.
             _ if process.own_text("RR_MODE").is_some() => RoadRunner,
             _ => Role::Command,
         }
     }
 
-    /// Returns the role of the same command if its PHP lets it stop between two jobs. A link with the option
-    /// `no-restart` forbids that, and the role then stays.
+    /// Turns a `Staying` role into the matching one that stops by itself. The caller knows that this PHP can stop
+    /// between two jobs. The role is unchanged if the link has the option `no-restart`.
     #[must_use]
     pub fn stopping_under(self, link: &Link) -> Role {
         if link.has(NO_RESTART) {

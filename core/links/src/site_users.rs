@@ -1,10 +1,11 @@
-//! The list of the unix users that a host's server lets read single *environments*, which are applications' sets of
-//! variables.
+//! The list of the unix users who may each read certain *environments* through a host's server. An environment is an
+//! application's set of variables.
 //!
 //! `cfgctl env link` derives the list from the host's *links*, which give environments to directories, and writes it
-//! into the server's data directory. The server does not read the links for this, because a user needs access before
-//! its link exists, and other servers on the host must not admit it. Each line has a user's id and name, an
-//! environment, and `read` or `write`:
+//! into the server's data directory. The server cannot use the links themselves, for two reasons: a user needs access
+//! before the link exists, and other servers on the host must not admit that user.
+//!
+//! Each line has a user's id and name, an environment, and `read` or `write`:
 //!
 //! ```text
 //! 1001 shop shop/prod read
@@ -19,7 +20,8 @@ use std::path::Path;
 use cfgstore_client::environment::Name;
 use cfgstore_common::{fnv1a, text};
 
-/// Each user has its own copy of the keys in shared memory, which every write must update.
+/// The number of users is limited, because each has its own copy of the store's data in shared memory, which every
+/// write must update.
 const MAX_USERS: usize = 100;
 /// The server grants each environment through one role of the store's access control. A call to the cluster names at
 /// most 64 roles, and the user's other access rule may take 16 of them.

@@ -15,7 +15,7 @@ use crate::nested::{document_roots, is_application, is_document_root};
 use crate::resolve::real_path;
 use crate::{Link, Links, Place};
 
-/// Returns the files in an application's directory that name its database for a tool.
+/// Returns the existing files from which a tool learns an application's database, such as `wp-config.php` for wp-cli.
 pub fn site_files(tool: &Tool, application: &Path) -> impl Iterator<Item = PathBuf> {
     let paths =
         document_roots(application).flat_map(|root| tool.site_files.iter().map(move |name| root.join(name)));
@@ -39,7 +39,8 @@ fn has_site_settings(folder: &Path) -> bool {
         return true;
     }
 
-    // Only in a Composer project do the document roots count. Otherwise `/var/www` would be the site of its `html`.
+    // A Composer project may have the file in a document root, as in `web/wp-config.php`. Any other folder must have it
+    // directly, or `/var/www` would count as a site because of `/var/www/html/wp-config.php`.
     if has_file(composer::MANIFEST) {
         return all_site_files(folder).next().is_some();
     }
@@ -75,8 +76,8 @@ pub fn site_of(file: &Path, links: &Links) -> Option<Rc<Place>> {
         return Some(place);
     }
 
-    // No link covers the file, so look for the sites that use it. With `leads_to`, a site cannot claim the settings of
-    // an unlinked neighbour through a symbolic link to them.
+    // No link covers the file, so look for the sites that use it. `leads_to` follows no symbolic link to another user's
+    // files, so a site cannot claim an unlinked neighbour's settings by pointing to them.
     let mut sites = links.lines().iter().filter_map(|link| {
         let copy = copy_that_uses(file, link, leads_to)?;
         links.covering(&copy)
@@ -111,8 +112,8 @@ fn copy_that_uses(file: &Path, link: &Link, is_same_file: fn(&Path, &Path) -> bo
             return true;
         }
 
-        // The file may lie in the `shared` of the copy's deployment, whose folder is the copy's parent or grandparent.
-        // Another site may lie there too, as `shop/staging` does, so the copy must really be one of that deployment.
+        // The file may be one like `shop/shared/.env`, for the copy `shop/releases/7`. The copy must really belong to
+        // that deployment, because a separate site such as `shop/staging` may lie in the same folder.
         let parent_and_grandparent = copy.ancestors().skip(1).take(2);
         parent_and_grandparent
             .filter(|outer| is_deployment(outer))
@@ -153,7 +154,8 @@ pub fn is_in_other_site(file: &Path, link: &Link, links: &Links) -> bool {
         return true;
     }
 
-    // A folder around the link is another site only if it serves pages, as production does around its `staging`.
+    // That site's folder contains the link, as `shop` contains `shop/staging`. It counts as another site only if the
+    // file lies directly in it, and it serves pages of its own.
     file.parent() == Some(site) && document_roots(site).any(|root| root.join("index.php").is_file())
 }
 

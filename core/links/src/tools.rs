@@ -139,7 +139,8 @@ pub(crate) fn path_in_site(command: &Command, process: &Process, links: &Links) 
         is_linked || is_in_any_site(path)
     };
 
-    // Some tools run the code of the project in which they lie. Of a tool that we do not know, we must assume so.
+    // The clues are tried from the strongest to the weakest. First, some tools always work on the project in which they
+    // are installed, and an unknown tool is assumed to do so.
     let is_in_vendor = command.script.iter().any(|part| part == VENDOR);
     let loads_own_project = known_tool(command).is_none_or(|tool| tool.loads_own_project && is_in_vendor);
     if loads_own_project && is_in_site(&command.script) {
@@ -151,7 +152,8 @@ pub(crate) fn path_in_site(command: &Command, process: &Process, links: &Links) 
         return None;
     }
     if let Some(named) = named_path(command) {
-        // The tool may expand a `~` itself, and the path would then only seem to lie in the working directory.
+        // A missing path shows no site. For example, the tool expands `--path=~/blog` itself, whereas here that path
+        // would seem to lie in the working directory.
         return named.exists().then_some(named);
     }
 

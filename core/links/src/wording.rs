@@ -17,7 +17,8 @@ use crate::{
     tools,
 };
 
-/// The words for [`Reason::EnvRun`]. They also hold for a program that no link could reach.
+/// The words after "because" for [`Reason::EnvRun`], in which "them" means the variables. They also hold for a program
+/// that no link could reach.
 pub const BECAUSE_OF_ENV_RUN: &str = "`cfgctl env run` sets them, and turns links off";
 
 /// Returns a line about a link for PHP's log. `remedy` may be empty.
@@ -29,7 +30,8 @@ pub fn log_line(cause: &str, remedy: &str) -> String {
     .into()
 }
 
-/// Returns the command that adds tools to a link. It repeats the options that `link` would otherwise remove.
+/// Returns the `cfgctl env link` command that adds tools to a link. It repeats those options of the link that the
+/// command would otherwise remove.
 fn link_command(link: &Link, tools: &[&str]) -> String {
     let environment = shell_word(link.environment());
     let directory = shell_word(&link.directory);
@@ -45,7 +47,8 @@ fn link_command(link: &Link, tools: &[&str]) -> String {
     command
 }
 
-/// Names the known tools that an application uses, but that its link leaves on the dotenv files.
+/// Returns a warning about the known tools that an application uses, but that its link does not name, so that they
+/// still depend on the dotenv files.
 pub fn describe_unlisted_tools(application: &Path, link: &Link) -> Option<String> {
     let names = tools::unlisted(application, link);
     if names.is_empty() || link.is_of_everything() {

@@ -6,7 +6,7 @@ use cfgstore_documents::Dialect;
 
 use super::{cakephp, codeigniter, drupal, laravel, symfony, wordpress};
 
-/// A framework whose way to load dotenv files is known.
+/// A framework whose way to load dotenv files is known. Bedrock is a layout for WordPress that uses such files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Framework {
@@ -113,7 +113,7 @@ impl Framework {
                     with_files(Dialect::Phpdotenv, &[".env"])
                 }
             }
-            // Drupal and others may be built on Symfony's skeleton.
+            // Symfony's rules also apply to any other application that has Symfony's console, as a Drupal site may.
             _ if self == Framework::Symfony || symfony::is_in_use(application) => Dotenv {
                 dialect: Dialect::Symfony,
                 files: symfony::dotenv_files(app_env, exists),

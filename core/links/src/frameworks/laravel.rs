@@ -56,14 +56,16 @@ pub const PAUSES: [(&[u8], &CStr, bool); 3] = [
     (HORIZON_LOOP, c"working", false),
     (br"Laravel\Horizon\Supervisor", c"working", false),
 ];
-/// [`QUEUE_LOOP`] sets one of these properties if its database refuses it, sleeps once more, and exits with 0.
+/// The properties that show that [`QUEUE_LOOP`] is about to give up. It sets one of them if its database refuses it,
+/// then sleeps once more, and exits with the status 0.
 pub const QUITTING: [&CStr; 2] = [c"shouldQuit", c"lostConnection"];
-/// In this method, Horizon's classes look paused while they wait for their children.
+/// The method in which Horizon's classes wait for their children to end. Meanwhile their properties look like a pause.
 pub const HORIZON_ENDING: &CStr = c"terminate";
 /// Horizon's cooldown: after it has restarted a worker, it does not restart it again within this time. An earlier exit
 /// would leave the queue without a worker.
 pub const HORIZON_COOLDOWN_MS: u64 = 60_000;
-/// This method of [`QUEUE_LOOP`] gets the next job or null, and calls `pcntl_alarm()`.
+/// The method that [`QUEUE_LOOP`] calls before each job. It gets the job, or null if there is none, and calls
+/// `pcntl_alarm()`.
 pub const BEFORE_JOB: &CStr = c"registerTimeoutHandler";
 /// The command that takes jobs from a queue.
 pub const QUEUE_WORKER: &str = "queue:work";
@@ -89,7 +91,7 @@ pub const ENDING_OPTIONS: [&str; 2] = [ONE_JOB, "--stop-when-empty"];
 pub const SCHEDULER: &str = "schedule:run";
 /// The command that starts [`SCHEDULER`] every minute.
 pub const SCHEDULE_LOOP: &str = "schedule:work";
-/// The shell of a task in the background runs this command last.
+/// The command that the scheduler appends to a background task, so that it runs when the task has ended.
 pub const TASK_END: &str = "schedule:finish";
 /// Without a link, an edit of `.env` takes effect after one of these commands.
 pub(super) const APPLYING: &[&str] = &["config:cache", "config:clear", "optimize", "optimize:clear"];
@@ -112,7 +114,7 @@ pub fn is_in_use(application: &Path) -> bool {
     application.join(CONSOLE).is_file()
 }
 
-/// Returns whether a script has a name that applications give to [`CONFIG_CACHE`].
+/// Returns whether a script's path looks like a configuration cache: [`CONFIG_CACHE`], or a usual alternative to it.
 #[inline]
 pub fn is_named_like_cache(script: &[u8]) -> bool {
     script.ends_with(b"/config.php")
@@ -128,7 +130,8 @@ pub fn own_dotenv(app_env: Option<&str>, exists: impl Fn(&str) -> bool) -> Optio
     exists(&file).then_some(file)
 }
 
-/// Returns whether Vite or Mix reads a variable. They take it from `.env` themselves.
+/// Returns whether a variable is meant for Vite or Mix, the tools that build the front end. They read `.env`
+/// themselves.
 pub fn is_for_build(name: &str) -> bool {
     name.starts_with("VITE_") || name.starts_with("MIX_")
 }

@@ -71,7 +71,8 @@ pub(crate) fn is_site_file(file: &Path) -> bool {
     (has_known_name && !phinx::is_own_code(file)) || drupal::is_settings(file)
 }
 
-/// Returns whether an `APP_ENV` can be a part of a file's name. A site could otherwise name any file with it.
+/// Returns whether an `APP_ENV` is safe to put into a file name such as `.env.{APP_ENV}`. With a value like
+/// `x/../../other`, a site could name a file outside of its folder.
 fn stays_in_folder(app_env: &str) -> bool {
     !app_env.split('/').any(|part| part == "..")
 }
@@ -103,7 +104,8 @@ pub fn follows_changes(command: &Command) -> bool {
         symfony::FOLLOWING,
     ];
     let word = command.subcommand();
-    // Octane's commands are launchers too, but their children live long, and keep the variables of their start.
+    // A launcher is a command whose children read the variables anew. Octane's launchers are the exception, because
+    // their children live long, and keep the variables of their start.
     lists.iter().any(|list| is_in(list, word)) && !word.starts_with("octane:")
 }
 
@@ -113,8 +115,8 @@ pub fn restarts_after_change(subcommand: &str) -> bool {
     lists.iter().any(|list| is_in(list, subcommand))
 }
 
-/// Returns a name for a command that others may see: its `script`, and the subcommand if that is a console. Any other
-/// argument is left out, because it could be a password.
+/// Returns a name for a command that is safe to show to others, such as `artisan queue:work`. It consists of `script`,
+/// and for a console also of the subcommand. Other arguments are left out, because they could be passwords.
 pub fn public_name(command: &Command, script: &str) -> String {
     if !is_console(command) {
         return script.to_owned();
@@ -132,8 +134,10 @@ pub fn applies_dotenv(command: &Command) -> bool {
     }
 }
 
-/// Returns each `APP_ENV` that a command asks for with `--env`, or with `-e` where that means the same. It does not
-/// always: `artisan optimize -e views` skips a task.
+/// Returns each `APP_ENV` that a command asks for with `--env` or `-e`.
+///
+/// Outside of Symfony's console, `-e` may mean something else: `artisan optimize -e views` skips a task. So it counts
+/// there only with a value for tests, such as `testing`.
 pub fn app_env_options(command: &Command) -> impl Iterator<Item = &str> {
     let is_symfony = command.name().contains(symfony::CONSOLE_NAME);
     let short = command
