@@ -3,9 +3,8 @@
 //! Sites normally read the *mirror*, the host's copy of the store in shared memory. A reboot loses that, so the saved
 //! copy lets them start during an outage.
 //!
-//! Its file has the line `cfgstore saved copy 1`, a line with the CRC-32C of the third in hexadecimal, and a line of
-//! JSON. Whatever follows is spare room. The keys are in the same file, so that no crash separates them from the
-//! values.
+//! The file has three lines: `cfgstore saved copy 1`, the CRC-32C of the third line in hexadecimal, and JSON. Whatever
+//! follows is padding. The encryption keys are in the same file, so that no crash separates them from the values.
 
 use std::collections::BTreeMap;
 
@@ -18,25 +17,26 @@ use crate::file;
 
 const HEADING: &str = "cfgstore saved copy 1";
 
-/// The published variables of an environment, with the keys of its secrets.
+/// A saved copy of an *environment*, an application's set of variables, with the encryption keys of its secrets.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedEnvironment {
     /// The id of the store.
     pub cluster_id: u64,
-    /// The ids of the stores from whose backups that one was restored. The file omits an empty list.
+    /// If that store was restored from a backup, the ids of the stores from which it descends. The file omits an empty
+    /// list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ancestors: Vec<u64>,
     /// A revision at which the values were current.
     pub revision: i64,
-    /// Their [`digest`] in the mirror.
+    /// The [`digest`] of the values in the mirror.
     pub digest: u64,
-    /// Normally `None`: a current mirror then takes precedence. `Some` makes programs use the copy even beside a
-    /// current mirror, and says why the store cannot serve the environment.
+    /// Why programs must use this copy even though the mirror is up to date. It is normally `None`, and an up-to-date
+    /// mirror then takes precedence.
     pub stands_in: Option<Lack>,
     /// The keys that decrypt the secrets, as the mirror offers them. It is empty if this host was not granted them.
     pub keys: String,
-    /// The environment's entries, as the store has them. The first is its *declaration*, which marks the prefix as an
-    /// environment, and the others are the variables.
+    /// The environment's entries by their store keys. The first is the *declaration*, whose key is the environment's
+    /// prefix itself, and which marks that prefix as an environment. The others are the variables.
     pub(crate) entries: BTreeMap<String, String>,
     /// The revision at which each entry was last written. It is empty in a copy that was read from a file.
     #[serde(skip)]
@@ -93,7 +93,7 @@ impl SavedEnvironment {
         }))
     }
 
-    /// Returns the keys and values, beginning with the declaration.
+    /// Returns the store keys and their values, beginning with the declaration.
     pub fn entries(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         self.entries
             .iter()
@@ -105,7 +105,7 @@ impl SavedEnvironment {
         Keyring::from_line(&self.keys)
     }
 
-    /// Returns whether it has variables, and the key of each secret.
+    /// Returns whether the copy has at least one variable, and all of its variables can be parsed and decrypted.
     pub fn is_usable(&self) -> bool {
         let keyring = self.keyring();
         let opens = |(key, value)| {

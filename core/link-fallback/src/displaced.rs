@@ -3,10 +3,19 @@
 //! A restore brings older values back, such as a password that no longer works. The host keeps the *displaced* ones for
 //! some days, so that an administrator can import them again.
 //!
-//! An *environment* is an application's set of variables, and a *saved copy* is the host's copy of one on disk. This
-//! file has the same three lines as a saved copy: the heading `cfgstore displaced values 1`, a checksum, and JSON. Its
-//! secrets are encrypted with a key of their own, because they may come from several stores, and the environment's key
-//! would also open their later values.
+//! An *environment* is an application's set of variables, and a *saved copy* is the host's copy of one on disk. The
+//! file of displaced values has three lines: the heading `cfgstore displaced values 1`, a checksum, and JSON.
+//!
+//! A second restore must not lose the values that the first one displaced:
+//!
+//! 1. A backup is made while the password is `old`. Later the password is changed to `new`.
+//! 2. The backup is restored. The store has `old` again, and the host keeps `new` as displaced.
+//! 3. Before anybody imports `new`, the store is restored again. The host's saved copy has `old` by now, but the
+//!    displaced value stays `new`.
+//!
+//! The secrets in the file are encrypted with a fresh key, which is in the same file. So the encryption does not
+//! protect them from a reader of the file; its mode 0600 does. The fresh key keeps the environment's own key out of the
+//! file, because that key would also decrypt later values. It also gives one key to secrets from several restores.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,30 +32,32 @@ const DAY_MS: u64 = 24 * 3_600_000;
 /// All variables of an environment, as they were before a restore.
 #[derive(Serialize, Deserialize)]
 pub struct Displaced {
-    /// When the server removes them.
+    /// The time at which the server removes these values.
     pub until_unix_ms: u64,
-    /// The variables for which the store has neither this value, nor one that was written since the restore.
+    /// The names of the variables that may still need an import. A name leaves this set once the store has the
+    /// displaced value again, or somebody has written the variable since the restore.
     pub missing: BTreeSet<String>,
-    /// The values.
+    /// The displaced values, in the form of a saved copy.
     pub copy: SavedEnvironment,
 }
 
 impl Displaced {
-    /// How long a host keeps them.
+    /// The number of days for which a host keeps displaced values.
     pub const KEPT_DAYS: u64 = 7;
 
     /// Takes the values of the `last` saved copy before a restore. All of them count as missing at first.
     ///
-    /// If values from an `earlier` restore are still missing, they win over those of `last`, which then has only the
-    /// old values from that restore's backup.
+    /// `earlier` has the values that a previous restore displaced, if any. Those that are still missing win over
+    /// `last`, as in step 3 of the module's example.
     pub fn of(environment: &Name, last: &SavedEnvironment, earlier: Option<&Displaced>) -> Result<Displaced> {
-        let mut variables = open_all(environment, last)?;
+        let mut variables = decrypt_all(environment, last)?;
         if let Some(earlier) = earlier {
-            let kept = open_all(environment, &earlier.copy)?.into_iter();
+            let kept = decrypt_all(environment, &earlier.copy)?.into_iter();
             variables.extend(kept.filter(|(name, _)| earlier.missing.contains(name)));
         }
 
-        // Encrypt the secrets again, with a key that opens nothing else.
+        // Encrypt the secrets again, with a fresh key. A keyring needs an id for its key, so it gets the id with the
+        // number 0.
         let keyring = Keyring::generate(&managed_id(0), Vec::new())
             .map_err(|reason| Error::new(ErrorKind::Internal, reason))?;
         let mut copy = SavedEnvironment {
@@ -57,14 +68,14 @@ impl Displaced {
         };
         let missing = variables.keys().cloned().collect();
         for (name, Variable { text, is_secret }) in variables {
-            let key = environment.key(&name);
+            let store_key = environment.key(&name);
             let stored = if is_secret {
-                Stored::seal(key.as_bytes(), text, &keyring)?
+                Stored::seal(store_key.as_bytes(), text, &keyring)?
             } else {
                 Stored::Plain(text)
             };
             let encoded = String::from_utf8_lossy(&stored.encode()).into_owned();
-            copy.entries.insert(key, encoded);
+            copy.entries.insert(store_key, encoded);
         }
 
         Ok(Displaced {
@@ -74,10 +85,11 @@ impl Displaced {
         })
     }
 
-    /// Removes each variable from [`missing`](Self::missing) that has the same value in the `present` copy.
+    /// Removes each variable from [`missing`](Self::missing) whose displaced value equals its value in `present`, a
+    /// copy of the environment from the restored store.
     pub fn note_equal(&mut self, environment: &Name, present: &SavedEnvironment) {
         // A variable that is absent or cannot be decrypted gives `None`.
-        let text_in = |copy, name: &str| match open(environment, copy, name) {
+        let text_in = |copy, name: &str| match decrypt(environment, copy, name) {
             Ok(Some(variable)) => Some(variable.text),
             Ok(None) | Err(_) => None,
         };
@@ -111,34 +123,35 @@ impl Displaced {
     }
 }
 
+/// A decrypted variable.
 struct Variable {
     text: Text,
     is_secret: bool,
 }
 
 /// Decrypts one variable of a copy. Returns `None` if the copy lacks it.
-fn open(environment: &Name, copy: &SavedEnvironment, name: &str) -> Result<Option<Variable>> {
-    let key = environment.key(name);
-    let Some(value) = copy.entries.get(&key) else {
+fn decrypt(environment: &Name, copy: &SavedEnvironment, name: &str) -> Result<Option<Variable>> {
+    let store_key = environment.key(name);
+    let Some(value) = copy.entries.get(&store_key) else {
         return Ok(None);
     };
 
     let stored = Stored::parse(value.as_bytes()).map_err(|problem| problem.of(name))?;
     let is_secret = stored.is_secret();
-    let opened = stored.open(key.as_bytes(), copy.keyring().as_ref());
+    let opened = stored.open(store_key.as_bytes(), copy.keyring().as_ref());
     let text = opened.map_err(|problem| problem.of(name))?;
     Ok(Some(Variable { text, is_secret }))
 }
 
 /// Decrypts all variables of a copy.
-fn open_all(environment: &Name, copy: &SavedEnvironment) -> Result<BTreeMap<String, Variable>> {
+fn decrypt_all(environment: &Name, copy: &SavedEnvironment) -> Result<BTreeMap<String, Variable>> {
     let folder = environment.folder();
     let names = copy.entries.keys().filter_map(|key| key.strip_prefix(&folder));
 
     let mut variables = BTreeMap::new();
     // The empty name is the entry that declares the environment, and no variable.
     for name in names.filter(|name| !name.is_empty()) {
-        let opened = open(environment, copy, name)?;
+        let opened = decrypt(environment, copy, name)?;
         variables.extend(opened.map(|variable| (name.to_owned(), variable)));
     }
     Ok(variables)

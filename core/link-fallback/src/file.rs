@@ -16,7 +16,8 @@ use cfgstore_os::{StagedFile, open_without_waiting};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The limit is well above that of an environment, because JSON's escapes and encryption enlarge it.
+/// The most bytes that are read from a file. This is well above the size limit of an environment, because JSON's
+/// escapes and encryption enlarge the values.
 pub const MAX_FILE_BYTES: u64 = 16 * MAX_ENVIRONMENT_BYTES as u64;
 
 /// Returns three lines: the heading, the CRC-32C of the third line, and the content as JSON.
@@ -51,8 +52,10 @@ pub fn environment_of(name: &OsStr) -> Option<Name> {
     name.to_str()?.replace('+', "/").parse().ok()
 }
 
-/// The suffix of the file with the values that an environment had before a restore. No environment has an `@` in its
-/// name, so an older server takes such a file for a stray one and removes it, instead of leaving it for good.
+/// The suffix of the file with the values that an environment had before the store was restored from a backup.
+///
+/// The `@` makes the name invalid for an environment. So an older server, which does not know these files, removes them
+/// as strays, and their secrets do not stay on the disk for good.
 pub const DISPLACED_SUFFIX: &str = "@before-restore";
 
 /// Returns the environment to which a file belongs, with or without [`DISPLACED_SUFFIX`].
@@ -100,8 +103,8 @@ pub fn remove(path: &Path) -> io::Result<()> {
     sync_removal(path, fs::remove_file(path))
 }
 
-/// Makes a removal durable. `cfgctl` and the server both remove the files of a user who has lost access, so the file or
-/// its folder may be gone at any step.
+/// Syncs the parent folder after an attempt to remove `path`, whose result is `removed`. "Not found" counts as success,
+/// because `cfgctl` and the server may both be removing the files of a user who has lost access.
 pub fn sync_removal(path: &Path, removed: io::Result<()>) -> io::Result<()> {
     match removed.and_then(|()| sync_parent(path)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),

@@ -27,7 +27,7 @@ const SPARE_BYTES: usize = 4 << 10;
 /// The mode of the folder that holds the folders of all mirrors.
 const PARENT_MODE: u32 = 0o711;
 
-/// Who may enter a mirror, beside its owner.
+/// The users who may read a mirror, apart from its owner. They may enter its folder of saved copies too.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Readers {
     /// Those whom this mode admits.
@@ -41,7 +41,8 @@ pub enum Readers {
 pub struct SavedFolder(PathBuf);
 
 impl SavedFolder {
-    /// Returns the folder for the mirror to which this symbolic link in the data directory leads.
+    /// Returns the folder for one mirror. `link` is the symbolic link in the data directory that leads to the mirror.
+    /// The folder has the same name, and lies in the subdirectory [`SAVED`].
     pub fn of_mirror(link: &Path) -> SavedFolder {
         SavedFolder(
             link.with_file_name(SAVED)
@@ -55,8 +56,11 @@ impl SavedFolder {
         SavedFolder(paths.data_dir().join(PRIVATE_COPIES).join(MIRROR))
     }
 
-    /// Returns the folder for the mirror that this process would read: that of its access rule, or else the main one if
-    /// it may enter that, or else that of its unix user.
+    /// Returns the folder for the mirror that this process would read. That is the first of these:
+    ///
+    /// - the mirror of an access rule that applies to the process,
+    /// - the host's main mirror, if the process may enter its folder,
+    /// - the mirror for the process's unix user.
     pub fn own(paths: &HostPaths) -> SavedFolder {
         let process = Process::current();
         let main = SavedFolder::of_mirror(&paths.mirror_link());
@@ -128,7 +132,7 @@ impl SavedFolder {
         staged.commit()
     }
 
-    /// Removes what a restore has displaced.
+    /// Removes an environment's displaced values.
     pub fn remove_displaced(&self, environment: &Name) -> io::Result<()> {
         file::remove(&self.path_of_displaced(environment))
     }
@@ -170,8 +174,8 @@ impl SavedFolder {
         overwrite_in_place(&path, content).inspect_err(|_| _ = file::remove(&path))
     }
 
-    /// Marks each copy to stay in use until the host's next store has its environment, as when the host joins a
-    /// cluster. An unreadable copy is skipped. The server must be stopped.
+    /// Prepares the copies for a change of store, as when the host joins a cluster. Programs then keep using each copy
+    /// until the new store has its environment. An unreadable copy is skipped. The server must be stopped.
     pub fn bring_along(&self) -> io::Result<()> {
         for environment in self.environments() {
             if let Ok(Some(mut copy)) = self.read(&environment) {
@@ -182,7 +186,8 @@ impl SavedFolder {
         Ok(())
     }
 
-    /// Replaces the readers of an existing folder.
+    /// Sets the folder's permissions so that only its owner and `readers` may enter. It does nothing if the folder is
+    /// missing.
     pub fn admit(&self, readers: Readers) -> io::Result<()> {
         if !self.0.exists() {
             return Ok(());
@@ -197,19 +202,19 @@ impl SavedFolder {
         File::open(&self.0)?.sync_all()
     }
 
-    /// Removes an environment's copy, and what a restore has displaced.
+    /// Removes an environment's copy and its displaced values. It tries both, even if one removal fails.
     pub fn remove(&self, environment: &Name) -> io::Result<()> {
         self.remove_displaced(environment)
             .and(self.remove_copy(environment))
     }
 
-    /// Removes one copy, but not what a restore has displaced.
+    /// Removes an environment's copy, and keeps its displaced values.
     pub fn remove_copy(&self, environment: &Name) -> io::Result<()> {
         file::remove(&self.path_of(environment))
     }
 
-    /// Removes all files except those of the environments that `keeps` accepts. That includes the temporary files of
-    /// interrupted writes.
+    /// Keeps the files of the environments that `keeps` accepts, and removes all others, including the temporary files
+    /// of interrupted writes.
     pub fn retain(&self, keeps: impl Fn(&Name) -> bool) -> io::Result<()> {
         let entries = readable_entries(&self.0);
         entries
@@ -229,8 +234,8 @@ fn readable_entries(folder: &Path) -> impl Iterator<Item = fs::DirEntry> + use<>
     entries.filter_map(|entry| entry.ok())
 }
 
-/// Writes over an existing file, which needs no free block or inode. Programs read the mirror meanwhile, and the
-/// checksum shows a torn write.
+/// Writes over an existing file, which needs no free block or inode. This is not atomic, but programs read the mirror
+/// meanwhile, and the checksum reveals a half-written file.
 fn overwrite_in_place(path: &Path, mut content: Vec<u8>) -> io::Result<()> {
     let mut old = File::options()
         .write(true)

@@ -1,9 +1,11 @@
 //! *Overrides*: values that outrank the store on one host, so that an administrator can change a variable during an
 //! outage.
 //!
-//! An *environment* is an application's set of variables. An environment's file is a JSON object with each variable's
-//! stored form, encrypted as a whole with the environment's keys. So it needs no server to keep its permissions in step
-//! with the store: whoever loses those keys loses the overrides too.
+//! An *environment* is an application's set of variables. Its overrides are one file: a JSON object of names and
+//! values, encrypted as a whole with the keys of the environment's secrets. *Sealed* means encrypted.
+//!
+//! The encryption takes the place of file permissions, which a server would have to keep in step with the store. A user
+//! who loses access to the environment's keys can no longer read the overrides either.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -32,7 +34,8 @@ fn path_of(paths: &HostPaths, environment: &Name) -> PathBuf {
     paths.data_dir().join(OVERRIDES).join(file::name_of(environment))
 }
 
-/// Returns the text to which the encryption binds the content, so that it opens for no other environment or format.
+/// Returns the associated data of the encryption. With it, a file cannot be decrypted as that of another environment or
+/// format.
 fn purpose(environment: &Name) -> Vec<u8> {
     format!("cfgstore overrides 1 {environment}").into()
 }
@@ -74,13 +77,13 @@ impl SealedOverrides {
         self.0.is_none()
     }
 
-    /// Returns a number that changes with the file.
+    /// Returns a hash of the file, or 0 if there is none.
     pub fn digest(&self) -> u64 {
         self.0.as_deref().map_or(0, cfgstore_common::fnv1a)
     }
 
-    /// Decrypts the overrides. A program must fail without them, because the stored values could select another
-    /// database.
+    /// Decrypts the overrides. If this fails, a program must not go on with the store's values alone, because those
+    /// could select another database.
     pub fn open(&self, environment: &Name, keyring: Option<&Keyring>) -> Result<Overrides> {
         let Some(sealed) = &self.0 else {
             return Ok(Overrides::new());
@@ -125,8 +128,8 @@ impl SealedOverrides {
             return Ok(());
         }
 
-        // The file is read again under the lock. Each secret in it has an envelope of its own, which needs the new key
-        // too.
+        // The file is read again under the lock. A secret in it is encrypted twice, on its own and with the whole file,
+        // and both layers need the new key.
         let _lock = SealedOverrides::lock(paths)?;
         let reseal = || {
             let mut overrides = open(old)?;
@@ -157,7 +160,8 @@ impl SealedOverrides {
         Ok(folder)
     }
 
-    /// Replaces or removes the file, under the [lock](SealedOverrides::lock).
+    /// Replaces or removes the file, under the [lock](SealedOverrides::lock). It acts as the owner of the data
+    /// directory, even if the caller is root.
     pub fn write(&self, paths: &HostPaths, environment: &Name) -> io::Result<()> {
         let path = path_of(paths, environment);
         as_owner_of(paths.data_dir(), || match &self.0 {
