@@ -13,7 +13,8 @@
 //!   the page.
 //! - `outranked`, with the stored variables to which the container gives other values.
 //!
-//! Nobody needs a lock to read. A [`Tag`] is a hash of an environment's name.
+//! Nobody needs a lock to read. An *environment* is an application's set of variables, and a [`Tag`] is a hash of its
+//! name. A queue worker *leaves* when it exits because its variables have changed.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -41,7 +42,7 @@ pub(crate) const MAX_RESTART: Duration = Duration::from_secs(10);
 /// A worker that exits within this time of its start has probably failed because of its variables.
 pub const TRIAL: Duration = Duration::from_secs(60);
 
-/// Creates the page for all users, because a start script may run PHP as any of them.
+/// Creates the page of notes, and lets all users write it, because a start script may run PHP as any of them.
 pub fn prepare() -> io::Result<()> {
     create_for_all(&container::dir()?).map_err(io::Error::other)
 }
@@ -53,7 +54,7 @@ pub fn notes_dir() -> Option<PathBuf> {
 
 /// Writes a fact of the entrypoint in place of an earlier one about the same subject.
 ///
-/// That fails with a full `/dev/shm`, which the agent reports.
+/// It fails if `/dev/shm` is full. The agent reports that condition.
 pub fn announce(environment: Option<&Name>, fact: ContainerFact) -> io::Result<()> {
     let note = note_of(environment, fact);
     let mut notes = entrypoint_notes();
@@ -73,6 +74,7 @@ pub fn announce_from_php(facts: Vec<ContainerFact>) -> io::Result<()> {
 
 /// Wraps a fact in a note. `environment` is `None` for a fact that concerns no single one.
 fn note_of(environment: Option<&Name>, fact: ContainerFact) -> Note {
+    // Every note names a directory and an environment. A container's note has `/`, and the name may be empty.
     let link = Link::of_everything(environment.map_or("", Name::as_str));
     Note::new(&link, Event::Container(fact))
 }
@@ -131,7 +133,7 @@ impl Notes {
         })
     }
 
-    /// Returns the values with which the worker has failed, and the container with it.
+    /// If the container has ended because its worker failed to start, returns the id of the values that the worker had.
     pub fn failed_worker(&self) -> Option<ValuesId> {
         self.facts().find_map(|(_, fact)| match fact {
             ContainerFact::WorkerFailed { values } => Some(ValuesId::of_word(*values)),
@@ -139,7 +141,7 @@ impl Notes {
         })
     }
 
-    /// Returns the values of the worker that has left for a change, and so ended the container.
+    /// If the container has ended because its worker left for a change, returns the id of the worker's old values.
     pub fn left_worker(&self) -> Option<ValuesId> {
         self.facts().find_map(|(_, fact)| match fact {
             ContainerFact::WorkerLeft { values } => Some(ValuesId::of_word(*values)),
@@ -147,7 +149,7 @@ impl Notes {
         })
     }
 
-    /// Returns the time that the agent has left to sign off, if the container is ending.
+    /// If the container is ending, returns how long the agent may still try to tell the cluster so.
     pub fn time_to_sign_off(&self) -> Option<Duration> {
         self.facts().find_map(|(note, fact)| match fact {
             ContainerFact::Stopping { sign_off_ms } => {
@@ -166,7 +168,8 @@ impl Notes {
         })
     }
 
-    /// Returns those of the [expanded](Notes::expanded) variables that have changed in an environment.
+    /// Returns the [expanded](Notes::expanded) variables that have changed in an environment, separated by commas.
+    /// Returns `None` if there are none.
     pub(crate) fn old_settings(&self, tag: Tag) -> Option<&str> {
         self.facts().find_map(|(note, fact)| match fact {
             ContainerFact::OldSettings { names, .. } if !names.is_empty() && note.tag() == Some(tag) => {
@@ -224,8 +227,8 @@ impl Notes {
                 Stage::Working => false,
                 // A start after a working predecessor is routine, as after `--max-jobs`.
                 Stage::Starting if worker.predecessor == Some(Stage::Working) => false,
-                // Only the container's main worker counts, or one that follows a change. Any other start under a
-                // supervisor says nothing about a change, so its failure is only a warning.
+                // A start is awaited only for the container's main worker, or after a change of the variables. Any
+                // other start says nothing about new values, so its failure is only a warning.
                 Stage::Starting | Stage::Failed => {
                     (worker.is_main || worker.is_after_change) && note.age() < MAX_START
                 }

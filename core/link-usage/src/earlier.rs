@@ -23,7 +23,7 @@ use crate::Tag;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EarlierProcess {
     pub(crate) id: u32,
-    /// The [`Tag`] of the link's environment.
+    /// The [`Tag`] of the link's environment, which is a hash of its name.
     pub(crate) tag: u32,
     /// The number of its [`Role`].
     pub(crate) role: u32,
@@ -41,7 +41,7 @@ fn boot_id() -> String {
 }
 
 impl EarlierProcess {
-    /// Returns `None` if the process has ended.
+    /// Describes the running process `id`. Returns `None` if it has ended.
     pub fn new(id: u32, tag: Tag, role: Role) -> Option<EarlierProcess> {
         Some(EarlierProcess {
             id,
@@ -60,9 +60,10 @@ impl EarlierProcess {
         has_process && self.boot == boot_id()
     }
 
-    /// Returns whether another user's process has this id, although `/proc` hides it, as it does with `hidepid`. The
-    /// test signal then fails for lack of permission. Its start time is unknown, so it is assumed to be the same
-    /// process.
+    /// Returns whether a process with this id exists, but `/proc` hides it, as the mount option `hidepid` does for
+    /// other users' processes. Signal 0 then fails with `EPERM`.
+    ///
+    /// The start time of a hidden process is unknown, so the caller assumes that it is still the listed process.
     fn is_hidden(&self) -> bool {
         if Path::new(&format!("/proc/{}/stat", self.id)).exists() {
             return false;
@@ -86,6 +87,7 @@ pub fn read(folder: &Path) -> io::Result<Vec<EarlierProcess>> {
 /// hold the lock on the file of links.
 pub fn add(folder: &Path, mut found: Vec<EarlierProcess>) -> io::Result<()> {
     let known = read(folder);
+    // Nothing is written if the list already has all of these processes.
     if let Ok(known) = &known
         && found.iter().all(|process| known.contains(process))
     {

@@ -3,9 +3,9 @@
 //! Each note belongs to a link. A *link* gives the PHP scripts in a directory the variables of an *environment*, an
 //! application's set of variables in the store.
 //!
-//! The notes are in a page of shared memory beside the process's *mirror*, the copy of the store that it reads. A note
-//! counts only if that mirror has its environment, so a site cannot speak for a neighbour. A
-//! [container](crate::container) has one more page, which needs no mirror.
+//! The notes are in a *page*, a small file in shared memory. It lies beside the process's *mirror*, the copy of the
+//! store that the process reads. A note counts only if that mirror has the note's environment, so a site cannot forge
+//! notes about a neighbour. A [container](crate::container) has one more page, which needs no mirror.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -21,10 +21,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::Tag;
 
-/// How long the note of an edit waits for another writer. A routine note does not wait, because it would delay an
-/// ordinary request.
+/// How long the writer of an [`Event::Edited`] waits for the page's lock. Routine notes do not wait at all, because
+/// that would delay an ordinary request.
 const PATIENCE: Duration = Duration::from_millis(200);
-/// How long a note that must not get lost waits for another writer.
+/// How long the writer of a note that must not get lost waits for the page's lock.
 const LONG_PATIENCE: Duration = Duration::from_secs(2);
 
 /// One event under one link.
@@ -55,7 +55,7 @@ pub enum Event {
     Worker(Worker),
     /// Something that concerns a whole container.
     Container(ContainerFact),
-    /// A process has written lines that the link outranks into a dotenv file.
+    /// A process has edited a dotenv file, but the new lines have no effect, because the link's variables outrank them.
     Edited {
         /// The file.
         file: PathBuf,
@@ -73,7 +73,7 @@ pub enum Event {
         /// Its [`version_of`].
         version: String,
     },
-    /// Laravel has loaded a cache of its own, although the link has told it to look elsewhere.
+    /// Laravel has loaded a configuration cache from disk, although the link has pointed it elsewhere.
     OwnCache {
         /// That cache.
         file: PathBuf,
@@ -96,8 +96,8 @@ pub struct Worker {
     pub stage: Stage,
     /// The last stage of the worker whose seat it has taken, or `None` if it is the first.
     pub predecessor: Option<Stage>,
-    /// The process id of the entrypoint's child that it is, or that it descends from. It is `None` unless a container's
-    /// entrypoint has started it.
+    /// In a container, the process id of the command that `cfgctl entrypoint` has started. That is the worker itself or
+    /// one of its ancestors. It is `None` if no entrypoint is above the worker.
     pub command: Option<u32>,
     /// Whether a script has started it with `&`, and so may go on without it.
     pub is_in_background: bool,
@@ -134,17 +134,17 @@ pub enum ContainerFact {
     },
     /// The container ends, because its worker has failed to start.
     WorkerFailed {
-        /// The [word](crate::ValuesId::word) of the stored values at that start.
+        /// A hash of the stored values at that start, as [`ValuesId::word`](crate::ValuesId::word) packs it.
         values: u64,
     },
     /// The container ends, because its worker has left for a change.
     WorkerLeft {
-        /// The word of the stored values at its start.
+        /// The same kind of hash, of the stored values at the worker's start.
         values: u64,
     },
     /// The entrypoint stops the agent.
     Stopping {
-        /// How long the agent may try to sign off.
+        /// How long the agent may try to tell the cluster that the container ends.
         sign_off_ms: u64,
     },
     /// PHP has started below the entrypoint, and so with the container's own variables.
@@ -157,7 +157,8 @@ pub enum ContainerFact {
         /// The variable.
         name: String,
     },
-    /// The stored values of some expanded variables differ from the ones that the entrypoint has passed on.
+    /// Some [`Expanded`](ContainerFact::Expanded) variables have changed in the store since the entrypoint passed them
+    /// on, so PHP's settings have old values.
     OldSettings {
         /// The variables, separated by commas. It is empty if there are none.
         names: String,
@@ -199,7 +200,8 @@ impl Note {
         }
     }
 
-    /// Returns the notes of a mirror that has this snapshot. It fails if an older server has created no page.
+    /// Reads the notes beside a mirror, and keeps those that still count according to the mirror's `snapshot`. It fails
+    /// if there is no page, which an older server does not create.
     pub fn read_all(mirror_dir: &Path, snapshot: &Snapshot) -> io::Result<Vec<Note>> {
         let notes = notes_in(&Page::open(mirror_dir)?)?.into_iter();
         Ok(notes.filter_map(|note| note.checked_against(snapshot)).collect())
@@ -213,8 +215,8 @@ impl Note {
             return None;
         }
 
-        // Keep only the names that are unchanged in the store since the edit. Whoever has changed or deleted a variable
-        // since then has dealt with the edit.
+        // An edit is reported only for the variables that are unchanged in the store. For example, once somebody has
+        // stored the edited `DB_HOST` with `cfgctl env set`, that name needs no more attention.
         if let Event::Edited { revision, names, .. } = &mut self.event {
             names.retain(|name| {
                 let entry = snapshot.get(environment.key(name).as_bytes()).ok().flatten();

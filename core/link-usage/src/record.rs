@@ -8,8 +8,12 @@
 //! | [`HOLDERS`] | This is that process. | a hash of the word, the role, the process id |
 //! | [`ACTIVITIES`] | A worker is in a job, or is paused. | the job's start or 0, the process id |
 //!
-//! So a record needs no server, no shared memory and no writable disk. It passes to a forked child, ends with the last
-//! process that has it, and is visible to the server's user, who may not look into other users' processes.
+//! For example, a busy worker holds three locks: one for its values, one that ties its process id to those values, and
+//! one for its job.
+//!
+//! A record therefore needs no server, no shared memory and no writable disk. It passes to a forked child, and ends
+//! with the last process that has it. The server's user can see it, although that user may not look into other users'
+//! processes.
 //!
 //! An *environment* is an application's set of variables. The *word* is a number of 61 bits, made of hashes of its name
 //! and its values. It leaves no room for a process id, so a second lock names the process, and a reader joins the two
@@ -34,16 +38,18 @@ use rustix::io::{FdFlags, fcntl_dupfd_cloexec, fcntl_setfd};
 use crate::ValuesId;
 use crate::values::fold;
 
-/// The starts of the file's parts. The words of [`ValuesId`] lie before them.
+/// The first offset of the locks that name processes. The locks for values lie before it.
 const HOLDERS: u64 = 1 << 61;
+/// The first offset of the locks that show activities.
 const ACTIVITIES: u64 = 2 << 61;
 const END: u64 = 3 << 61;
 /// The bits of a process id in an offset. Linux has no higher ids.
 const ID_BITS: u32 = 22;
 const ROLE_BITS: u32 = 7;
+/// The most locks that are read from one part of the file.
 const MAX_LOCKS: usize = 4_096;
-/// A record avoids the descriptors below this one. A daemon closes and reopens its standard streams, and a shell script
-/// chooses low numbers itself.
+/// The lowest descriptor that a record uses. A lower one could be closed by accident, which ends the record: a daemon
+/// reopens its standard streams, and a shell script chooses low numbers itself.
 const FIRST_DESCRIPTOR: i32 = 32;
 
 /// A state in which a queue worker should not be restarted.
@@ -117,8 +123,8 @@ impl Record {
         self.role
     }
 
-    /// Records this process anew, and keeps the old record if that fails. It allocates nothing, so it may follow a
-    /// fork.
+    /// Takes the locks again with the present process id and this role, as a forked child must. If that fails, the old
+    /// record stays. It allocates nothing, and so is safe after a fork.
     pub fn renew(&mut self, role: Role) {
         if let Ok(file) = lock(&self.path, self.values, role) {
             self.file = file;
@@ -127,7 +133,8 @@ impl Record {
         }
     }
 
-    /// Lets the program that replaces this process keep the record, and its children too.
+    /// Clears close-on-exec, so that the record passes to the program that this process executes, and to that program's
+    /// children.
     pub fn pass_on(&self) -> io::Result<()> {
         Ok(fcntl_setfd(&self.file, FdFlags::empty())?)
     }
@@ -210,8 +217,8 @@ fn read_holders(file: &File) -> io::Result<Vec<Holder>> {
 
     let mut holders = Vec::new();
     for word in words {
-        // The search can miss both a parent that is just ending and the child that it has forked. Their values then
-        // get a holder whose id is unknown.
+        // The locks are not read atomically. If a parent ends and its forked child takes over meanwhile, both of their
+        // process ids can be missed. The values then get a holder with the id 0, for "unknown".
         let processes = processes_by_hash
             .remove(&fold(word))
             .unwrap_or_else(|| vec![(0, Role::Command)]);
@@ -226,7 +233,8 @@ fn read_holders(file: &File) -> io::Result<Vec<Holder>> {
     Ok(holders)
 }
 
-/// Returns the locked bytes in a part of the file. A longer lock is none of ours, and could hide records.
+/// Returns the offsets of the locked bytes in a part of the file. It fails on a lock of more than one byte, which only
+/// another program takes, and which could hide records.
 fn locked_offsets(file: &File, part: Range<u64>) -> io::Result<impl Iterator<Item = u64>> {
     let locks = locked_ranges(file, part, MAX_LOCKS)?;
     if locks.iter().any(|lock| lock.end - lock.start != 1) {

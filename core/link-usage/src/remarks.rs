@@ -17,7 +17,7 @@ use crate::container::MAX_START;
 use crate::notes::{Event, Note, Stage, version_of};
 use crate::{Cause, Laggard, Remark, RemarkKind, Survey, Tag, laggard};
 
-/// A worker that has not returned is listed for this long. So is an edit of a file that the server cannot see.
+/// How long a missing worker is reported. The same limit applies to a note about a file that the server cannot see.
 const MAX_AGE: Duration = Duration::from_secs(24 * 3_600);
 const MAX_TEXT_CHARS: usize = 120;
 const MAX_SERVERS_OF_LINK: usize = 3;
@@ -26,8 +26,8 @@ const MAX_SERVERS_OF_LINK: usize = 3;
 pub struct Evidence<'a> {
     /// The notes.
     pub notes: Vec<&'a Note>,
-    /// The environment's links in the host's file. A pool that names the environment in `cfgstore.environment` has
-    /// none.
+    /// The environment's links in the host's file of links. It can be empty, because a php-fpm pool may name the
+    /// environment in the setting `cfgstore.environment` instead.
     pub links: &'a [&'a Link],
 }
 
@@ -42,8 +42,8 @@ impl Evidence<'_> {
         self.notes.iter().copied().filter(is_present)
     }
 
-    /// Returns the configuration caches of Laravel that requests have loaded from disk, although their link does not
-    /// allow for those.
+    /// Returns the configuration caches of Laravel that requests have loaded from disk, except those that the link
+    /// permits with `keep-config-cache`.
     pub fn own_caches(&self) -> Vec<Laggard> {
         let mut found = Vec::new();
         for note in self.notes_of_present_links() {
@@ -62,7 +62,8 @@ impl Evidence<'_> {
         found
     }
 
-    /// Returns the workers that have left for a change or failed to start, and in whose place none works.
+    /// Returns the queue workers that have exited for a change or failed to start, and that no working successor has
+    /// replaced. `survey` has the running processes, and `tag` is the hash of the environment's name.
     pub fn missing_workers(&self, survey: &Survey, tag: Tag) -> Vec<Remark> {
         let mut by_name = BTreeMap::<(&str, bool), Remark>::new();
         for note in self.notes_of_present_links().filter(|note| note.age() < MAX_AGE) {
@@ -70,10 +71,11 @@ impl Evidence<'_> {
                 continue;
             };
 
-            // A worker that has started since the survey is not among its records.
+            // The survey cannot know a worker that has started after it was taken, so such a worker counts as running.
             let is_running = survey.has_record(worker.process, tag)
                 || (worker.stage == Stage::Starting && note.boot_ms >= survey.boot_ms);
-            // A worker that keeps failing is often found running, in the middle of its next start.
+            // A worker in a crash loop is often seen running, in the middle of its next start. It still counts as
+            // missing.
             let is_another_try = worker.stage == Stage::Starting
                 && matches!(worker.predecessor, Some(Stage::Starting | Stage::Failed))
                 && note.age() < MAX_START;
@@ -105,6 +107,7 @@ impl Evidence<'_> {
                 Event::Broken { file, version } => (RemarkKind::BrokenFile, file, version, String::new()),
                 _ => continue,
             };
+            // A deleted file ends the remark. If the server may not look at the file, the note counts for a while.
             let is_unchanged = match version_of(file) {
                 Ok(present) => present == *version,
                 Err(error) => error.kind() != ErrorKind::NotFound && note.age() < MAX_AGE,

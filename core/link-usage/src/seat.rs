@@ -1,11 +1,14 @@
 //! A queue worker's *seat*: a note in shared memory that passes to the worker that takes its place.
 //!
-//! A worker exits when its variables change, and its supervisor should start a successor. A note whose process has
-//! ended shows that nothing has done so. On a host, a worker has a note only from a change until a successor works.
-//! Below a container's entrypoint it always has one, from which the entrypoint learns why its command has ended.
+//! A worker exits when its variables change, and its supervisor should start a successor. The seat shows whether that
+//! has happened. On a host, the steps are:
 //!
-//! The *entrypoint* is `cfgctl entrypoint`, which starts a container's command. A note has one of these stages:
-//! `Starting`, then `Working`, and finally `Left` (exited for a change) or `Failed`.
+//! 1. The worker exits for a change, and writes a note with the stage `Left`.
+//! 2. Its successor takes the note over, with the stage `Starting`. If the note stays `Left`, no successor has come.
+//! 3. The successor removes the note once it is `Working`, or sets it to `Failed`.
+//!
+//! In a container, the *entrypoint* (`cfgctl entrypoint`) starts the command. A worker below it always has a note, from
+//! which the entrypoint learns why its command has ended.
 
 use std::io;
 use std::path::Path;
@@ -38,8 +41,8 @@ impl Seat {
             .filter_map(|note| Some((note.age(), note.worker()?)))
             .filter(|(_, other)| other.stage == Stage::Left || !is_running(other.process));
 
-        // A worker that has ended in good order needs no successor, so any other may reuse its note. But the note of a
-        // real predecessor comes first.
+        // Prefer the seat of a real predecessor, which has the same arguments. Otherwise reuse any seat whose last
+        // stage is `Working`, because that worker has ended in good order and needs no successor.
         let predecessor = vacant
             .filter(|(_, other)| other.arguments == self.worker.arguments || other.stage == Stage::Working)
             .min_by_key(|(_, other)| other.stage == Stage::Working);
@@ -71,7 +74,8 @@ impl Seat {
 
         let stored = notes.iter().find(|note| note.key() == own.key());
         if let Some(stored) = stored.and_then(Note::worker) {
-            // A child may have confirmed this worker already, or a successor may have taken the seat.
+            // Write nothing if a child has already marked this worker as working (see `confirm_ancestors`), or if a
+            // successor has taken the seat.
             let is_confirmed = stage == Stage::Starting && stored.stage == Stage::Working;
             if is_confirmed || stored.process != self.worker.process {
                 return Ok(());

@@ -43,8 +43,13 @@ pub struct Survey {
     pub records: Records,
     /// The commands that began before their link, and so have no record.
     pub earlier: Vec<EarlierProcess>,
-    /// The pool of each worker of a web server, and the [word](ValuesId::word) of its values. `Some(0)` means that the
-    /// worker has no values now, and `None` that its extension is too old to say. The caller fills this in.
+    /// One item for each worker of a web server: the name of its pool, and one of these.
+    ///
+    /// - `Some(word)`: the [word](ValuesId::word) of the values that the worker has.
+    /// - `Some(0)`: the worker has no values now.
+    /// - `None`: its PHP extension is too old to say.
+    ///
+    /// [`Survey::of`] leaves this empty, for the caller to fill in.
     pub workers: Vec<(String, Option<u64>)>,
     /// Whether some of these could not be read.
     pub is_incomplete: bool,
@@ -68,7 +73,8 @@ impl Survey {
             earlier: earlier.unwrap_or_default(),
             workers: Vec::new(),
             boot_ms,
-            // A worker says that it leaves before its record ends, so this must be read last.
+            // These notes must be read after the records. An exiting worker writes its note before its record ends, so
+            // in this order at least one of the two is seen.
             container: container::Notes::read(),
             outranked: outranked(),
         }
@@ -128,8 +134,9 @@ impl Survey {
         self.records.holders.iter().any(is_command) || self.container.runs_commands()
     }
 
-    /// Returns those of a container's own variables that make it outdated. Commands use all of them, and a web server
-    /// only those that its settings name.
+    /// Returns the variables that make a container outdated because it overrides their stored values. If it runs
+    /// commands, all overridden variables count. A web server's requests get the stored values anyway, so there only
+    /// the variables in PHP's settings count.
     fn used_own_variables(&self, tag: Tag) -> Option<&str> {
         if self.has_commands(tag) {
             self.own_variables(tag)
@@ -151,8 +158,9 @@ impl Survey {
         })
     }
 
-    /// Returns whether a command has started Octane's server, and no process below it has a record. That server may
-    /// have a PHP without the extension, which keeps the variables that it has inherited.
+    /// Returns whether the process `launcher` has started the server of Octane (Laravel's application server), and no
+    /// process below it has a record. That server may run a PHP without the extension, whose workers keep the
+    /// launcher's old variables.
     fn has_unseen_workers(&self, launcher: u32) -> bool {
         let command = Command::of_process(launcher);
         if !command.is_some_and(|command| command.subcommand().starts_with("octane:")) {
@@ -265,7 +273,8 @@ struct ProcessGroups(BTreeMap<GroupKey, Laggard>);
 /// The properties by which processes are grouped. The groups are sorted by these fields, in this order.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct GroupKey {
-    /// Those that need a person come first, because a report may lose the last ones.
+    /// Whether the group needs nobody's help. Groups that do need help sort first, because a long report is cut off at
+    /// its end.
     goes_by_itself: bool,
     cause: Cause,
     role: Role,
@@ -303,7 +312,8 @@ fn name_of(id: u32, role: Role) -> String {
         return String::new();
     }
 
-    // This name leaves the host, and the word after an option may be its value, such as a password.
+    // The name is sent to the cluster, so it must not contain a password. Cut the arguments off at the first option
+    // without `=`, because the next word may be its value, as in `--password secret`.
     let harmless_arguments = command
         .arguments
         .iter()

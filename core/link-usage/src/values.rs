@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_common::fnv1a;
 
-/// With the 32 bits of a fingerprint, a word then has 61, and fits into the offset of a file lock.
+/// The width of a [`Tag`]. With the 32 bits of a fingerprint, a word has 61 bits. It must be that short, because a
+/// process publishes its word as the offset of a file lock.
 const TAG_BITS: u32 = 29;
 
 /// Reduces a hash to 32 bits. The multiplication (Fibonacci hashing) lets all its bits affect the result.
@@ -28,7 +29,8 @@ impl Tag {
     }
 }
 
-/// A hash of the stored variables. Their secrets are still encrypted, so it does not help to guess one.
+/// A hash of the stored variables. Secrets are hashed in their encrypted form, so a fingerprint does not help to guess
+/// one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Fingerprint(pub u32);
 
@@ -38,7 +40,7 @@ impl Fingerprint {
     pub const NONE: Fingerprint = Fingerprint(0);
     /// The values are not known. No real variables have this fingerprint.
     pub const UNKNOWN: Fingerprint = Fingerprint(1);
-    /// A variable of the process outranks a stored secret.
+    /// The process was started with a variable of its own, as from its shell, that outranks a stored secret.
     pub const OWN_SECRET: Fingerprint = Fingerprint(2);
     /// Real fingerprints begin here, above the special ones.
     const FIRST: u32 = 16;
@@ -58,6 +60,7 @@ impl Fingerprint {
         entries: impl Iterator<Item = (&'a [u8], &'a [u8])>,
     ) -> Fingerprint {
         let folder = environment.folder();
+        // This skips the entry with the empty name, which declares the environment, and any malformed value.
         let variable = |(key, value): (&[u8], &[u8])| {
             let name = key
                 .strip_prefix(folder.as_bytes())

@@ -95,8 +95,9 @@ fn harmless(text: &str) -> String {
     text.replace(is_odd, "?")
 }
 
-/// Says what to do about lines that an environment outranks.
+/// Returns the advice for edited lines of a dotenv file that have no effect, because the stored values outrank them.
 pub fn edit_advice(environment: &str, file: &str) -> String {
+    // The advice is a command to paste, so a file name that a shell would interpret is replaced with a placeholder.
     let is_plain_word = harmless(file) == file && !file.contains([' ', '*']);
     let file = if is_plain_word { file } else { "FILE" };
     format!(
@@ -111,7 +112,7 @@ pub fn displaced_advice(environment: &str) -> String {
     )
 }
 
-/// Words a duration so that it follows "for another".
+/// Formats a duration for the phrase "for another …", as in `hour at most`, `5 hours` or `3 days`.
 fn rounded_up(secs: u32) -> String {
     match secs.div_ceil(3_600) {
         ..=1 => "hour at most".to_owned(),
@@ -125,7 +126,7 @@ pub fn is_warning(remark: &Remark) -> bool {
     !matches!(remark.kind(), RemarkKind::Served | RemarkKind::Unserved)
 }
 
-/// Puts a remark into words, unless it comes from a later version.
+/// Puts a remark into words. Returns `None` for an unknown kind, which a host with a later version may send.
 pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFinding> {
     let name = harmless(&remark.name);
     let detail = harmless(&remark.detail);
@@ -264,7 +265,7 @@ fn processes_of(laggard: &Laggard) -> String {
     }
 }
 
-/// Says what is wrong.
+/// Returns the sentence that says what is wrong with a laggard.
 fn message_of(laggard: &Laggard) -> String {
     let who = processes_of(laggard);
     let name = harmless(&laggard.name);
@@ -312,7 +313,7 @@ fn message_of(laggard: &Laggard) -> String {
     }
 }
 
-/// Says what the user can do about it.
+/// Returns the user's next step for a laggard.
 fn next_step_of(environment: &Name, laggard: &Laggard) -> String {
     let role = Role::with_number(laggard.role);
 
