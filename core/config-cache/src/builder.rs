@@ -25,7 +25,7 @@ const MAX_OUTPUT_BYTES: u64 = 64 << 10;
 /// Runs the builder, and returns the serialized configuration. `output` receives the start of the builder's output.
 pub fn build(job: &BuildJob, output: &mut Vec<u8>) -> Result<Vec<u8>> {
     let cannot_run = cannot("run `php artisan config:cache`");
-    // Without `CLOEXEC`, the builder inherits this file.
+    // The builder writes its result into this anonymous file. It inherits the file, because the flags lack `CLOEXEC`.
     let mut result = memory_file(&[], MemfdFlags::empty()).map_err(&cannot_run)?;
     let command = builder_command(job, &result).map_err(&cannot_run)?;
     match run(command, TIMEOUT, output).map_err(&cannot_run)? {
@@ -61,7 +61,8 @@ fn builder_command(job: &BuildJob, result: &File) -> io::Result<Command> {
     command
         .args([laravel::CONSOLE, "config:cache"])
         .current_dir(&job.application)
-        // A narrow console would break a secret across lines, and the supervisor could not hide it in the output.
+        // The supervisor redacts secrets in the output, and would miss one that a narrow console has wrapped across
+        // lines.
         .env("COLUMNS", "8000")
         // This variable names a path that cannot be written. So Laravel puts no secrets into a cache on disk, even if
         // the builder lacks the extension.
@@ -100,7 +101,8 @@ fn run(mut command: Command, timeout: Duration, output: &mut Vec<u8>) -> io::Res
     Ok(status)
 }
 
-/// Lets the kernel kill this process when the supervisor ends. Nobody would limit or count the builder otherwise.
+/// Lets the kernel kill this process when the supervisor ends. An orphaned builder would have no timeout, and would not
+/// count towards the limit on parallel builds.
 fn end_with(supervisor: Pid) -> io::Result<()> {
     process::set_parent_process_death_signal(Some(Signal::KILL))?;
     // The supervisor may have ended before that call.

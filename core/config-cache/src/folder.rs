@@ -49,8 +49,8 @@ pub fn users() -> impl Iterator<Item = u32> {
         .filter_map(|path| path.file_name()?.to_str()?.strip_prefix(PREFIX)?.parse().ok())
 }
 
-/// Fails unless half of `/dev/shm` stays free after a write of `more_bytes`. The mirror writes a new copy before it
-/// frees the old one, which always fits then.
+/// Fails unless half of `/dev/shm` stays free after a write of `more_bytes`. The mirror writes a new copy of itself
+/// before it frees the old one. With half of the space free, that new copy always fits.
 pub fn check_room_for_mirror(more_bytes: u64) -> Result {
     let space = shared_memory_space()?;
     if space.free_bytes.saturating_sub(more_bytes) < space.total_bytes / 2 {
@@ -92,8 +92,8 @@ impl RecordFolder {
         }
     }
 
-    /// Opens a user's folder, if only that user can enter it. Anybody can create a folder of this name first, and its
-    /// records would run as PHP code.
+    /// Opens a user's folder, and fails unless that user owns it and nobody else can enter it. Another user could have
+    /// created the folder first, and planted records in it, which would run as PHP code.
     pub fn of(user: u32) -> Result<RecordFolder> {
         let path = path_of(user);
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -111,7 +111,8 @@ impl RecordFolder {
         opened.map(RecordFolder).map_err(cannot("use /dev/shm"))
     }
 
-    /// Lists the records. The list ends at the first error, or after twice the allowed number of entries.
+    /// Lists the records. The list ends at the first error. It also ends after twice the allowed number of entries, so
+    /// that a user who floods the folder cannot keep the caller busy.
     pub fn names(&self) -> Vec<RecordName> {
         let Ok(entries) = fs::Dir::read_from(&self.0) else {
             return Vec::new();
@@ -182,6 +183,7 @@ impl RecordFolder {
         let files = names
             .iter()
             .flat_map(|name| fs::statat(&self.0, name.text(), AtFlags::SYMLINK_NOFOLLOW));
+        // `st_blocks` counts units of 512 bytes.
         let used_bytes: u64 = files.map(|file| file.st_blocks as u64 * 512).sum();
         if names.len() >= MAX_RECORDS {
             return Err(Error::OverShare);
@@ -246,7 +248,8 @@ pub fn remove_of_application(application: &Path) {
     }
 }
 
-/// Deletes records by their application and environment, as far as the caller may.
+/// Deletes the records for whose application and environment `should_remove` returns true, in every folder that this
+/// process can open.
 pub fn remove_for_all_users(should_remove: impl Fn(&Path, &str) -> bool) {
     for folder in users().flat_map(RecordFolder::of) {
         folder.remove(|name| {

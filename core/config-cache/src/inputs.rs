@@ -18,8 +18,8 @@ pub const STAMP: &str = "bootstrap/cache/config.cfgstore";
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Inputs {
     stamp: PathBuf,
-    /// Laravel's own cache file. It turns caching on like the stamp, because `config:cache` writes it instead of a
-    /// stamp where the command gets no stored variables, as during the build of an image.
+    /// Laravel's own cache file, which turns caching on as the stamp does. `config:cache` writes this file instead of
+    /// the stamp when it runs without stored variables, as during the build of a container image.
     real_cache: PathBuf,
     /// The list of packages, which each `composer install` writes again.
     packages: PathBuf,
@@ -45,6 +45,7 @@ struct Version {
 impl Versions {
     /// Returns whether both are equal but for the dotenv file.
     pub(crate) fn is_of_same_deployment(self, other: Versions) -> bool {
+        // The dotenv file is the last of the four.
         self.0[..3] == other.0[..3]
     }
 }

@@ -4,9 +4,12 @@
 //! application's `config:cache`, with a [`BuilderInput`]. Both are PHP's command line, and a [`BuildRole`] tells them
 //! apart.
 //!
-//! Other users can see a process's arguments, so ini settings are passed in environment variables, which the arguments
-//! only name. The application's stored variables are passed on the standard input instead, in an anonymous memory file,
-//! because some environment variables take effect before PHP applies any restriction.
+//! Secrets travel between the processes in two ways:
+//!
+//! - Ini settings go in environment variables, because other users can see a process's arguments. The arguments only
+//!   name those variables.
+//! - The application's stored variables go on the standard input, in an anonymous memory file. As environment
+//!   variables, some of them would take effect before PHP applies any restriction, as `LD_PRELOAD` does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -32,8 +35,8 @@ pub enum BuildRole {
 }
 
 impl BuildRole {
-    /// Returns the value of [`ROLE_VARIABLE`]. It has the version, because an upgrade may have replaced the extension's
-    /// file since the web server has loaded it.
+    /// Returns the value of [`ROLE_VARIABLE`], which includes the extension's version. After an upgrade, a web server
+    /// with the old extension may start a PHP with the new one, which must not accept the role.
     fn word(self) -> &'static str {
         match self {
             BuildRole::Supervisor => concat!("supervisor ", env!("CARGO_PKG_VERSION")),
@@ -41,8 +44,8 @@ impl BuildRole {
         }
     }
 
-    /// Gives this role and these settings to a PHP. Each setting travels as `-d name="${VARIABLE}"`, because a
-    /// thread-safe PHP cannot open a php.ini that has no name.
+    /// Adds this role and these settings to a PHP command, which then reads no php.ini. Each setting is passed as `-d
+    /// name="${VARIABLE}"`. A php.ini in an anonymous file would not do, because a thread-safe PHP cannot open one.
     pub(crate) fn give_to(self, php: &mut Command, settings: &[(String, OsString)]) {
         php.env(ROLE_VARIABLE, self.word()).arg("-n");
         for (number, (name, value)) in settings.iter().enumerate() {

@@ -1,8 +1,8 @@
 //! Derives the program and the settings of a *builder* from those of a web server's pool. A builder is the command-line
 //! PHP that caches Laravel's configuration in the background.
 //!
-//! A builder reads no php.ini of the machine, because that of the command line lacks the pool's limits, store and
-//! extensions.
+//! A builder reads no php.ini. The command line's php.ini would lack the pool's limits, its connection to the store,
+//! and its extensions.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 
 /// In a builder, these settings replace those of the pool.
 const OWN_SETTINGS: &[(&str, &str)] = &[
-    // Every command has these.
+    // PHP's command line always sets these.
     ("html_errors", "0"),
     ("implicit_flush", "1"),
     ("max_execution_time", "0"),
@@ -25,13 +25,14 @@ const OWN_SETTINGS: &[(&str, &str)] = &[
     ("auto_prepend_file", ""),
     ("cfgstore.autostart", "0"),
     ("cfgstore.stats", "0"),
-    // The supervisor reads the errors from the output, and Laravel turns their display off.
+    // Errors must reach the builder's output, which its parent reads. Laravel turns their display off, so they are
+    // logged instead. Without a log file, PHP logs to the standard error.
     ("display_errors", "0"),
     ("error_log", ""),
     ("log_errors", "1"),
     // Only the command line has dl().
     ("enable_dl", "0"),
-    // Without opcache, the application's code counts too.
+    // A builder has no opcache, so the application's compiled code counts towards its memory limit too.
     ("memory_limit", "512M"),
     ("opcache.enable", "0"),
     ("opcache.enable_cli", "0"),
@@ -87,7 +88,8 @@ impl Pool {
         (self.version, &self.process, &self.extensions, settings)
     }
 
-    /// Returns the builder's settings. Of two with one name, the later counts, except for extensions.
+    /// Returns the builder's settings in order. A later one overrides an earlier one of the same name, except that each
+    /// `extension` and `zend_extension` loads one more file.
     pub(crate) fn builder_settings(&self) -> Vec<(String, OsString)> {
         let mut settings: Vec<(String, OsString)> = Vec::new();
         for (directive, file) in &self.extensions {
@@ -97,8 +99,8 @@ impl Pool {
         for (name, value) in &self.settings {
             // `preload`, the default, denies FFI to requests but allows it on the command line. A builder must not be
             // able to do more than a request, so it gets `0`.
-            let allows_ffi = name == "ffi.enable" && value.eq_ignore_ascii_case(b"preload");
-            let value: &[u8] = if allows_ffi { b"0" } else { value };
+            let is_ffi_only_for_commands = name == "ffi.enable" && value.eq_ignore_ascii_case(b"preload");
+            let value: &[u8] = if is_ffi_only_for_commands { b"0" } else { value };
             settings.push((name.clone(), OsStr::from_bytes(value).into()));
         }
 

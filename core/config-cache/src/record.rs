@@ -24,6 +24,8 @@ use crate::inputs::{Inputs, Versions};
 
 /// The limit for a serialized configuration. That of a large application has about 60 KB.
 pub const MAX_CONFIGURATION_MIB: u64 = 2;
+/// The most bytes that are read from a record. The factor leaves room for the header, and for the growth of the
+/// configuration by encryption and base64.
 const MAX_RECORD_BYTES: u64 = (2 * MAX_CONFIGURATION_MIB) << 20;
 
 /// The name of a record, which lets a worker judge it without opening it. Most parts are hashes.
@@ -84,7 +86,8 @@ impl RecordName {
     }
 }
 
-/// Hashes a value with HMAC. With a secret key, the result does not help to guess a password in `value`.
+/// Hashes a value with HMAC. With a secret `key`, the result does not help to guess a password in `value`. The key is
+/// empty for values that need no such protection.
 pub fn hash(key: &[u8], value: impl Hash) -> u64 {
     struct Keyed(hmac::Context);
     impl Hasher for Keyed {
@@ -135,7 +138,8 @@ impl Header {
 /// How a build has ended. A worker that cannot use a built configuration appends a failure, so the last outcome counts.
 #[derive(Serialize, Deserialize)]
 pub enum BuildOutcome {
-    /// The configuration, sealed with the environment's key for the record's name.
+    /// The configuration, encrypted with the environment's key. The encryption is bound to the record's name, so it
+    /// cannot be copied into another record.
     Built(String),
     /// The reason, and the start of the builder's output without the values of variables.
     Failed(Error, String),
@@ -164,7 +168,8 @@ impl Record {
         rest.read_line(&mut line).ok()?;
         Some(Record {
             header: serde_json::from_str(&line).ok()?,
-            // A clock that was set back must not delay the next attempt.
+            // If the clock was set back, the file seems to come from the future. That distance counts as its age, so
+            // that a retry does not wait for the clock to catch up.
             age: changed.elapsed().unwrap_or_else(|in_future| in_future.duration()),
             rest,
         })
@@ -172,7 +177,8 @@ impl Record {
 
     /// Returns how the build has ended, or `None` while it runs.
     ///
-    /// The caller must find out `is_building` before this call reads the file, because the build may end at any time.
+    /// `is_building` says whether the build's lock was held. The caller must test that before this call reads the file.
+    /// In the other order, a build that ends between the two steps would look interrupted.
     pub fn outcome(&mut self, is_building: bool) -> Option<BuildOutcome> {
         let lines = self.rest.by_ref().split(b'\n').map_while(|line| line.ok());
         let last_outcome = lines.filter_map(|line| serde_json::from_slice(&line).ok()).last();

@@ -120,16 +120,16 @@ impl CacheReports {
     /// Returns the reports about an application's cache, and at least one. `application` is `None` if its directory is
     /// unknown, as when a whole pool or container has the environment.
     ///
-    /// Any user can write a record about any site into its own folder. So only those of `site_users` count, unless that
-    /// is empty.
+    /// `site_users` are the unix users of the site. Only their records count, because any user can forge a record about
+    /// any site in its own folder. If the set is empty, the records of all users count.
     pub fn about(
         &self,
         environment: &str,
         application: Option<&Path>,
         site_users: &BTreeSet<u32>,
     ) -> Vec<CacheReport> {
-        // Caching is off if neither the stamp of `config:cache` nor a real cache exists. But a caller that may not look
-        // into the folder cannot tell, and `try_exists` then fails.
+        // Caching is off if `config:cache` has left neither its stamp (an empty marker file) nor a real cache.
+        // `try_exists` fails if the caller may not look into the folder, and nothing is concluded then.
         if let Some(application) = application
             && application.join(STAMP).try_exists().is_ok()
             && Inputs::of(application, None).versions().is_none()
@@ -154,7 +154,7 @@ impl CacheReports {
             return reports;
         }
 
-        // Without one, requests may still be using an older build.
+        // Without such a build, requests may still be using one from before the last edit of the dotenv file.
         if own_records().any(|record| record.header.is_of_use() && record.report.state == CacheState::Cached)
         {
             return vec![CacheFinding::OnlyBeforeEdit.report("")];

@@ -30,7 +30,8 @@ pub fn supervise() -> io::Result<()> {
     let record = File::from(io::stdout().as_fd().try_clone_to_owned()?);
     let folder = RecordFolder(io::stderr().as_fd().try_clone_to_owned()?.into());
 
-    // No request comes for a release that was deleted, so nobody else would remove its records.
+    // Remove the records whose application has changed or gone. No request comes for a directory that a deployment has
+    // deleted, so nobody else would remove its records.
     folder.remove(|name| folder.read(name).is_some_and(|other| !other.header.is_of_use()));
 
     let mut output = Vec::new();
@@ -66,7 +67,8 @@ fn seal(job: &BuildJob, configuration: &[u8], folder: &RecordFolder) -> Result<S
 /// Returns the start of a failed builder's output in one line. An exception may quote a password, so `${NAME}` replaces
 /// the value of each variable.
 fn summary(output: &[u8], job: &BuildJob) -> String {
-    // The console indents each line of a value, so both texts are compared without their line breaks.
+    // The console indents each line of a multi-line value. So the white space in both the values and the output is
+    // reduced to single spaces before they are compared.
     let in_one_line = |text: &str| Vec::from_iter(text.split_whitespace()).join(" ");
     let mut hidden = Vec::from_iter(
         job.variables

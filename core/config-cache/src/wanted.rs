@@ -28,7 +28,8 @@ use crate::job::{BuildJob, BuildRole, as_input};
 use crate::pool::Pool;
 use crate::record::{BuildOutcome, Header, RecordName, append, hash};
 
-/// The delay between retries grows up to this, because a failing build may report its exception to the team each time.
+/// The longest delay between retries. It is long because each failing build may send its exception to the application's
+/// error tracker.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(3_600);
 
 /// The variables of a request.
@@ -85,8 +86,8 @@ struct SealedBuild {
 impl WantedConfiguration<'_> {
     /// Returns the configuration, or `None` until its build has ended. It never waits.
     ///
-    /// After an edit of the dotenv file, it asks the caller whether Laravel `can_load` that file, because an uncached
-    /// request would otherwise fail.
+    /// `can_load` says whether Laravel can parse a dotenv file. It is asked after an edit of that file. If the answer
+    /// is no, a request without a cache would fail, so the build from before the edit is returned.
     pub fn fetch(&self, can_load: impl FnOnce(&Path) -> bool) -> Result<Option<BuiltConfiguration>> {
         let folder = RecordFolder::own()?;
         let name = self.name();
@@ -115,8 +116,8 @@ impl WantedConfiguration<'_> {
                 }));
             }
             Some(BuildOutcome::Failed(error, _)) => error,
-            // The build is still running. A retry counts as failed until it ends, so that the last good build keeps
-            // standing in.
+            // The build is still running. During a first attempt, the request runs without a cache. A retry counts as
+            // failed until it ends, so that the last good build keeps standing in.
             None if failures == 0 => return Ok(None),
             None => Error::Failed("it is being tried again".into()),
         };
@@ -219,8 +220,8 @@ impl WantedConfiguration<'_> {
             .map_err(|_| self.reject(Error::Damaged))
     }
 
-    /// Deletes the records with older values of the environment. They hold the old passwords, and the application's
-    /// earlier releases and other pools may get no further request that would replace them.
+    /// Deletes the records that were built from older values of the environment, because they hold old passwords. This
+    /// covers other pools and directories too, which may never get a request that would replace their records.
     fn remove_old_values(&self, folder: &RecordFolder, own: &RecordName) {
         folder.remove(|name| {
             name.environment == own.environment
@@ -231,8 +232,8 @@ impl WantedConfiguration<'_> {
         });
     }
 
-    /// Returns whether a record with newer values has taken the slot. A slow request may still have those from before a
-    /// change, and must not replace it.
+    /// Returns whether a record with newer values has taken the slot. A slow request may still have the values from
+    /// before a change, and must not replace that record.
     fn is_superseded(&self, folder: &RecordFolder, own: &RecordName) -> bool {
         folder.names().iter().any(|other| {
             other.slot == own.slot
