@@ -35,13 +35,15 @@ pub struct DocumentCache {
 
 /// The variables of some documents, together with everything on which they depend.
 struct Converted {
-    /// A virtual host with another keyring or login has another store, and must not get these values.
+    /// The connection through which the documents were read. A virtual host with another keyring or login has another
+    /// one, and must not get these values.
     store: Weak<Store>,
     /// The value of `cfgstore.env`.
     keys: String,
     /// The value of `cfgstore.env_allow`.
     allowed: String,
-    /// The revision and hash of each document. Revisions alone repeat after a restore.
+    /// The revision and hash of each document. The hash is needed because revisions repeat after the store is restored
+    /// from a backup.
     versions: Vec<(i64, u64)>,
     variables: Value,
 }
@@ -52,7 +54,8 @@ impl DocumentCache {
     pub fn read(&self, keys: &str, allowed: &str) -> Result<*mut ZendHashTable> {
         let registry = &globals().registry;
         let mut scope = registry.default_scope()?;
-        // An application can set `cfgstore.prefix`, and must not choose the documents with it.
+        // Ignore `cfgstore.prefix`, which is normally put before each key. An application can set it, and could
+        // otherwise choose other documents than the administrator has.
         if !scope.prefix().is_empty() {
             scope = registry.scope(&scope.store, Layers::single(Vec::new()));
         }
@@ -129,11 +132,11 @@ impl Converted {
 
 /// Converts a map of texts into an immutable PHP array, which outlasts the request.
 pub fn value_of(texts: &impl serde::Serialize) -> Result<Value> {
-    let plan = serde_json::to_vec(texts)
+    let layout = serde_json::to_vec(texts)
         .ok()
         .and_then(|json| ValueLayout::of_json(&json))
         .ok_or_else(|| Failure::internal("the variables are not JSON"))?;
-    Ok(Value::of_plan(&plan))
+    Ok(Value::of_plan(&layout))
 }
 
 /// Copies a result of [`value_of`] into a new array, which the request may change.

@@ -33,7 +33,8 @@ use crate::failure::{Result, invalid};
 use crate::module::globals;
 use crate::read::{Reader, Scope, Store, Value};
 
-/// A worker alternates between applications, and between canary and baseline.
+/// The limits of the cache. It needs several entries, because a worker serves several applications, and both canaries
+/// and other requests.
 const MAX_ENVIRONMENTS: usize = 256;
 const MAX_VARIANTS: usize = 8;
 
@@ -104,15 +105,16 @@ impl Variant {
 /// The adjustments that a special command needs in its variables. A command reads them only once, so this is no part of
 /// the cache's key.
 pub struct Purpose<'a> {
-    /// Whether each secret is an empty string, as for the command with which Symfony dumps its variables to disk. If
-    /// the secrets were missing instead, it would copy them from its previous dump.
+    /// Whether each secret becomes an empty string. That is for the command with which Symfony dumps its variables to
+    /// disk. Leaving the secrets out would not do, because Symfony would then copy them from its previous dump.
     pub empties_secrets: bool,
-    /// The site that a tool passes to its children.
+    /// If the command is a tool such as wp-cli, the path of the site on which it works. Its children get that path in a
+    /// variable.
     pub tool_site: Option<&'a Path>,
 }
 
-/// Identifies a state of the stored variables. It shows that they are unchanged when the mirror's list of changes
-/// cannot, as after the release of a lock.
+/// Identifies a state of the stored variables, so that two states can be compared. This is the slower of two checks. It
+/// is used when the mirror's list of recent changes cannot prove that the variables are unchanged.
 #[derive(Clone, Copy, PartialEq)]
 struct StoredVersion {
     mirror_id: u64,
@@ -268,7 +270,8 @@ impl CachedEnvironment {
         if let Some(origin) = &variant.origin {
             origin.follow_releases(has_release);
         }
-        store.stats.count_read(true);
+        let exists = true;
+        store.stats.count_read(exists);
         Ok(variant)
     }
 
@@ -315,8 +318,8 @@ impl CachedEnvironment {
         let mut resolved = variables.resolve(own_value)?;
         left_out::log_of_link(link, &resolved.keep_allowed(&self.allowed))?;
 
-        // `resolved.fingerprint` says whether own values outrank stored secrets. Emptied secrets would look like that,
-        // so the status gets the stored fingerprint for them.
+        // Choose the hash that the status sees. `resolved.fingerprint` has a special value if the process replaces a
+        // stored secret, which makes it count as outdated. Emptying the secrets must not have that effect.
         let fingerprint = if purpose.empties_secrets {
             stored_fingerprint
         } else {
@@ -363,9 +366,8 @@ fn to_php_array(resolved: Resolved, link: &Link, purpose: &Purpose<'_>) -> Resul
     // The shell's variables outrank the stored ones, and are in the process already.
     values.retain(|name, _| inherited::of_shell(name).is_none());
 
-    // The stored variables outrank those of a web server's process. For the link of a directory, `cfgctl env link` has
-    // warned of such conflicts. But it cannot see the variables that a container's start script exports, so those are
-    // logged here.
+    // In a container, log each variable of the web server that a stored one overrides. On a host, `cfgctl env link` has
+    // already warned of such conflicts, but it cannot see what a container's start script exports.
     if link.is_of_everything() {
         let problems = values
             .iter()

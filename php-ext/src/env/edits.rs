@@ -37,8 +37,8 @@ const WRITERS: [(&CStr, Handler); 3] = [
     (c"rename", write::<1, 1>),
     (c"copy", write::<2, 1>),
 ];
-/// The index of `file_put_contents()`. Only it shows that Laravel's cache was built anew, because the other functions
-/// may put a cache with older values in place.
+/// The index of `file_put_contents()` in [`WRITERS`]. Only a write with this function proves that Laravel's
+/// configuration cache has the present values. `rename()` and `copy()` may put an older cache in place.
 const PUT_CONTENTS: usize = 0;
 static ORIGINALS: [Original<Handler>; WRITERS.len()] = [const { Original::new() }; WRITERS.len()];
 static FOPEN: Original<Handler> = Original::new();
@@ -63,7 +63,8 @@ pub unsafe fn wrap_functions() {
     }
 }
 
-/// Returns an argument if it is a string, and the request has linked variables.
+/// Returns the string argument at `position`. Returns `None` if it is no string, or if the request has no stored
+/// variables.
 ///
 /// # Safety
 /// `frame` must be that of the running function.

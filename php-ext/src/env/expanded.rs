@@ -28,6 +28,7 @@ pub fn names() -> BTreeSet<String> {
         sys::cfg_ini_arguments(),
     ]
     .map(|pointer| unsafe { text_at(pointer) });
+    // PHP lists the scanned ini files with a comma and a line break between them.
     let files = further_files.split(",\n").chain([main_file.as_str()]);
 
     let mut texts = Vec::from_iter(files.map(|file| read(Path::new(file.trim_end()))));
@@ -36,7 +37,12 @@ pub fn names() -> BTreeSet<String> {
         texts.extend(pool_texts());
     }
 
-    let mut found = BTreeSet::from_iter(texts.iter().flat_map(|text| text.lines()).flat_map(in_ini_line));
+    let mut found = BTreeSet::from_iter(
+        texts
+            .iter()
+            .flat_map(|text| text.lines())
+            .flat_map(names_in_ini_line),
+    );
 
     if sapi_name() == "apache2handler" {
         let folder = PathBuf::from(env::var_os("APACHE_CONFDIR").unwrap_or("/etc/apache2".into()));
@@ -44,14 +50,14 @@ pub fn names() -> BTreeSet<String> {
             .iter()
             .flat_map(|pattern| glob(&folder.join(pattern)))
         {
-            found.extend(read(&file).lines().flat_map(in_apache_line));
+            found.extend(read(&file).lines().flat_map(names_in_apache_line));
         }
     }
     found
 }
 
 /// Returns the variables that a line of an ini file or of a pool expands.
-fn in_ini_line(line: &str) -> Vec<String> {
+fn names_in_ini_line(line: &str) -> Vec<String> {
     let line = without_literals(line);
     let (key, value) = line.split_once('=').unwrap_or_default();
     let assigned_variable = key
@@ -59,16 +65,18 @@ fn in_ini_line(line: &str) -> Vec<String> {
         .strip_prefix("env[")
         .and_then(|rest| rest.strip_suffix(']'));
     match assigned_variable {
-        Some(name) => in_variable(name, value.trim()),
+        Some(name) => names_in_assignment(name, value.trim()),
         None => references(&line),
     }
 }
 
 /// Returns the variables that a line of Apache's configuration expands for PHP.
-fn in_apache_line(line: &str) -> Vec<String> {
+fn names_in_apache_line(line: &str) -> Vec<String> {
     let words = Vec::from_iter(line.split_whitespace().map(|word| word.trim_matches('"')));
     match words[..] {
-        [directive, name, value] if directive.eq_ignore_ascii_case("SetEnv") => in_variable(name, value),
+        [directive, name, value] if directive.eq_ignore_ascii_case("SetEnv") => {
+            names_in_assignment(name, value)
+        }
         [directive, ..] if directive.eq_ignore_ascii_case("SetEnv") || directive.starts_with("php_") => {
             references(line)
         }
@@ -80,7 +88,7 @@ fn in_apache_line(line: &str) -> Vec<String> {
 ///
 /// `env[NAME] = $NAME` does not count, because a request gets the current stored value of `NAME` anyway. Only a value
 /// that is passed under another name stays old.
-fn in_variable(name: &str, value: &str) -> Vec<String> {
+fn names_in_assignment(name: &str, value: &str) -> Vec<String> {
     let mut found = match value.strip_prefix('$') {
         Some(other) if !other.starts_with('{') => vec![other.to_owned()],
         _ => references(value),
@@ -157,7 +165,8 @@ fn included(line: &str) -> Option<&str> {
 /// Returns the value of an option, as in `--prefix DIR`, `--prefix=DIR`, `-pDIR` and `-Fp DIR`.
 fn option(words: &[&str], short: char, long: &str) -> Option<PathBuf> {
     words.iter().enumerate().find_map(|(position, word)| {
-        // These options of php-fpm take no value, and so may share the dash.
+        // Skip the flags of php-fpm that take no value. They may precede the option behind one dash, as `F` does in
+        // `-Fp`.
         let after_flags = word
             .strip_prefix('-')?
             .trim_start_matches(['D', 'F', 'O', 'R', 'e', 'n']);

@@ -39,8 +39,8 @@ pub enum Sapi {
     OtherServer,
 }
 
-/// Returns whether a shell has started this PHP, whose variables then outrank the stored ones. Such a PHP has one
-/// thread.
+/// Returns whether this is the command line or the built-in server. A shell starts those, and its variables outrank the
+/// stored ones. Such a PHP has one thread.
 pub fn has_shell() -> bool {
     matches!(*SAPI, Sapi::CommandLine | Sapi::BuiltInServer)
 }
@@ -67,7 +67,8 @@ pub fn of<'a>(program: Program<'a>, links: &'a Links) -> ProgramFacts<'a> {
 /// Returns the entry point of the running request. The result lasts until that script runs.
 pub fn script<'a>() -> Option<&'a Path> {
     let path = match *SAPI {
-        // FrankenPHP uses PHP's usual field for PATH_INFO, which the client chooses.
+        // FrankenPHP puts PATH_INFO into the field that usually has the script's path. The HTTP client chooses that
+        // value, so it must not select the link.
         // SAFETY: a request is starting, and the callers own nothing yet that a bailout could leak.
         Sapi::FrankenPhp => unsafe { sys::cfg_script_filename() },
         _ => sys::cfg_script_path(),
@@ -109,7 +110,8 @@ pub fn command() -> Command {
     let words = (0..).map_while(|at| unsafe { Some(CStr::from_ptr(sys::cfg_argument(at).as_ref()?)) });
     let mut words = words.map(|word| word.to_string_lossy().into_owned());
 
-    // PHP has resolved the script's symbolic links, such as that of a shared `vendor`. The first word still has them.
+    // Prefer the script's path as it was typed, which is the first word. PHP's own path has its symbolic links
+    // resolved, and may so lead out of the site, as with a `vendor` that several sites share.
     let typed_script = match words.next() {
         // Code without a file must match no directory's link, so it gets a path in `/` that does not exist. A relative
         // path would not do, because another user can put a file of this name into the working directory.

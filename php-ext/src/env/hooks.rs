@@ -109,8 +109,8 @@ pub fn startup() {
     }
 }
 
-/// Wraps the compiler for the first request that has variables. This cannot happen at startup, because opcache
-/// skips earlier wrappers for cached scripts.
+/// Wraps the compiler, unless that is done already. The first request with variables calls this. At startup it would be
+/// too early: opcache wraps the compiler later, and does not call the inner wrappers for a cached script.
 pub fn install() {
     let mut is_wrapped = IS_COMPILER_WRAPPED.lock().ignore_poison();
     if *is_wrapped {
@@ -143,7 +143,8 @@ fn wrap_functions() {
 /// Reads the request's variables if that is still pending, and then compiles. Returns null if the read has failed.
 #[inline(always)]
 fn with_variables(compile: impl FnOnce() -> *mut c_void) -> *mut c_void {
-    // Another thread may just have installed the wrapper, and the engine has read its address without any ordering.
+    // Another thread may just have installed this wrapper, and the engine reads the wrapper's address without any
+    // ordering. The fence ensures that this thread also sees the saved original.
     std::sync::atomic::fence(Ordering::Acquire);
     let env = &globals().env;
     if env.is_pending.get() && boundary(|| env.load_or_fail()).is_none() {
@@ -272,8 +273,9 @@ unsafe extern "C" fn getenv_with_variables(frame: *mut ExecuteData, result: *mut
 unsafe extern "C" fn putenv(frame: *mut ExecuteData, result: *mut Zval) {
     let env = &globals().env;
     let table = env.table.get();
-    // An output handler can get here during system(), while `environ` is replaced for the child. PHP must change the
-    // real one, so the replacement is undone now, and renewed at the end.
+    // While a child is being started, `environ` is replaced with a list that has the request's variables (they are
+    // *exposed*). An output handler may call putenv() during that time, as under system(). PHP must change the real
+    // `environ`, so the replacement is undone now, and made again at the end.
     let was_exposed = env.children.restore();
 
     // SAFETY: the arguments are the engine's. The table lasts for the request, and exists if it was exposed.
@@ -325,6 +327,7 @@ unsafe extern "C" fn spawn<const INDEX: usize>(frame: *mut ExecuteData, result: 
     let env = &globals().env;
     // SAFETY: the arguments are the engine's.
     let call = || unsafe { SPAWN[INDEX].get()(frame, result) };
+    // Passing the variables on means replacing `environ` during the call. With threads, other requests would see that.
     if ext_php_rs::PHP_ZTS || env.table.get().is_null() || !env.reaches_children() {
         return call();
     }

@@ -38,7 +38,7 @@ impl HostFiles {
         if (uses_copy || store.source().is_publisher_late()) && store.follow_returned_server() {
             return true;
         }
-        // Each request has its own settings, so this one may refuse a copy that the last one has used.
+        // Reload at once if this request refuses stale values, although the previous request used the saved copy.
         now_ms() >= self.next_check_ms.get() || (uses_copy && refuses_stale())
     }
 
@@ -66,6 +66,8 @@ impl HostFiles {
         if without_mirror.is_some() {
             return Ok(without_mirror);
         }
+        // Open the request's snapshot of the mirror. If that fails, `saved_after` returns the copy if the error allows
+        // one.
         match store.ensure_view() {
             Err(Failure::Store(error)) => return Ok(Some(store.source().saved_after(*error, name)?)),
             other => other?,

@@ -24,7 +24,7 @@ use crate::failure::Result;
 
 const MAX_MARK_BYTES: usize = 64 << 10;
 
-/// Runs at module startup. It removes the marked variables from a command at once, because that may be a test.
+/// Runs at module startup. A command loses the marked variables right away, because it may be a test.
 pub fn startup() {
     LazyLock::force(&AT_START);
     if !has_shell() {
@@ -107,9 +107,9 @@ pub unsafe fn mark_if_from_file(
 ///
 /// `has_own_source` says whether the pool has `cfgstore.env` or `cfgstore.environment`.
 pub fn drop_marked(has_own_source: bool) {
-    // If the mark is gone, the pool has cleared its environment. A variable that still has its inherited value then
-    // comes from the pool's `env[NAME]`, which may copy it or set the same value itself. In a pool with its own source
-    // of variables the latter is more likely, so the variable stays: it would not come back.
+    // If the mark is gone, php-fpm has cleared the environment, and every remaining variable comes from an `env[NAME]`
+    // line of the pool. Such a line may copy the inherited value, or set the same value on purpose. In a pool with its
+    // own source of variables, the second is more likely, and nothing would bring a removed variable back. So all stay.
     if has_own_source && env::var_os(MARK).is_none() {
         return;
     }
@@ -128,10 +128,10 @@ pub fn must_hide() -> bool {
     ext_php_rs::PHP_ZTS && !AT_START.inherited.is_empty() && !has_shell()
 }
 
-/// Hides the marked variables that the request's link lacks, where the process cannot remove them. It adds `false` for
-/// each, which is `getenv()`'s answer for a missing name.
+/// Hides inherited variables from a request in a PHP with threads, which cannot remove them from the process. For each
+/// one that the link lacks, it adds `false` to the table, which is `getenv()`'s answer for a missing name.
 ///
-/// Otherwise `cfgctl env unset` would bring back the value with which a container has started.
+/// Without this, deleting a variable from the store would uncover the value with which the container has started.
 ///
 /// # Safety
 /// `table` must be the request's variables.

@@ -55,8 +55,8 @@ pub fn log_hourly(lines: &[String]) -> Result {
     lines.iter().cloned().try_for_each(write)
 }
 
-/// Like [`log_hourly`], for a script that works all the same. Cron would mail a job's output every minute, so a command
-/// without a terminal writes to the system log.
+/// Like [`log_hourly`], for a problem that does not keep the script from working. A command without a terminal writes
+/// to the system log instead, because cron would mail its output every minute.
 pub fn log_quietly(line: String) -> Result {
     if *SAPI != Sapi::CommandLine || std::io::stderr().is_terminal() {
         return log_hourly(&[line]);
@@ -95,7 +95,7 @@ pub fn write(message: String) -> Result {
 /// records them as logged now.
 fn claim_report(lines: &[String]) -> bool {
     let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(lines);
-    let tag = hash >> 32;
+    let report_id = hash >> 32;
     let now = now_ms() as u32;
     let Some(words) = *LOGGED else {
         return true;
@@ -104,8 +104,8 @@ fn claim_report(lines: &[String]) -> bool {
     // The update is atomic, so only one of several workers logs.
     let word = &words[hash as usize % words.len()];
     let claim = |last: u64| {
-        let is_recent = last >> 32 == tag && now.abs_diff(last as u32) < INTERVAL_MS;
-        (!is_recent).then_some(tag << 32 | u64::from(now))
+        let is_recent = last >> 32 == report_id && now.abs_diff(last as u32) < INTERVAL_MS;
+        (!is_recent).then_some(report_id << 32 | u64::from(now))
     };
     word.fetch_update(Relaxed, Relaxed, claim).is_ok()
 }

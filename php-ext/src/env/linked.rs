@@ -52,6 +52,7 @@ impl Environment {
 
     /// Keeps a decision for the rest of the request. The first script that is compiled then applies it.
     pub(super) fn follow(&self, decision: Decision) {
+        // The compiler's hook is needed only if there is something to give, withhold, stop or log.
         if decision.outcome() != LinkOutcome::Untouched || decision.reason.is_logged() {
             self.is_pending.set(true);
             hooks::install();
@@ -80,8 +81,8 @@ impl Environment {
         self.variant.borrow().clone()
     }
 
-    /// Records which values Laravel's cache on disk now has, if that is the `written` file and the link allows it. An
-    /// application may build the cache in any command, or in a request.
+    /// Handles a write of the file `written`. If that is Laravel's configuration cache and the link has
+    /// `keep-config-cache`, it records which values the cache now holds. Any command or request may build that cache.
     #[cold]
     pub(super) fn note_if_kept_cache(&self, written: &Path) {
         if let Some((place, variant)) = self.granted().zip(self.variant()) {
@@ -133,6 +134,7 @@ impl Environment {
         // Only now is the stored APP_ENV known. A program that asks for another one gets nothing after all.
         if let Some(other) = decision.overruled_by(variant.app_env.as_deref()) {
             if command.is_some() {
+                // Tell the host's status that this command uses none of the values.
                 self.usage.decline(variant.recorded)?;
             }
             let decision = self.keep_decision(other);
@@ -186,8 +188,8 @@ impl Environment {
     }
 }
 
-/// Without a link, commands such as `key:generate` and `config:cache` change or apply the dotenv files. This tells
-/// their user that the link outranks those files.
+/// Tells the user of a command such as `key:generate` or `config:cache` that the link outranks the dotenv files. People
+/// run those commands to change or apply these files, and would expect an effect.
 #[cold]
 fn report_unused_edits(command: &Command, place: &Place, variant: &Variant) -> Result {
     let environment = place.link.environment();

@@ -7,8 +7,9 @@
 //! The variables live in one array of the request, which `hooks` lays over `getenv()`, `$_ENV` and `$_SERVER`. They
 //! stay out of the process's environment, which threads and later requests share.
 //!
-//! They are read when the request compiles its first script. During request startup, an error would end the worker.
-//! Also, php-fpm's ping page would then count as a healthy request with the new values of a gradual release.
+//! The variables are read when the request compiles its first script, and not at its startup, for two reasons. An error
+//! during startup would end the whole worker. And php-fpm's ping page, which runs no script, would count as a healthy
+//! request in a gradual release, which tries new values on some requests first.
 
 mod cache;
 mod children;
@@ -69,7 +70,8 @@ pub struct Environment {
     has_dropped_marked: Cell<bool>,
     /// Whether the request's FastCGI parameters have tried to change one of these settings.
     has_fastcgi_setting: Cell<bool>,
-    /// Whether the request's `.user.ini`, `.htaccess` or FastCGI parameters have tried to choose the store.
+    /// Whether the request's `.user.ini`, `.htaccess` or FastCGI parameters have tried to choose the store. See
+    /// [`Environment::refuses_store`].
     has_own_store: Cell<bool>,
     /// Whether any request has chosen the store with FastCGI parameters. It is never cleared, because php-fpm keeps
     /// such a setting for the requests of other sites.
@@ -133,7 +135,8 @@ impl Environment {
 
         // A refused FastCGI setting counts too, so that the request goes on to `load`, and fails there with a message.
         let has_documents = !self.keys.borrow().is_empty() || self.has_fastcgi_setting.get();
-        // All pools would inherit what a preload script reads.
+        // Stop here if nothing can give variables. opcache's preload script gets none either, because all pools would
+        // inherit them.
         if !(has_documents || self.may_be_linked()) || cfg_is_preload_request() {
             return;
         }
@@ -200,7 +203,8 @@ impl Environment {
     /// afterwards, so the attempt is remembered in any case, and [`Environment::load`] then fails.
     pub fn refuses_store(&self, entry: &zend_ini_entry, stage: c_int) -> bool {
         let is_by_request = stage == INI_STAGE_HTACCESS || sys::cfg_is_fastcgi_change(entry, stage);
-        // Apache applies and undoes a directory's settings for a static file too, for which no PHP request ends.
+        // Forget the attempt when the setting is undone. Waiting for `end_request` would not do, because Apache also
+        // applies and undoes a directory's settings for a static file, for which no PHP request runs.
         let is_undone = matches!(stage, INI_STAGE_DEACTIVATE | INI_STAGE_SHUTDOWN);
         self.has_own_store
             .set(is_by_request || (self.has_own_store.get() && !is_undone));
@@ -216,8 +220,9 @@ impl Environment {
     /// Reads the variables. It ends the request on failure, because an application's defaults could select another
     /// database.
     fn load_or_fail(&self) -> Result {
-        // A tracer may compile code during the read, which must not start another one. It may also swallow the error,
-        // so after a failure the read stays pending, and the next script fails again.
+        // Clear `is_pending` first, because a tracing extension may compile code during the read, which must not start
+        // a second read. Set it again after a failure, because such an extension may swallow the error, and the next
+        // script must then fail too.
         self.is_pending.set(false);
         let result = self.load();
         self.is_pending.set(result.is_err());
@@ -226,7 +231,8 @@ impl Environment {
         };
 
         let message = if let Some(place) = self.granted() {
-            // Only this count tells the cluster's status that one access rule lacks a key that its host has.
+            // Count the failure in the statistics. If only the users of one access rule lack an encryption key, the
+            // host looks healthy, and this count is the cluster's only sign of the problem.
             crate::stats::count_exception(exceptions::class_name(error.kind));
             log_line(
                 &format!("link to {}: {}", place.link.environment(), error.message),
@@ -319,7 +325,8 @@ unsafe fn merge(value: *mut Zval, table: *mut ZendHashTable) -> bool {
     unsafe {
         match value.as_ref().and_then(zval::as_array) {
             None => return false,
-            // The engine's own array must stay empty, or php-fpm would use it in place of the request's parameters.
+            // An empty array is replaced instead of filled. The engine shares it, and php-fpm would use a filled one in
+            // place of the request's parameters.
             Some(array) if array.nNumOfElements == 0 => sys::cfg_replace_with_copy(value, table),
             Some(_) => sys::zend_hash_copy(
                 sys::cfg_reserve(value, (*table).nNumOfElements),

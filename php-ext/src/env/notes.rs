@@ -24,7 +24,7 @@ use crate::failure::Result;
 use crate::module::globals;
 use crate::read::now_ms;
 
-/// A worker repeats a note after this time, so its age shows whether the server still gets requests.
+/// A worker writes the same note again after this time. The note's age then shows whether requests still arrive.
 const REPEAT_MS: u64 = 10_000;
 const MAX_LINKS: usize = 1_024;
 
@@ -40,9 +40,9 @@ static SERVER: LazyLock<String> = LazyLock::new(|| {
 /// Remembers when this worker may write its next notes, so that most requests write none.
 #[derive(Default)]
 pub struct Notes {
-    /// When the next request of each link's directory is noted.
+    /// For each linked directory, the earliest time at which a request writes the next note.
     next_request_ms: RefCell<HashMap<OsString, u64, RandomState>>,
-    /// When Laravel's own cache is noted again.
+    /// The earliest time for the next note about a configuration cache on disk.
     next_cache_ms: Cell<u64>,
 }
 

@@ -35,7 +35,8 @@ impl FileWatch {
         self.files.replace(files);
 
         if self.is_watching.get() {
-            // With opcache's file cache, only the compiler hears of an included script.
+            // Two hooks are needed. opcache's file cache can include a script without opening it, and only the
+            // compiler's hook sees that.
             hooks::install();
             // SAFETY: a command has one thread, and the extension is never unloaded.
             unsafe { sys::cfg_watch_reads(may_read) };

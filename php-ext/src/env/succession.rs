@@ -23,11 +23,12 @@ use crate::module::globals;
 
 /// A worker counts as working once it has run for this long. One that cannot reach its queue gives up sooner.
 pub const PROOF_MS: u64 = 3_000;
-/// Horizon's master repeats this often that it is still starting, if it is a container's main worker.
+/// The interval at which Horizon's master reports again that it is still starting, if it is a container's main worker.
 const REPEAT_MS: u64 = 5_000;
 /// The exit codes after an exception and a fatal error.
 const CRASHES: [i32; 2] = [1, 255];
-/// Laravel exits with 12 at its limit on memory. Any other code may be that of an exception, which Symfony passes on.
+/// The exit codes of a normal end: 0, and the 12 with which Laravel exits at its memory limit. Any other code may be
+/// that of an exception, which Symfony uses as its exit code.
 const ORDERLY_EXITS: [i32; 2] = [0, 12];
 
 /// The state of this worker's reports.
@@ -107,8 +108,8 @@ impl Succession {
         }
     }
 
-    /// Reports that the worker leaves for a change, so that the status waits for a successor. It does not if the link
-    /// is gone, because a successor could not answer then.
+    /// Reports that the worker exits because of a change, so that the status waits for a successor. If the link was
+    /// removed, it only deletes its note, because an unlinked successor would never report.
     pub fn leave(&mut self, place: &Place) {
         if self.is_outside_of_entrypoint() {
             // The link may have changed since the worker took its seat. On a host, the stage `Working` deletes the
@@ -139,6 +140,7 @@ impl Succession {
             // crashed.
             Stage::Starting if is_early && !has_finished => Stage::Failed,
             _ if is_early && CRASHES.contains(&status) => Stage::Failed,
+            // Any other exit is normal. `Working` as the last stage means that no successor is expected.
             _ => Stage::Working,
         };
         self.announce(stage);

@@ -3,8 +3,8 @@
 //! A worker exits after a change of its variables. That is fine if it is the container's command, or has a supervisor.
 //! But one that a start script has put into the background with `&` would be gone for good.
 //!
-//! The *entrypoint* is `cfgctl entrypoint`, which starts the container's command. A shell starts a command with `&`
-//! with SIGQUIT ignored, so that signal's action shows how a process was started.
+//! The *entrypoint* is `cfgctl entrypoint`, which starts the container's command. A script's shell makes each
+//! background command ignore SIGQUIT, so an ignored SIGQUIT reveals the `&`.
 
 use std::fs::File;
 use std::io::Write;
@@ -59,9 +59,11 @@ pub fn examine(role: Role) -> Position {
         tell_container(&wording::worker_without_pcntl());
     }
 
-    // Nothing restarts a worker under `docker exec`, whose parent is outside of the container and has the id 0. Nor
-    // does anything restart one that was started with `&`, unless its parent ignores SIGQUIT too. That parent is then a
-    // loop in the background.
+    // Nothing restarts a worker in two cases:
+    //
+    // - It runs under `docker exec`. Its parent is then outside of the container, and has the id 0.
+    // - It was started with `&` itself. If its parent ignores SIGQUIT too, the `&` was for that parent instead, which
+    //   is probably a loop that restarts the worker.
     let parent = std::os::unix::process::parent_id();
     let is_unsupervised = parent == 0 || (*IGNORED_QUIT && !has_signal(parent, "SigIgn:", SIGQUIT));
     if is_unsupervised && role.follows_changes() {

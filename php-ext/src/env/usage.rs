@@ -71,8 +71,8 @@ impl Usage {
             return Ok(());
         }
 
-        // No line of the links tells the server that a pool with the setting uses the environment. So its slot goes on
-        // naming the environment between requests.
+        // Choose the word that the slot shows between requests. A pool with `cfgstore.environment` keeps naming its
+        // environment, because it is not in the file of links, and the server would not know of it otherwise.
         let word_afterwards = if has_setting {
             values.with(Fingerprint::NONE).word()
         } else {
@@ -117,7 +117,8 @@ impl Usage {
             recorded_role,
         );
 
-        // If this command builds Laravel's cache, its end notes the values in that.
+        // If this command may build the kept cache, remember that file's version. `end_command` sees from it whether
+        // the cache was rebuilt, and then records the values in it.
         if frameworks::applies_dotenv(command)
             && let Some(cache) = kept_cache_of(place)
         {
@@ -220,7 +221,7 @@ fn kept_cache_of(place: &Place) -> Option<PathBuf> {
     place.link.config_cache_in(application)
 }
 
-/// Says that the kept cache has these values now, if it is the file that this process has written.
+/// Records that the kept cache now has these values, if it is the file that this process has `written`.
 pub fn note_if_kept_cache(place: &Place, written: &Path, values: ValuesId) {
     if let Some(cache) = kept_cache_of(place)
         && is_same(&cache, written)

@@ -3,7 +3,7 @@
 //! Most functions return a whole line for PHP's log. `cfgstore_links` words the decision about who gets variables.
 //!
 //! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
-//! in the store. The comment of such a function describes the situation that its line reports.
+//! in the store. Most doc comments below describe the situation that the returned line reports.
 
 use std::io;
 use std::path::Path;

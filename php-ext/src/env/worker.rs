@@ -75,7 +75,8 @@ pub struct Worker {
 /// The state with which a command notices a change, and chooses the moment for its exit.
 struct Watch {
     place: Rc<Place>,
-    /// A reader of its own, because the script may have pinned its store to one revision.
+    /// A separate connection to the store. The script may have fixed its own one at a single revision, which would hide
+    /// all changes.
     source: Source,
     /// The digest of the variables with which the command has started.
     digest: u64,
@@ -83,7 +84,8 @@ struct Watch {
     /// values until they are published.
     is_canary: bool,
     next_check_ms: u64,
-    /// Whether the last check has found a change. The random delay lies between that check and the next.
+    /// Whether the previous check has found a change. The worker exits only if the next one, after a random delay,
+    /// agrees.
     was_outdated: bool,
     /// Whether the command is known to run one of [`LOOPS`]. Calls from other code are ignored then.
     has_known_loop: bool,
@@ -287,19 +289,22 @@ impl Watch {
             return !is_worker_of_horizon;
         }
 
-        // The successor of Horizon's master would not start before the end of the longest job.
+        // Horizon's master waits for all running jobs before it exits, and no new job is taken meanwhile. So it does
+        // not begin to exit during a long job.
         if caller.class == laravel::HORIZON_LOOP {
             return self.has_occupied_descendant(waited_ms);
         }
 
-        // Horizon would not replace a process that has only just started.
+        // Horizon does not restart a process again within its cooldown, so an early exit would leave the queue without
+        // a worker.
         self.is_part_of_horizon() && now_ms() < self.started_ms + laravel::HORIZON_COOLDOWN_MS
     }
 
     /// Returns whether a process below this one is paused, or is in a long job.
     fn has_occupied_descendant(&self, waited_ms: u64) -> bool {
-        // The limit for a long job grows with the wait. So a job from before the change stays long, whereas a steady
-        // flow of slow ones cannot put the restart off for ever.
+        // A job counts as long once it has run for half of the time that the master has waited, within `LONG_JOB_SECS`.
+        // So a job from before the change always counts as long. But jobs of 5 seconds, for example, stop counting
+        // after a wait of 10 seconds, and a steady flow of them cannot put the restart off for ever.
         let long_secs = ((waited_ms / 2_000) as u32).clamp(*LONG_JOB_SECS.start(), *LONG_JOB_SECS.end());
 
         let records = Records::read(&self.source.socket_dir()).unwrap_or_default();
@@ -358,7 +363,9 @@ impl Watch {
 
         // Make sure that a successor can decrypt and resolve the new values.
         let variables = self.source.variables_in(&basis, &name)?;
-        variables.overridden_by(&overrides)?.resolve(|_, _| None)?;
+        variables
+            .overridden_by(&overrides)?
+            .resolve(|_name, _is_secret| None)?;
         Ok(true)
     }
 }
@@ -386,11 +393,13 @@ unsafe extern "C" fn check_after<const INDEX: usize>(frame: *mut ExecuteData, re
         {
             // Horizon only looks paused while it waits for its children to end.
             Some(_) if sys::cfg_caller_is(frame, laravel::HORIZON_ENDING.as_ptr()) => None,
+            // The loop's property shows a pause.
             Some((_, property, when_paused))
                 if sys::cfg_caller_has(frame, property.as_ptr(), *when_paused) =>
             {
                 Some(Activity::Paused)
             }
+            // The loop is about to run a job: its method has got an object, and not null.
             Some(_)
                 if sys::cfg_caller_is(frame, laravel::BEFORE_JOB.as_ptr())
                     && sys::cfg_caller_got_object(frame) =>

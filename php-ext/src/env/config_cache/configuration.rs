@@ -17,6 +17,7 @@ use crate::read::Value;
 /// The script for a configuration without objects. [`compile`] puts the array in the place of the literal.
 const RETURN_VALUE: &[u8] = b"return 'CFGSTORE_VALUE';";
 
+/// One application's configuration, ready to be given to requests.
 pub struct Configuration {
     /// The arrays and scalars of the configuration.
     items: Value,
@@ -51,8 +52,9 @@ impl Configuration {
             Some(_) => return Ok(None),
         };
 
-        // Copy the items into memory that outlasts the request. The copy may share immutable values, which is safe
-        // because unserialize() uses only those that the master process has made.
+        // Copy the items into memory that outlasts the request. Immutable values are shared instead of copied. That is
+        // safe, because the only ones that unserialize() uses come from the master process, and so outlast the request
+        // too.
         let items = Value::of_plan(&ValueLayout::of_value(items));
         Ok(Some(Configuration { items, script }))
     }
@@ -67,9 +69,10 @@ impl Configuration {
     }
 }
 
-/// Returns whether this PHP can create the configuration's objects, by evaluating their expression once. It cannot if a
-/// file in `config/` declares their class. That must be known in advance, because the error would be fatal once Laravel
-/// has been told that a cache exists.
+/// Returns whether this PHP can create the configuration's objects, by evaluating their expression once.
+///
+/// That fails if a file in `config/` declares their class, because a cached request does not load those files. The
+/// failure must be found now: once Laravel has been told that a cache exists, it would be a fatal error.
 fn can_create(objects: &[u8]) -> Result<bool> {
     let trial = [
         b"(static function () { try { return (bool) ",

@@ -47,7 +47,8 @@ pub fn answer_for(application: &Path, link: &Link, offer: &Offer) -> Result<Cach
         used_ms: Cell::new(now_ms()),
     };
 
-    // If no `config:cache` has asked for a cache, the application's old builds are of no use either.
+    // `versions` is `None` if caching is off, because nobody has run `config:cache`. The application's old builds are
+    // of no use then, and are deleted.
     let (Some(versions), Some(origin)) = (answer.versions, &variant.origin) else {
         remove_of_application(application);
         return Ok(answer);
@@ -62,8 +63,8 @@ pub fn answer_for(application: &Path, link: &Link, offer: &Offer) -> Result<Cach
         pool: pool::current()?,
         may_run: may_use(&application.join(laravel::CONSOLE))?,
     };
-    // The callback can return only a `bool`. So a failure of PHP is kept in `dotenv_check`, counts as "can load"
-    // meanwhile, and is raised afterwards.
+    // `fetch` may ask whether a dotenv file can be parsed, and takes only a `bool` as the answer. If PHP itself fails
+    // during that check, the callback answers yes, and the failure is raised afterwards.
     let mut dotenv_check = Ok(true);
     let fetched = wanted.fetch(|dotenv| {
         dotenv_check = can_load(dotenv);
@@ -80,7 +81,8 @@ pub fn answer_for(application: &Path, link: &Link, offer: &Offer) -> Result<Cach
         Err(error) => return after_failure(answer, application, &error),
     };
 
-    // A build from before an edit of the dotenv file may stand in for one that has failed.
+    // `in_spite_of` is set if the dotenv file was edited and gives no new build. `built` is then the build from before
+    // the edit.
     if let Some(cause) = built.in_spite_of {
         report_stand_in(link, answer.inputs.dotenv(), &cause)?;
         // A broken file needs no timer, because it is tried again when it changes.

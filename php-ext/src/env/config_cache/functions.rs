@@ -20,6 +20,7 @@ use crate::module::globals;
 /// The suffix that turns the path of Laravel's real cache into the pretended one, [`super::PATH`].
 const SUFFIX: &str = ".cfgstore/disabled.php";
 
+/// PHP's own `is_file()` and `file_exists()`, in this order.
 static EXISTS: [Original<Handler>; 2] = [const { Original::new() }; 2];
 static WRITE: Original<Handler> = Original::new();
 static UNLINK: Original<Handler> = Original::new();
@@ -66,8 +67,8 @@ unsafe fn is_served(frame: *mut ExecuteData, path: &ZendStr) -> bool {
     let cache = &globals().env.config_cache;
     // SAFETY: the caller guarantees the frame.
     let caller = unsafe { sys::cfg_calling_class(frame, sys::DIRECT_CALLER).as_ref() };
-    // Only Laravel may choose the application, because a build runs the `artisan` at this path. Other code may be
-    // testing a path that a visitor has chosen.
+    // Only a call from Laravel may choose the application, because a build runs the `artisan` at this path. Other code
+    // may be testing a path that comes from the HTTP client.
     let is_laravel = caller.is_some_and(|class| zval::bytes(class).starts_with(FOUNDATION_NAMESPACE));
     let answer = || {
         if is_laravel {

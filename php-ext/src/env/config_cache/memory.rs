@@ -23,15 +23,16 @@ const MAX_BYTES: usize = 32 << 20;
 pub struct Offer {
     /// The request's variables from the store.
     pub variant: Rc<Variant>,
-    /// If no `APP_ENV` is stored, that of the web server chooses the dotenv file.
+    /// The web server's `APP_ENV`, which chooses the dotenv file. It is `None` if one is stored, or if the server has
+    /// none.
     pub server_app_env: Option<String>,
 }
 
 /// The result of one look-up for an application and a set of variables. A miss is remembered too.
 pub struct CacheAnswer {
     pub application: OsString,
-    /// The variables. Their owner drops them when they change in the store, so a dead reference means that this answer
-    /// is outdated.
+    /// The variables. The thread's cache of variables drops them when they change in the store, so a dead reference
+    /// means that this answer is outdated.
     pub variant: Weak<Variant>,
     pub server_app_env: Option<String>,
     /// The application's files on which the configuration depends, such as `.env`.
@@ -92,7 +93,8 @@ impl Memory {
     /// Adds an answer, and drops those that are outdated or exceed the limits.
     #[cold]
     pub fn keep(&self, answer: CacheAnswer) -> Rc<CacheAnswer> {
-        // No request comes for a release that was deleted, so `find` would never drop its answer.
+        // Also check the files of the other answers for these variables. A deployment deletes old directories, for
+        // which no request comes any more, so `find` would never drop their answers.
         self.remove(|other| {
             other.has_old_values() || (other.variant.ptr_eq(&answer.variant) && other.has_old_files())
         });

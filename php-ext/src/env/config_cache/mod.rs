@@ -1,11 +1,11 @@
 //! Keeps Laravel's `config:cache` from freezing the variables, and from writing secrets to disk.
 //!
-//! Laravel evaluates `config/` unless the file in `APP_CONFIG_CACHE` exists. The command deletes, writes and then
-//! requires that file, and this module pretends the last two steps. Unlike a temporary file, this also holds for
-//! `Artisan::call()` in a request, and for a command that is killed.
+//! Laravel evaluates `config/` unless the file in `APP_CONFIG_CACHE` exists. `config:cache` deletes that file, writes
+//! it, and then requires it. This module only pretends to write and to load it. A temporary file would not do, because
+//! it could stay behind after `Artisan::call()` in a request, or after a command that is killed.
 //!
-//! With the option `cache-config`, it also pretends to a web request that the file exists, and has the configuration
-//! for that request's values. [`cfgstore_config_cache`] builds it.
+//! With the option `cache-config`, the module also tells a web request that the file exists, and serves a configuration
+//! that was built from that request's values. [`cfgstore_config_cache`] builds it.
 //!
 //! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
 //! in the store. `cache-config` is an option of a link. A request that has it goes through these steps:
@@ -175,8 +175,9 @@ impl ConfigCache {
         }
     }
 
-    /// Handles the write of `config:cache`. A builder keeps the text. Any other command discards it, and with
-    /// `cache-config` leaves the stamp, an empty file that asks the web server for a new cache.
+    /// Handles the write of `config:cache`. A builder keeps the text, and any other command discards it. If the link
+    /// has `cache-config`, such a command writes the *stamp* instead: an empty file that asks the web server to build a
+    /// new cache.
     fn write(&self, application: &Path, text: &[u8]) -> Result {
         if let Some(builder) = self.builder() {
             builder.text.replace(text.into());

@@ -56,7 +56,7 @@ impl Origin {
             cluster_id: snapshot.cluster_id(),
             revision: snapshot.revision(),
             published: digest(&snapshot, &name.folder(), with_candidates)?,
-            // Caches may be left from an earlier release, so the first request without one cleans up.
+            // Caches may be left from an earlier release, so the first request outside of a release cleans up.
             may_have_canaries: Cell::new(true),
         })
     }
@@ -80,8 +80,8 @@ impl Origin {
         }
     }
 
-    /// Deletes the caches of canaries once no release is running. The withdrawal of a release changes no published
-    /// value, so no new build would delete them.
+    /// Deletes the caches of canaries when their release has ended. `has_release` says whether one is running now. A
+    /// new build would delete them too, but a withdrawn release changes no published value, and so causes no build.
     pub fn follow_releases(&self, has_release: bool) {
         let had_release = self.may_have_canaries.replace(has_release);
         if had_release && !has_release {

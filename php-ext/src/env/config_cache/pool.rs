@@ -22,19 +22,19 @@ use crate::failure::Result;
 use crate::module::globals;
 
 /// php-fpm clears these variables in its workers, after its master has used them. A builder needs them too.
-const OF_THE_MASTER: [&str; 3] = ["CFGSTORE_CONFIG", "CFGSTORE_LINKS", "LD_LIBRARY_PATH"];
+const MASTER_VARIABLES: [&str; 3] = ["CFGSTORE_CONFIG", "CFGSTORE_LINKS", "LD_LIBRARY_PATH"];
 /// The dangerous functions that usually only the command line has. A pool's `disable_functions` need not name them, so
 /// a builder must have them disabled if the pool lacks them.
-const OF_THE_COMMAND_LINE: [&CStr; 2] = [c"pcntl_exec", c"pcntl_fork"];
+const COMMAND_LINE_FUNCTIONS: [&CStr; 2] = [c"pcntl_exec", c"pcntl_fork"];
 
 /// The variables of this process. They are read before any script runs, which could `putenv()` an `LD_PRELOAD`.
 pub static PROCESS: LazyLock<Vec<(OsString, OsString)>> = LazyLock::new(|| {
     let mut variables = AT_START.own.clone();
-    // With threads, the present variables also have what the scripts of other threads have set, so only those of the
-    // start count.
+    // A thread-safe PHP keeps the variables of its start, because scripts in other threads may have changed the present
+    // ones.
     if !ext_php_rs::PHP_ZTS {
         // Take the worker's present variables, and add those that php-fpm has cleared.
-        variables.retain(|name, _| OF_THE_MASTER.iter().any(|kept| name == kept));
+        variables.retain(|name, _| MASTER_VARIABLES.iter().any(|kept| name == kept));
         variables.extend(std::env::vars_os());
     }
     // The builder gets the store's password as a setting instead; see `add_login`.
@@ -52,7 +52,7 @@ pub fn current() -> Result<Pool> {
     };
     let number = |name| constant(name).and_then(Zval::long).unwrap_or_default() as u32;
 
-    // The command line lies beside the web server's program, or in the installation's folder for programs.
+    // Look for the `php` program beside the web server's program, and then in the installation's folder for programs.
     let server = path(text(c"PHP_BINARY"));
     let mut program_folders = Vec::from_iter(server.parent().map(Path::to_owned));
     program_folders.push(path(text(c"PHP_BINDIR")));
@@ -84,8 +84,8 @@ fn settings() -> Result<BTreeMap<String, Vec<u8>>> {
     let mut settings = BTreeMap::from_iter(list(sys::cfg_each_setting));
     add_disabled(&mut settings);
 
-    // A builder has no link, whose options decide whether child processes get the variables. So the request's result is
-    // passed as this setting.
+    // A link's options decide whether child processes get the variables. A builder has no link, so the outcome for this
+    // request is passed to it as a setting.
     let reaches_children = !ext_php_rs::PHP_ZTS && globals().env.reaches_children();
     settings.insert(
         "cfgstore.env_children".into(),
@@ -115,7 +115,7 @@ fn add_disabled(settings: &mut BTreeMap<String, Vec<u8>>) {
         );
     }
 
-    for function in OF_THE_COMMAND_LINE {
+    for function in COMMAND_LINE_FUNCTIONS {
         // SAFETY: the name is a C string.
         if unsafe { cfg_function_handler(function.as_ptr()) }.is_null() {
             disable("disable_functions", function.to_bytes());
@@ -123,8 +123,8 @@ fn add_disabled(settings: &mut BTreeMap<String, Vec<u8>>) {
     }
 }
 
-/// Adds the login to the store. It may come from variables that the pool no longer has, and the setting hides its
-/// password.
+/// Adds the settings with which a builder logs in to the store. PHP's visible settings are not enough: the login may
+/// come from variables that the pool has cleared, and the password's setting hides its value.
 fn add_login(settings: &mut BTreeMap<String, Vec<u8>>) -> Result {
     let login = globals()
         .settings
