@@ -1,4 +1,5 @@
-//! The reasons why an environment or one of its variables is refused, each with its cure.
+//! The reasons why an *environment* (an application's set of variables) or one of its variables is refused, each with
+//! advice.
 //!
 //! No message contains a value, because that could be a secret.
 
@@ -12,7 +13,7 @@ use crate::references::{
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{subject} {problem}; {}", problem.hint())]
 pub struct Error {
-    /// Its name, in printable form.
+    /// The name of the variable or environment, in printable form.
     pub subject: Box<str>,
     /// The problem with it.
     pub problem: Problem,
@@ -68,7 +69,7 @@ impl Problem {
     /// Attaches the problem to the name of a variable or an environment. If a user has given `NAME=VALUE` by mistake,
     /// the value is cut off.
     pub fn of(self, name: &str) -> Error {
-        // Only an empty name has no first part. It is shown as `""`.
+        // Keep the text up to the first `=`, so that `TOKEN=abc` gives `TOKEN=`. An empty name is shown as `""`.
         let name = name.split_inclusive('=').next().unwrap_or("\"\"");
         Error {
             subject: printable(&format!("{name:.200}")).into(),

@@ -1,6 +1,8 @@
 //! The names of environments and their variables, and the keys under which the store has them.
 //!
-//! The variable `DB_HOST` of the environment `shop/prod` has the key `/shop/prod/env/DB_HOST`.
+//! An *environment* is an application's set of variables. The variable `DB_HOST` of the environment `shop/prod` has the
+//! key `/shop/prod/env/DB_HOST`. The key `/shop/prod/env/` holds the *declaration*, which marks that prefix as an
+//! environment.
 
 use std::fmt;
 use std::str::FromStr;
@@ -39,9 +41,10 @@ impl FromStr for Name {
 }
 
 impl Name {
-    /// Returns the environment to which a key would belong if it was declared, and the rest of the key.
+    /// Splits a key such as `/shop/prod/env/DB_HOST` into `shop/prod` and `DB_HOST`. It looks only at the key, and does
+    /// not know whether that environment exists.
     pub fn of_key(key: &[u8]) -> Option<(Name, &[u8])> {
-        // Search only as far as the longest name reaches, after its leading slash.
+        // `/env/` begins at most `MAX_NAME_BYTES + 1` bytes into the key, after the leading slash and the longest name.
         let mut windows = key.windows(FOLDER.len()).take(MAX_NAME_BYTES + 2);
         let end = windows.position(|window| window == FOLDER.as_bytes())?;
         let name: Name = str::from_utf8(&key[..end]).ok()?.parse().ok()?;

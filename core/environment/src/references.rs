@@ -15,9 +15,10 @@ use crate::text::{Part, Text};
 
 /// Maximum number of variables in an environment.
 pub const MAX_VARIABLES: usize = 1_000;
-/// Linux's limit for a name, `=`, a value and a zero byte.
+/// The size limit of one variable, including its name, `=` and a zero byte. It is that of Linux.
 pub const MAX_VARIABLE_BYTES: usize = 128 << 10;
-/// With the usual stack, Linux starts a program with twice as many bytes of variables and arguments.
+/// The size limit of all variables together. It is half of the 2 MiB that Linux usually allows for a program's
+/// variables and arguments.
 pub const MAX_ENVIRONMENT_BYTES: usize = 1 << 20;
 /// The limit for the length of a chain of references.
 pub(crate) const MAX_DEPTH: usize = 16;
@@ -108,8 +109,9 @@ fn targets_first<'a>(environment: &Name, outlines: &Outlines<'a>) -> Result<Vec<
         }
     }
 
-    // A variable that still waits depends on a cycle, or on too long a chain. The first one may only lead to the cycle,
-    // so follow its references for long enough to name a variable inside it. If none waits, the chain is empty.
+    // A variable that still waits depends on a cycle, or on too long a chain. The error should name a variable inside
+    // the cycle: with `A -> B -> C -> B`, that is B or C, and not A. So follow the references from the first waiting
+    // variable, visiting as many variables as are waiting. If none waits, the walk is empty, and all is well.
     let first_waiting = waiting.first().map(|(name, _)| **name);
     let waiting_target = |name: &&str| {
         let mut targets = outlines[name].uses.iter().copied();

@@ -59,7 +59,8 @@ impl Stored {
             let Ok(Envelope { sealed, uses }) = from_json(value) else {
                 return Err(Problem::Undecryptable);
             };
-            // Only a key that the cluster manages may encrypt a variable.
+            // A variable must be encrypted with a *managed* key, which the cluster has generated for an environment. A
+            // key from a client's own keyring does not count.
             if !is_managed(value) || uses.iter().any(|target| check_name(target.as_bytes()).is_err()) {
                 return Err(Problem::Undecryptable);
             }
@@ -105,6 +106,7 @@ impl Stored {
             Stored::Secret { sealed, uses } => (sealed, uses),
         };
 
+        // The keyring gets the envelope as it wrote it, without the list of targets.
         let envelope = to_json(Envelope {
             sealed,
             uses: Vec::new(),
@@ -117,7 +119,8 @@ impl Stored {
                 _ => Problem::Undecryptable,
             })?;
 
-        // The list of targets is not encrypted, so it must agree with the text.
+        // The list of targets is outside of the encryption, where it could have been altered. So it must match the
+        // references in the decrypted text.
         match Stored::parse(&plain)? {
             Stored::Plain(text) if text.uses().eq(&uses) => Ok(text),
             _ => Err(Problem::Undecryptable),
@@ -134,6 +137,7 @@ impl Stored {
         match self {
             Stored::Plain(text) => text.parts().is_empty(),
             Stored::Secret { sealed, .. } => {
+                // The ciphertext is the last of the envelope's parts, which dots separate.
                 let ciphertext = sealed.rsplit('.').next();
                 ciphertext.is_some_and(|base64| base64.len() == EMPTY_CIPHERTEXT_BYTES)
             }

@@ -19,13 +19,13 @@ pub enum Part {
     Reference {
         /// That variable.
         name: String,
-        /// Replaces an empty value. It contains no brace.
+        /// The text to use if that variable is empty. It contains no brace, and is empty if the reference has no `:-`.
         default: String,
     },
 }
 
 impl Part {
-    /// Parses what stands between `${` and `}`.
+    /// Parses the text between `${` and `}`.
     fn in_braces(inner: &str) -> Result<Part, Problem> {
         if inner == "$" {
             return Ok(Part::Literal("$".into()));
@@ -83,7 +83,7 @@ impl Text {
         }
     }
 
-    /// Returns the target of each reference, in order.
+    /// Returns the name of the variable in each reference, in order.
     pub fn uses(&self) -> impl Iterator<Item = &str> {
         self.0.iter().filter_map(|part| match part {
             Part::Reference { name, .. } => Some(name.as_str()),
