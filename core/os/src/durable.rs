@@ -15,7 +15,8 @@ use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, getxattr, syncfs};
 /// The extended attribute in which Linux keeps a file's access control list.
 const ACL: &str = "system.posix_acl_access";
 const MAX_ACL_BYTES: usize = 64 << 10;
-/// Each sync waits for the disk, so more files than this are flushed with their whole file system.
+/// The most files that [`write_files`] syncs one by one. Each sync waits for the disk, so for more files it syncs their
+/// whole file system once.
 const MAX_SINGLE_SYNCS: usize = 256;
 
 /// A temporary file that gets its real name once it is complete. Dropping it removes it.
@@ -56,11 +57,12 @@ impl StagedFile {
         StagedFile::create(temporary.into(), path, mode)
     }
 
-    /// Stages a user's file, which keeps the owner, group, mode and ACL of the file that it replaces. If this user may
-    /// not set the owner, the file becomes its own. If it may not set the group, no group has special access.
+    /// Stages a user's file, which keeps the owner, group, mode and ACL of the file that it replaces. If this process
+    /// may not set the owner, the new file belongs to the process's user. If it may not set the group, the new group
+    /// gets no more access than other users.
     ///
-    /// `mode` is for a new file. A `mode` that excludes other users also says that the content is secret. If the old
-    /// file admits other users, the new one is then private instead.
+    /// `mode` applies if there is no old file. A `mode` without rights for other users, such as 0600, also marks the
+    /// content as secret. A secret that replaces a file which is open to other users, such as 0644, gets 0600.
     pub fn new(path: &Path, mode: u32) -> io::Result<StagedFile> {
         let Some(old) = metadata_to_keep(path) else {
             return StagedFile::fresh(path, mode);
@@ -81,7 +83,8 @@ impl StagedFile {
         // Copy the ACL.
         let mut acl = vec![0; MAX_ACL_BYTES];
         match getxattr(path, ACL, &mut acl[..]) {
-            // The ACL's entry for the owning group would apply to another group, so the file stays private.
+            // The old file is not world-readable, and its group could not be kept. Its ACL would give the old group's
+            // rights to the new group, so the file keeps the mode 0600.
             Ok(_) if !keeps_group && old.mode() & 0o004 == 0 => return Ok(staged),
             Ok(length) => fsetxattr(&staged.file, ACL, &acl[..length], XattrFlags::empty())?,
             // The old file has no ACL, but the directory may have given the new one its default.
@@ -92,7 +95,8 @@ impl StagedFile {
         let allowed = if keeps_group {
             0o777
         } else {
-            // The group and the others get only the rights that both had.
+            // The group has changed, so both it and the others get only the rights that both had: 0664 becomes 0644,
+            // and 0640 becomes 0600.
             let common = (old.mode() >> 3) & old.mode() & 0o007;
             0o700 | (common << 3) | common
         };
@@ -159,7 +163,8 @@ impl StagedFile {
 fn metadata_to_keep(path: &Path) -> Option<Metadata> {
     let owner = fs::symlink_metadata(path).ok()?.uid();
     let dir = fs::metadata(parent(path)).ok()?;
-    // In a directory such as /tmp, anybody could have created the file in order to receive its content.
+    // In a world-writable directory such as /tmp, anybody could have planted the file in order to own its replacement.
+    // There, only a file of this user or of the directory's owner is trusted.
     let is_trusted = dir.mode() & 0o002 == 0 || [dir.uid(), crate::effective_user_id()].contains(&owner);
     fs::metadata(path).ok().filter(|old| is_trusted && old.is_file())
 }

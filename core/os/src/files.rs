@@ -44,7 +44,8 @@ pub enum ByteLock {
     None = libc::F_UNLCK as isize,
     /// Needs a file that is open for reading.
     Shared = libc::F_RDLCK as isize,
-    /// Unlike `flock`, this needs a file that is open for writing, so no reader can lock out the others.
+    /// Needs a file that is open for writing. So, unlike with `flock`, a user who may only read the file cannot take
+    /// it.
     Exclusive = libc::F_WRLCK as isize,
 }
 
@@ -62,7 +63,7 @@ pub fn is_byte_locked(file: &File, offset: u64) -> io::Result<bool> {
 
 /// Returns the parts of `range` that other open file descriptions have locked, and fails beyond `limit` locks.
 ///
-/// A lock may hide those that it overlaps. The cost grows with the square of their number.
+/// Of overlapping locks, only one may be reported. The cost grows with the square of the number of locks.
 pub fn locked_ranges(file: &File, range: Range<u64>, limit: usize) -> io::Result<Vec<Range<u64>>> {
     // The kernel names only one lock in a range, so the parts on both sides of it are searched again.
     let mut found = Vec::new();

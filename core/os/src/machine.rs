@@ -19,8 +19,8 @@ use Machine::{Container, Host};
 impl Machine {
     /// Returns the kind of machine on which this process runs.
     pub fn this() -> Machine {
-        // Docker's marker file `/.dockerenv` also remains in a whole system that was made from an image. So it counts
-        // only if process 1 is a program of cfgstore.
+        // `is_inside` is not enough, because Docker's marker file `/.dockerenv` also remains in a whole system that was
+        // made from an image. So that test counts only if process 1 is a program of cfgstore.
         let first_command = std::fs::read_to_string("/proc/1/cmdline").unwrap_or_default();
         let is_our_program = |word: &str| {
             ["cfgctl", "cfgstored"]
@@ -65,7 +65,7 @@ impl Machine {
         }
     }
 
-    /// Says how to get backups off a member.
+    /// Says how to copy backups away from a *member*, a server with a replica of the store.
     pub fn copy_backups(self) -> &'static str {
         match self {
             Host => {

@@ -18,6 +18,7 @@ impl Epoll {
     /// Adds a descriptor.
     pub fn add(&self, fd: BorrowedFd<'_>) -> io::Result<()> {
         let interest = epoll::EventFlags::IN | epoll::EventFlags::RDHUP;
+        // The event's data is unused, because callers only ask whether the whole set is readable.
         Ok(epoll::add(&self.0, fd, epoll::EventData::new_u64(0), interest)?)
     }
 
@@ -44,7 +45,8 @@ impl Event {
 
     /// Sets or clears the flag. Both are idempotent.
     pub fn set(&self, on: bool) {
-        // The only failure is EAGAIN. It means that the flag is clear already, or has been set 2^64-2 times.
+        // An eventfd is a counter: a write adds to it, and a read resets it. The only failure is EAGAIN, if the counter
+        // is already 0 or at its maximum. The flag then has the wanted state anyway.
         if on {
             let _ = rustix::io::write(&self.0, &1_u64.to_ne_bytes());
         } else {

@@ -66,7 +66,8 @@ pub fn parent_process(id: u32) -> Option<u32> {
     field_of_living(id, PARENT_FIELD)
 }
 
-/// Returns a process and its ancestors. They end with 0, as soon as a parent is outside this namespace.
+/// Returns a process and its ancestors, the nearest first. The last id is 0 if the walk reaches the top of this PID
+/// namespace.
 pub fn lineage(process: u32) -> impl Iterator<Item = u32> {
     std::iter::successors(Some(process), |child| parent_process(*child))
 }
@@ -78,6 +79,7 @@ pub fn has_signal(process: u32, mask: &str, signal: libc::c_int) -> bool {
     let bits = status
         .lines()
         .find_map(|line| u64::from_str_radix(line.strip_prefix(mask)?.trim(), 16).ok());
+    // The mask is hexadecimal, and its lowest bit stands for signal 1.
     (bits.unwrap_or(0) >> (signal - 1)) & 1 == 1
 }
 

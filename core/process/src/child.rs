@@ -68,6 +68,7 @@ impl Child {
                 self.is_reaped = true;
                 return Ok(status);
             }
+            // The signal may be about another child, so the loop checks again.
             self.exits.arrived().await;
         }
     }

@@ -19,6 +19,7 @@ use tokio::net::UnixStream;
 #[derive(Debug)]
 pub struct Signal {
     id: SigId,
+    /// The reading end of the socket pair.
     arrivals: UnixStream,
 }
 
@@ -44,7 +45,8 @@ impl Signal {
 
     /// Waits until the signal has arrived at least once since the last call. Canceling the call loses no signal.
     pub async fn arrived(&mut self) {
-        // A read fails only while the runtime shuts down.
+        // Each arrival has written one byte, and one read takes many of them at once. A read fails only while the
+        // runtime shuts down. The call then never returns, so that it reports no false signal.
         if self.arrivals.read(&mut [0; 64]).await.is_err() {
             std::future::pending().await
         }

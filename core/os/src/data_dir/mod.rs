@@ -1,8 +1,8 @@
 //! Names every file in the data directory of a host's server. [`commit`] replaces some of them in a crash-safe way.
 //!
-//! A restore or a move to another cluster sets aside what the store owns, and keeps what the host owns. So every file
-//! needs a line in the table below, which `tests/operations/join/test_data_directory.py` compares with directories in
-//! use.
+//! Each file belongs to the store (such as its log) or to the host (such as its socket). A restore or a move to another
+//! cluster sets the store's files aside, and keeps the host's. So every file needs a line in the table below, which
+//! `tests/operations/join/test_data_directory.py` compares with real data directories.
 //!
 //! A *member* is a server that holds a replica of the store. An *agent* is the server of an application host, which has
 //! joined a cluster but holds no replica. Both publish a *mirror*, a copy of the store in shared memory that local
@@ -79,7 +79,7 @@ files! {
     Host SET_ASIDE "set-aside" "Earlier stores, in numbered folders.";
 }
 
-/// The file in [`CLUSTER`] that is written last.
+/// The file in [`CLUSTER`] that is written last, and so shows that the folder is complete.
 pub const NODE: &str = "node.json";
 
 /// Decides whether a file is set aside when the store is replaced (`Store`), or stays (`Host`).
@@ -89,7 +89,8 @@ enum Owner {
     Host,
 }
 
-/// Returns the owner of a file in the data directory. A temporary file that a crash has left has that of its target.
+/// Returns the owner of a file in the data directory, or `None` for an unknown name. A temporary file that a crash has
+/// left, such as `identity.new`, has the owner of its target.
 fn owner(name: &str) -> Option<Owner> {
     let name = name.trim_end_matches(".tmp").trim_end_matches(".new");
     let matches = |known: &str| name == known || (known.ends_with('-') && name.starts_with(known));
@@ -122,8 +123,9 @@ pub fn role(data_dir: &Path) -> Role {
 /// Keeps older versions of the server from starting on an application host, which has joined a cluster and has no
 /// store.
 ///
-/// They know no join tokens, and would start a private store there. An empty file in the place of the log's folder
-/// stops them. It is removed once the host has left its cluster.
+/// Older versions know no join tokens, and would start a private store there. This function blocks them with an empty
+/// file at [`WAL`], where they need a folder. It removes that file if `is_application_host` is false, as after the host
+/// has left its cluster.
 pub fn guard_against_older_versions(data_dir: &Path, is_application_host: bool) {
     set_mark(&data_dir.join(WAL), is_application_host);
 }
@@ -155,6 +157,7 @@ pub fn check_room(data_dir: &Path) -> Result<(), Error> {
     }
 
     let lacks_bytes = crate::free_bytes(&file_system).is_some_and(|free| free < MIN_BYTES);
+    // A file system without a limit on inodes reports a total of 0.
     let lacks_inodes = file_system.f_files > 0 && file_system.f_ffree == 0;
     if lacks_bytes || lacks_inodes {
         return Err(Error(data_dir.to_owned(), rustix::io::Errno::NOSPC.into()));

@@ -77,7 +77,7 @@ pub fn commit(staged: &Path, scope: Replace) -> Result<(), Error> {
     match scope {
         // `ready` may exist already, if an earlier restore still waits for the server. The newer switch wins.
         Replace::Store => replace(staged, &staged.with_file_name(READY), staged),
-        // Skipping the state `ready` skips the step that sets the old store aside.
+        // Go straight to `moving`, so that `finish` does not set the old store aside.
         Replace::Staged => rename(staged, &staged.with_file_name(MOVING)),
     }
 }
