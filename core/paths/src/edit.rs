@@ -34,9 +34,9 @@ pub enum EditError {
         /// The number of items.
         length: usize,
     },
-    /// The path has a numeric segment below a value that does not exist. The edit would create an object there,
-    /// although the user probably means a list. Where documents are merged, that object would replace an inherited
-    /// list.
+    /// The path has a numeric segment below a value that does not exist, as `hosts.0` has in `{}`. The edit would
+    /// create `{"hosts":{"0":…}}`, although the user probably means a list. If the document is merged over another one,
+    /// that object would also replace the other's list.
     #[error("there is no list or object that could contain {0:?}; set the whole list or object instead")]
     NoList(String),
     /// The result could not be decoded.
@@ -64,7 +64,8 @@ pub fn set(document: &[u8], path: &[u8], value: &[u8]) -> Result<Vec<u8>, EditEr
             continue;
         }
 
-        // The path leaves the document here. Its remaining segments become new objects around the value.
+        // The document lacks this segment. The remaining ones become new objects around the value: setting `a.b.c` to 1
+        // in `{}` appends `a` with `{"b":{"c":1}}`.
         let remaining = &names[depth + 1..];
         if let Some(number) = remaining
             .iter()
@@ -98,7 +99,8 @@ pub fn remove(document: &[u8], path: &[u8]) -> Result<Vec<u8>, EditError> {
     let items = &container.items;
     let is_kept = |&index: &usize| index != position && items[index].decoded_name().as_deref() != Some(name);
 
-    // Each item that stays is copied with the comma and the white space before it, except for the first.
+    // Copy the text before the first item, the items that stay, and the text after the last item. Each kept item brings
+    // the comma and white space before it, except for the first one that is kept.
     let spans: Vec<_> = items.iter().map(|item| item_span(document, item)).collect();
     let mut result = document[..spans[0].start].to_vec();
     for (count, index) in (0..items.len()).filter(is_kept).enumerate() {
@@ -156,6 +158,7 @@ fn append(
 
     // The new item gets the indentation of the last one, and the same spaces around its colon.
     let last_span = item_span(document, last);
+    // Ranges count from the start of the document, whereas `text` is only the container.
     let between = |range: Range<usize>| &text[range.start - whole.start..range.end - whole.start];
     let before = between(whole.start..last_span.start);
     let indent = &before[before.trim_ascii_end().len()..];

@@ -88,7 +88,7 @@ pub(crate) fn object<N: AsRef<str>, V: AsRef<str>>(members: impl IntoIterator<It
     text + "}"
 }
 
-/// Returns how many objects and lists of a JSON text lie inside each other.
+/// Returns the nesting depth of a JSON text: 0 for `1`, and 2 for `{"a":[]}`.
 pub fn depth(text: &str) -> usize {
     let mut depth = 0_usize;
     let mut deepest = 0;
@@ -142,7 +142,8 @@ impl<'a> Container<'a> {
         })
     }
 
-    /// Returns the item that a segment names. If a name is repeated, decoders keep the last one.
+    /// Returns the index of the item that one segment of a path names. If an object repeats a name, the last one
+    /// counts, as it does for decoders.
     pub fn position(&self, segment: &[u8]) -> Option<usize> {
         if !self.is_object {
             return path::index(segment).filter(|&index| index < self.items.len());

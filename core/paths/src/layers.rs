@@ -1,7 +1,7 @@
 //! Layers: several prefixes that a program reads as one, such as `/shop/prod/` over `/shop/base/`.
 //!
-//! A key has the value of the first layer that has it. If the layers are merged, an object there only overrides some
-//! members of the objects in the later layers.
+//! A key has the value of the first layer that has it. If the layers are *merged*, a JSON object there overrides only
+//! the members that it names: `{"port":2}` over `{"host":"db","port":1}` gives `{"host":"db","port":2}`.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -106,9 +106,10 @@ impl Layers {
             return Some(Cow::Borrowed(first));
         }
 
-        // Collect the values down to the first one that ends the merge. A value that is no object hides all later ones,
-        // and counts as `null` if it is the base. A sealed (encrypted) value ends the merge too, because it may
-        // override any member of the later ones.
+        // Collect the values from the first layer down. Two kinds of value are the last to be collected:
+        //
+        // - A value that is no object hides all later ones. It counts as `null`, so the earlier objects patch nothing.
+        // - An encrypted (*sealed*) value cannot be read here, and may override any member of the later ones.
         let mut documents = Vec::new();
         for value in std::iter::once(first).chain(values) {
             let object = json::parse(value).filter(|text| text.starts_with('{'));
@@ -185,9 +186,10 @@ struct PairedMember<'a> {
     in_patch: Option<&'a str>,
 }
 
-/// Applies a JSON merge patch to an object. It keeps its own stack, because recursion would overflow that of a thread
-/// of musl, which has 128 KiB.
+/// Applies a JSON merge patch to an object. It uses an explicit stack, because deep recursion would overflow the 128
+/// KiB that a thread has under musl.
 fn merge(target: &str, patch: &str) -> String {
+    // An `Outline` looks up the members of each object in a document.
     let targets = Outline::of(target);
     let patches = Outline::of(patch);
     let members = |target: &str, patch: &str| paired(targets.members(target), patches.members(patch));
@@ -225,7 +227,8 @@ fn paired<'a>(target: &[Item<'a>], patch: &[Item<'a>]) -> Vec<PairedMember<'a>> 
     let mut positions = HashMap::new();
     for (items, is_patch) in [(target, false), (patch, true)] {
         for item in items {
-            // Names are compared without their escapes. One that cannot be decoded equals only its own spelling.
+            // Names are compared without their escapes, so `"\u0061"` equals `"a"`. A name that cannot be decoded
+            // becomes `Err` with its raw text, and so equals only the same spelling.
             let name = item.name.unwrap_or_default();
             let identity = item.decoded_name().ok_or(name);
             let position = *positions.entry(identity).or_insert(members.len());

@@ -22,8 +22,9 @@ fn parts(key: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// A node of the tree. Its name is one part of a key.
 ///
-/// A node with children becomes a JSON object. That has the members or items of the node's own value, and then the
-/// children, which replace those of the same name.
+/// A node with children becomes a JSON object. It begins with the members of the node's own value, and a child replaces
+/// the member of the same name. So `db` = `{"host":"a","port":1}` and `db/port` = `2` give `{"host":"a","port":2}`. The
+/// items of a list count as members with the names `0`, `1` and so on.
 pub struct Tree<'k, V> {
     /// The value of the key that ends here.
     pub value: Option<V>,
@@ -85,8 +86,8 @@ pub fn to_json<'a>(entries: impl IntoIterator<Item = (&'a [u8], &'a [u8])>) -> R
     Ok(render(&Tree::of(settings)?, None).into_owned())
 }
 
-/// Returns the JSON of one node. `inherited` is the value that the document of a shorter key has at this node, as the
-/// key `db` may have for `db/pool`. It counts only if the node has no value of its own.
+/// Returns the JSON of one node. `inherited` is the part of an ancestor's value that lies at this node: for the node
+/// `db/pool`, the member `pool` in the value of `db`. It counts only if the node has no value of its own.
 fn render<'a>(tree: &Tree<'a, &'a [u8]>, inherited: Option<&'a str>) -> Cow<'a, str> {
     let own = tree.value.map_or(inherited, json::parse);
     if let Some(value) = tree.value
