@@ -3,8 +3,9 @@
 //! Each environment has *data keys*, which encrypt its secrets. The store holds those in *envelopes*, encrypted with a
 //! master key. Master keys are only files on the members, so a backup of the store alone reveals no secret.
 //!
-//! A store has one master key, and a further one for each time that it was replaced or lost. A file has a key in base64
-//! on each line, and `#` begins a comment. The recovery key is a copy of such a file.
+//! A store begins with one master key, and gains another each time that the key is replaced or lost. A key file has one
+//! key in base64 on each line, and `#` begins a comment. The *recovery key*, which an administrator keeps, is a copy of
+//! such a file.
 //!
 //! An *environment* is an application's set of variables, and a *member* is a server with a replica of the store. For
 //! each master key, the store holds a *check*: an envelope with empty content that only this key opens. It tells a
@@ -19,11 +20,11 @@ use zeroize::Zeroizing;
 
 use crate::{Keyring, MAX_KEYS, SealError, managed_id};
 
-/// The key in the store whose value has the [check](MasterKeys::check) of each master key on a line, the current one
-/// last.
+/// The store key under which the [checks](MasterKeys::check) are kept, one on each line. The last is that of the
+/// current master key.
 pub const CHECKS_KEY: &str = "/_cfgstore/env/master";
-/// Followed by an environment's name, this is the store's key for its data keys. That record has the envelope of each
-/// on a line, the current one last.
+/// The prefix of the store keys under which the data keys are kept. The environment's name follows it. The value has
+/// one envelope on each line, and the last holds the current data key.
 pub const DATA_KEYS_PREFIX: &str = "/_cfgstore/env/keys/";
 
 const MAX_FILE_BYTES: u64 = 16 << 10;
@@ -92,7 +93,8 @@ impl MasterKeys {
             }
         }
 
-        // The process that wrote a key may have been killed before the file's name was durable.
+        // Sync the folders before the keys are used. Their writer may have been killed before its own sync, and a power
+        // cut could then still lose a key.
         if !keys.is_empty() {
             for folder in [&dir, data_dir] {
                 let _ = File::open(folder).and_then(|opened| opened.sync_all());
@@ -162,30 +164,40 @@ impl MasterKeys {
         MasterKeys(self.0.iter().filter(is_new).cloned().collect())
     }
 
-    /// Generates a data key, and returns it in an envelope. That opens only for `key`, the record's key in the store.
-    pub fn new_data_key(&self, key: &[u8]) -> io::Result<Vec<u8>> {
+    /// Generates a data key, and returns it in an envelope. The envelope is bound to `store_key`, under which it will
+    /// be stored, and does not open anywhere else.
+    pub fn new_data_key(&self, store_key: &[u8]) -> io::Result<Vec<u8>> {
         let new = Keyring::generate(&managed_id(random()?), Vec::new()).map_err(io::Error::other)?;
-        self.seal(key, new.to_line().as_bytes())
+        self.seal(store_key, new.to_line().as_bytes())
     }
 
-    /// Returns the data keys that these master keys can open in a `record`, which the store has at `key`.
-    pub fn data_keys(&self, key: &[u8], record: &[u8]) -> Option<Keyring> {
+    /// Decrypts the data keys in `record`, the value at `store_key`. Envelopes that none of these master keys opens are
+    /// skipped, and `None` means that none has opened.
+    pub fn data_keys(&self, store_key: &[u8], record: &[u8]) -> Option<Keyring> {
         let open = |envelope| {
-            let line = Zeroizing::new(self.0.iter().find_map(|master| master.open(key, envelope).ok())?);
+            let line = Zeroizing::new(
+                self.0
+                    .iter()
+                    .find_map(|master| master.open(store_key, envelope).ok())?,
+            );
             Keyring::from_line(str::from_utf8(&line).ok()?)
         };
         lines(record).filter_map(open).reduce(Keyring::followed_by)
     }
 
-    /// Encrypts `plain` with the first master key, and binds the result to `key`, a key in the store.
-    fn seal(&self, key: &[u8], plain: &[u8]) -> io::Result<Vec<u8>> {
+    /// Encrypts `plain` with the first master key, and binds the result to `store_key`.
+    fn seal(&self, store_key: &[u8], plain: &[u8]) -> io::Result<Vec<u8>> {
         let first = self.0.first().ok_or(io::ErrorKind::NotFound)?;
-        first.seal(key, plain).map_err(io::Error::other::<SealError>)
+        first
+            .seal(store_key, plain)
+            .map_err(io::Error::other::<SealError>)
     }
 }
 
-/// Returns the keys in one line of a file. A password manager's field may have replaced the line breaks with spaces, or
-/// dropped them. So the heading may precede a key, and the `=` that ends a key may be all that separates two.
+/// Returns the keys in one line of a file.
+///
+/// A file that was pasted into a password manager may have lost its line breaks, as in `# heading… KEY1=KEY2=`. So a
+/// line may begin with the heading, and keys may be separated by spaces or only by the `=` that ends each.
 fn keys_in(line: &str) -> impl Iterator<Item = &str> {
     let line = line.trim();
     let rest = line.strip_prefix(HEADING.trim_end()).unwrap_or(line);
