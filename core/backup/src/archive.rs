@@ -33,7 +33,8 @@ pub struct Manifest {
     pub membership_hash: u64,
     /// Whether the cluster was set up with the server's flags, as with etcd.
     pub is_manual_cluster: bool,
-    /// The command of the member's --on-backup, which a new machine lacks. A restore never runs it.
+    /// The member's --on-backup command, which runs after each backup. It is saved because a new machine lacks that
+    /// setting. A restore never runs it.
     pub hook: Option<String>,
 }
 
@@ -47,8 +48,8 @@ pub fn pack(to: &File, manifest: &Manifest, snapshot: &EtcdSnapshot) -> io::Resu
     header.set_size(json.len() as u64);
     archive.append_data(&mut header, MANIFEST, &json[..])?;
 
-    // The library takes content from a reader, but a snapshot needs a writer. So the library writes only the header,
-    // and the content and its padding are added here.
+    // The `tar` crate takes an entry's content from a reader, but a snapshot can only be sent to a writer. So the crate
+    // gets empty content and writes only the header. The content and its padding are added here.
     let bytes = snapshot.database_bytes() + TRAILER_BYTES;
     header.set_size(bytes);
     archive.append_data(&mut header, SNAPSHOT, io::empty())?;
@@ -68,7 +69,7 @@ pub fn open_file(
 ) -> Result<(Manifest, SnapshotFile), SnapshotError> {
     let failed = SnapshotError::io(path);
     let metadata = file.metadata().map_err(failed)?;
-    // Only an archive can be read from a pipe, so a pipe is taken for one.
+    // A plain snapshot must be a regular file. Anything else, such as a pipe, is assumed to carry an archive.
     if metadata.is_file() && !is_gzipped(&file) {
         let manifest = Manifest {
             time_ms: metadata.mtime().saturating_mul(1_000),

@@ -42,10 +42,12 @@ pub async fn prepare(
         return Err(invalid(text));
     }
     let own = IdentityFolder::of_host(&present.data_dir);
+    // `node` is this machine's record of its name, its address and its cluster. It is empty on a new machine.
     let node = own.node().unwrap_or_default();
 
-    // Choose the keychain, which holds the cluster's CAs and their keys. This machine's own is preferred if it already
-    // has the backup's newest CA. Without either keychain, there is no cluster to restore.
+    // Choose the keychain, which holds the cluster's CAs and their keys. This machine's keychain is preferred if it
+    // contains the backup's newest CA, because it is then at least as new. If neither the machine nor the backup has a
+    // usable keychain, the backup is of a single host.
     let newest_ca_of_backup = backup
         .keychain
         .as_ref()
@@ -63,9 +65,10 @@ pub async fn prepare(
 
     let (name, address) = name_and_address(backup, &node, placement)?;
     let staged = IdentityFolder::of_host(&Stage::Restore.path(&present.data_dir));
+    // Found a cluster: write the identity of its first member.
     staged.found(&name, address.clone(), &keychain)?;
 
-    // The new member remembers which machines belonged to the cluster before.
+    // The new member remembers which machines belonged to the cluster before the restore.
     let mut first = staged.node()?;
     let of_earlier_restores = node.former_members.iter().take(MAX_EARLIER_MEMBERS);
     for other in known_members(backup, &node).chain(of_earlier_restores) {
@@ -103,8 +106,8 @@ fn known_members<'a>(backup: &'a Manifest, node: &'a Node) -> impl Iterator<Item
 fn name_and_address(backup: &Manifest, node: &Node, placement: Placement) -> Result<(String, Address)> {
     let given_address = placement.address.filter(|address| !address.host.is_empty());
     let [given_port, given_peer_port] = placement.ports;
-    // A member is "here" if it has the given host. Without one, it is if this machine was that member, or can bind its
-    // address.
+    // Find the old members that ran on this machine. If the operator has given a host, these are the members with that
+    // host. Otherwise they are the member that this machine was, and those whose address it can bind.
     let is_here = |address: &Address| match &given_address {
         Some(given) => given.host == address.host,
         None => node.address.as_ref() == Some(address) || TcpListener::bind((&*address.host, 0)).is_ok(),
@@ -122,6 +125,7 @@ fn name_and_address(backup: &Manifest, node: &Node, placement: Placement) -> Res
         (has_other_port, has_other_name)
     });
 
+    // If no old member ran here, the operator must give both a name and an address.
     let new_member = placement.name.clone().zip(given_address);
     let Some((name, mut address)) = best.cloned().or(new_member) else {
         return Err(unknown_address(backup));
@@ -154,8 +158,10 @@ async fn check_majority(
     Ok(())
 }
 
-/// Returns the other members that are part of a working majority. Each is asked whether it knows the key of `identity`,
-/// because only a member with a majority can answer that, be it with yes or with no.
+/// Returns the other members that are part of a working majority.
+///
+/// Each member is asked whether the key of `identity` is registered. Only a member with a majority can answer that
+/// question, so both "yes" and "unregistered" prove a majority. Any other error does not.
 async fn members_with_majority(identity: &IdentityFolder, backup: &Manifest, node: &Node) -> Vec<Address> {
     // This machine's own address counts as asked, so that it is skipped.
     let mut asked = Vec::from_iter(&node.address);

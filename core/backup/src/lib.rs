@@ -47,7 +47,7 @@ pub struct Overview {
     pub data_dir: PathBuf,
     /// The directory of the backups.
     pub backup_dir: PathBuf,
-    /// The newest backup of a store whose data is lost.
+    /// The newest backup of an earlier store whose data is lost. It is `None` if no store was lost.
     pub orphan: Option<PathBuf>,
     /// The running member's cluster id, or 0.
     pub cluster_id: u64,
@@ -60,7 +60,7 @@ pub struct Overview {
     /// The names of the running member's environments.
     #[serde(default)]
     pub environments: Vec<String>,
-    /// The names of its cluster's application hosts.
+    /// The names of its cluster's application hosts, which are the machines that read the store and are no members.
     #[serde(default)]
     pub hosts: Vec<String>,
     /// The members and hosts for which a restored cluster would wait, by their names.
@@ -69,7 +69,8 @@ pub struct Overview {
     /// Whether the member runs no command that could copy a backup elsewhere.
     #[serde(default)]
     pub lacks_backup_command: bool,
-    /// The keys of the variables that have changed last, each with a hash of its stored form.
+    /// The store keys of the most recently changed variables, each with a hash of its stored value. A restore compares
+    /// the hashes with the backup, and warns of the variables that it reverts.
     #[serde(default)]
     pub variables: Vec<(String, u64)>,
     /// Whether an automatic backup of changed variables or encryption keys may be about to follow.

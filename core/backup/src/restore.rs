@@ -21,8 +21,11 @@ const REVISIONS_PER_MS: i64 = 100;
 pub enum RevisionJump {
     /// Exactly this many, so that members which are restored one by one agree.
     By(u64),
-    /// Enough to pass this revision. A fixed step would repeat fencing tokens when a backup is restored twice, so the
-    /// revision follows the clock, at 100 for each millisecond since 2025, unless the clock is behind.
+    /// Enough to exceed this revision, which is the highest that clients are known to have seen.
+    ///
+    /// With a fixed step, two restores of one backup would use the same revisions, and so repeat the fencing tokens of
+    /// locks. So the new revision comes from the clock: 100 for each millisecond since 2025. The fixed step is only the
+    /// fallback for a clock that is behind.
     Beyond(i64),
 }
 
@@ -44,7 +47,8 @@ pub struct Restore {
     pub loaded: Loaded,
     /// Those of its master keys that are available.
     pub masters: MasterKeys,
-    /// Whether there is also a master key that the store does not know, which may have replaced these.
+    /// Whether a further master key was found, which the backup does not know. That key may have replaced `masters`
+    /// after the backup was taken.
     pub lacks_master: bool,
 }
 
@@ -80,9 +84,10 @@ impl Restore {
         let bumped = store.bump_revision(bump);
         bumped.map_err(|error| invalid(format!("--bump-revision is too large: {error}")))?;
 
-        // Members that were restored with different bumps have different states, so they must refuse each other. The
-        // store's new cluster id is derived from `source`, so the bump is mixed into that. The file's digest in
-        // `source.backup` has only the lower 32 bits, which is why the bump is rotated.
+        // Members that were restored with different bumps have different states, so they must get different cluster ids
+        // and refuse each other. `succeed` derives the new cluster id from `source`, so the bump is mixed into
+        // `source`. The file's digest fills the lower 32 bits of `source.backup`, and the rotation moves the bump above
+        // it.
         let mut source = self.loaded.source;
         source.backup ^= bump.rotate_left(32);
         store.succeed(source);

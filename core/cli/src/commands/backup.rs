@@ -76,8 +76,10 @@ pub async fn run(
     done.map(|()| ExitCode::SUCCESS)
 }
 
-/// Points the connection at the shared store, if this container shares a standalone store with others on one volume.
-/// Only one of these containers runs the store. The others connect to an agent by default, which has no backups.
+/// Points the connection at the shared store, if several containers share one standalone store on a volume.
+///
+/// Only one of these containers runs the store. In the others, the default endpoint is an agent, a local cache of the
+/// store, which has no backups. An endpoint that the user has chosen is kept.
 fn with_shared_store(mut connection: Connection) -> Connection {
     if let Some(store) = container::file(container::SHARED_STORE).and_then(|link| link.read_link().ok())
         && connection.endpoints.contains(container::PREFIX)
@@ -99,7 +101,8 @@ fn confirm(effect: &str, output: &mut Output) -> Result<(), Failure> {
 /// Returns the overview of this host's store without starting its server. If none runs, the overview has only the
 /// default backup directory.
 async fn look_up(connection: &Connection) -> Result<Overview, Failure> {
-    let options = clients::options(connection, false)?;
+    let autostart = false;
+    let options = clients::options(connection, autostart)?;
     if !matches!(options.address, Address::Embedded | Address::Unix(_)) {
         return Err(Failure::invalid(
             "the backups are on the members; name a file, or run this on one",
@@ -119,7 +122,8 @@ async fn look_up(connection: &Connection) -> Result<Overview, Failure> {
 /// Connects to this host's server, and makes this process the user who owns the store. Returns the server if it runs,
 /// and an overview of the present store, which without a server has only the directories.
 async fn connect_as_owner(connection: &Connection) -> Result<(Option<LocalServer>, Overview), Failure> {
-    let options = clients::options(connection, false)?;
+    let autostart = false;
+    let options = clients::options(connection, autostart)?;
     let server = LocalServer::connect(connection).await;
     let paths = become_owner(connection)?;
 
@@ -138,7 +142,8 @@ async fn connect_as_owner(connection: &Connection) -> Result<(Option<LocalServer
     Ok((server.ok(), overview))
 }
 
-/// Warns of what the present store has and the backup lacks. After the restore, nothing knows these names any more.
+/// Warns of the variables, environments and hosts that the restore loses. This is the last chance to name them, because
+/// the restored store has no trace of them.
 fn warn_of_missing(present: &Overview, backup: &State, output: &mut Output) {
     let mut environments = present.environments.clone();
     environments.retain(|name| backup.environments().all(|saved| saved.as_str() != name));
@@ -200,8 +205,9 @@ async fn restore(
     arguments: BackupRestore,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    // Perhaps only root can read the files, so they are opened before this process becomes the store's user. A symlink
-    // is followed only later, with that user's rights.
+    // The backup and the recovery key may be readable only by root, so both are opened before `connect_as_owner` drops
+    // root's rights. If that fails for the backup, as it does for a symlink, the backup is opened again below with the
+    // rights of the store's user.
     let mut no_symlink = File::options();
     no_symlink.read(true).custom_flags(libc::O_NOFOLLOW);
     let opened = arguments
@@ -252,7 +258,8 @@ async fn restore(
         name: arguments.placement.name,
     };
     let member = first_member::prepare(&manifest, cluster_id, &present, placement).await?;
-    // A single host's backup is becoming a cluster, to which that host's users would gain access.
+    // If a single host's backup is restored into a cluster, that host's users would gain access to the cluster. So they
+    // are checked, unless the operator has passed --keep-users.
     if member.is_some() && manifest.keychain.is_none() && !arguments.keep_users {
         let users = auth
             .users()

@@ -17,7 +17,8 @@ use crate::steps::local::failed;
 /// Returns the newest backup in the directory, whichever store it is of.
 pub fn newest(present: &Overview) -> Result<PathBuf, Failure> {
     let dir = &present.backup_dir;
-    // The list begins with the newest backup, but has those that are dated in the future last.
+    // `all[0]` is the newest backup with a plausible date. The list puts backups from the future last, so only those
+    // can have a later time than `all[0]`.
     let all = list(dir).map_err(failed(dir))?;
     if let Some(Backup { file, .. }) = all.iter().find(|backup| backup.time_ms > all[0].time_ms) {
         stderr::say(&format!(
@@ -47,7 +48,8 @@ pub fn for_whole_store(present: &Overview) -> Result<PathBuf, Failure> {
     let newest = newest(present)?;
     let of_this_store = for_running_store(&present.backup_dir, present.cluster_id)?;
 
-    // A store that is lost, down or without a majority needs the newest backup.
+    // A store that is lost, down or without a majority needs the newest backup. A store that is down has the cluster id
+    // 0, so no backup counts as its own.
     let is_newest_own = of_this_store.iter().any(|backup| backup.file == newest);
     if present.orphan.is_some() || present.is_cut_off || !is_newest_own {
         return Ok(newest);
@@ -69,7 +71,8 @@ fn lacks_a_site(backup: &Path, data_dir: &Path) -> bool {
     if linked.is_empty() {
         return false;
     }
-    let Ok((_, snapshot)) = cfgstore_backup::open(backup, false) else {
+    let skip_hash_check = false;
+    let Ok((_, snapshot)) = cfgstore_backup::open(backup, skip_hash_check) else {
         return false;
     };
     let Ok(loaded) = snapshot.load() else {

@@ -26,10 +26,11 @@ use crate::print::secrets::HIDDEN;
 use crate::steps::check::{temporary, unless_refused};
 use crate::value::to_line;
 
-/// Returns the keys of a prefix that are neither leased nor cfgstore's own. `/shop` is that key and the folder `/shop/`,
-/// but not `/shopping`.
+/// Returns the keys in a prefix, without leased keys and cfgstore's internal keys. For example, the prefix `/shop`
+/// selects the key `/shop` and all keys in `/shop/`, but not `/shopping`.
 pub fn select<'a>(state: &'a State, prefix: &str) -> Vec<&'a Record> {
     let start = prefix.as_bytes();
+    // `closed` adds the final slash: `/shop` becomes `/shop/`.
     let folder = closed(prefix);
     let mut selected = Vec::new();
     state.each_key(KeyRange::new(start, &prefix_range_end(start)), |record| {
@@ -59,8 +60,9 @@ pub struct PrefixRestore {
     pub present: BTreeMap<Bytes, KeyValue>,
     /// The revision at which the store was read, or 0 before that.
     pub revision: i64,
-    /// The ids of the temporary change sets that ran when the backup was taken, each with a restored key. Such a set
-    /// reverts its values after a while, but the restore would make them permanent.
+    /// The temporary change sets that were active when the backup was taken: the id of each, and one of its keys that
+    /// is restored. A temporary change set is a group of writes that the store reverts after a while. The restore would
+    /// make its values permanent.
     pub temporary: Vec<(i64, Bytes)>,
     pub warnings: Vec<String>,
     /// The keys whose last value in the history is encrypted. They may have been deleted since.
@@ -137,6 +139,7 @@ impl PrefixRestore {
             self.present
                 .extend(found.kvs.into_iter().map(|kv| (kv.key.clone(), kv)));
 
+            // If the store refuses to show the history, the history counts as empty.
             let history = unless_refused(client.history(&HistoryQuery::of(range)).await)?;
             let mut history = Vec::from_iter(history.into_iter().flatten());
             history.sort_by_key(|version| version.revision);
@@ -199,8 +202,8 @@ impl PrefixRestore {
         Name::of_key(key).is_some_and(|(environment, _)| self.missing.contains_key(&environment))
     }
 
-    /// Creates the missing environments. No client may write a declaration as a key, so this takes revisions of its
-    /// own.
+    /// Creates the missing environments, and then has their secrets encrypted. A declaration cannot be written like an
+    /// ordinary key, so each environment takes a request and a revision of its own.
     pub async fn create_environments(&mut self, client: &Client, backup: &Restore) -> Result<(), Failure> {
         while let Some((_, request)) = self.missing.pop_first() {
             client.declare_environment(request).await?;

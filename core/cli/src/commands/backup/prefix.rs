@@ -49,11 +49,12 @@ pub async fn run(
     let source = &backup.description;
     let mut plan = PrefixRestore::plan(client, &backup.content, prefix).await?;
 
+    // `shown` has the changes in the form in which they may be printed.
     let shown = Vec::from_iter(plan.changes.iter().map(|change| for_log(client, b"", change)));
     let created = Vec::from_iter(plan.missing.keys().map(ToString::to_string));
     if !out.is_json() {
-        // Errors of printing are ignored. A closed pipe would end the command successfully, although nothing is
-        // written.
+        // Errors of printing are ignored. cfgctl treats a closed pipe as success, so `?` would exit with 0 before
+        // anything is restored.
         let _ = out.line(&format!("from {}", backup.file.display()));
         let _ = created
             .iter()
@@ -108,6 +109,7 @@ pub async fn run(
 fn as_transaction(plan: &PrefixRestore) -> Txn {
     let mut txn = Txn::new();
     for change in &plan.changes {
+        // The revision 0 requires that the key does not exist.
         let present_revision = plan.present.get(&change.key).map_or(0, |kv| kv.mod_revision);
         txn = txn
             .if_revision(&change.key, present_revision)
@@ -155,11 +157,13 @@ async fn choose_backup(
     }
 
     for file in files {
-        let (manifest, snapshot) = cfgstore_backup::open(&file, false)?;
+        let skip_hash_check = false;
+        let (manifest, snapshot) = cfgstore_backup::open(&file, skip_hash_check)?;
         let loaded = snapshot.load()?;
         let description = format!("the backup of {}", time::utc(manifest.time_ms));
 
-        // An environment that was deleted and created again has its declaration, and nothing else. That does not count.
+        // The key that declares an environment does not count. If an environment was deleted and created again, a later
+        // backup has that key, but none of the lost variables.
         let has_keys = select(&loaded.store.state(), prefix)
             .iter()
             .any(|record| Declaration::parse(record.value()).is_none());
@@ -234,6 +238,8 @@ async fn check_protection(client: &Client, plan: &PrefixRestore, is_dry_run: boo
 /// environment stay together.
 async fn split_into_requests(client: &Client, plan: &PrefixRestore) -> Result<Vec<Apply>, Error> {
     let mut groups = Vec::from_iter(plan.changes.chunk_by(belong_together));
+    // The store would refuse the variables of an environment that does not exist yet. This only affects `review`,
+    // because `write` runs after the environments are created.
     groups.retain(|group| !plan.lacks_environment_of(&group[0].key));
     if groups.is_empty() {
         return Ok(Vec::new());

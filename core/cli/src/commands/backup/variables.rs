@@ -1,9 +1,16 @@
 //! For `cfgctl backup restore --prefix`, gives a backup's variables a form that the running store accepts and can
 //! decrypt.
 //!
-//! A store keeps every encryption key that it has ever had, so its own secrets can return as they are. Secrets that can
-//! be opened here, with the recovery key or this machine's keys, are encrypted anew by the store. So is plaintext that
-//! has become a secret since, or that the store would refuse because it looks like one.
+//! Each variable is one of three cases:
+//!
+//! A secret that can be decrypted here, with the recovery key or this machine's master keys, is encrypted anew by the
+//! store.
+//!
+//! Any other secret is restored as ciphertext. That works in the store that took the backup, because a store keeps all
+//! encryption keys that it has ever had.
+//!
+//! A plain value is restored as it is. But the store encrypts it if the variable has become a secret since, or if it
+//! looks like a secret.
 
 use cfgstore_backup::Restore;
 use cfgstore_client::environment::{Name, Stored};
@@ -17,7 +24,7 @@ use crate::failure::Failure;
 use crate::print::secrets::HIDDEN;
 use crate::steps::check::unless_refused;
 
-/// Replaces the new value of each change that must be encrypted by the ciphertext that the running store makes of it.
+/// Has the running store encrypt the restored values that need it, and puts the ciphertext into their `changes`.
 ///
 /// All `changes` belong to `environment`. The store cannot encrypt for an environment until it `exists`, so until then
 /// these values become the placeholder [`HIDDEN`]. `was_secret` tells whether a key is encrypted in the store's
@@ -34,7 +41,7 @@ pub async fn adapt(
     let backup_keys = backup.data_keys(environment);
     let store_lacks_keys = lacks_keys_of_backup(client, &state, environment).await?;
 
-    // The request lists every change, also the plain ones, because they may be the targets of references.
+    // The request also lists the plain variables, because a secret may refer to one of them.
     let mut request = WriteVariablesRequest::default();
     let mut to_encrypt = Vec::new();
     for (index, change) in changes.iter_mut().enumerate() {
@@ -52,7 +59,8 @@ pub async fn adapt(
             ));
         }
 
-        // It is a secret if it is encrypted in the backup, in the history, or now.
+        // The variable is a secret if the store has encrypted it (`is_managed`) in the backup, in the history, or now.
+        // Otherwise, `Automatic` lets the store encrypt a value that looks like a secret.
         let is_secret =
             is_managed(value) || was_secret(key) || change.before.as_deref().is_some_and(is_managed);
         let secrecy = if is_secret {

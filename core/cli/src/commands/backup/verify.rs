@@ -34,7 +34,8 @@ pub async fn run(
         Some(file) => file,
         None => newest(&look_up(connection).await?)?,
     };
-    let (manifest, snapshot) = cfgstore_backup::open(&path, false)?;
+    let skip_hash_check = false;
+    let (manifest, snapshot) = cfgstore_backup::open(&path, skip_hash_check)?;
 
     // With a recovery key, this machine's own master keys are not used. They would hide that the recovery key is
     // outdated.
@@ -87,7 +88,7 @@ pub async fn run(
         "ok": is_ok, "file": file, "time_ms": manifest.time_ms, "keys": keys, "secrets": secrets, "sealed": sealed,
         "locked": locked, "warnings": warnings,
     });
-    // An error of printing is ignored, because a closed pipe would end the command successfully even after a failure.
+    // An error of printing is ignored. cfgctl treats a closed pipe as success, which would hide a failed verification.
     let _ = out.print(text, json);
     check::print(&warnings);
     Ok(ExitCode::from(u8::from(!is_ok)))
@@ -146,7 +147,9 @@ fn rehearse(restore: &mut Restore, manifest: &Manifest) -> Result<(), Failure> {
     let dir = dir.map_err(failed(&cfgstore_os::scratch_dir()))?;
 
     let config = MemberConfig::new(dir.path());
+    // No client has seen this store, so there is no known revision to exceed.
     let member = restore.write(RevisionJump::Beyond(0), &config)?;
+    // For a cluster's backup, also check that the identity of a first member can be made from its CA.
     if let Some((keychain, (name, address))) = manifest.keychain.as_ref().zip(manifest.members.first()) {
         IdentityFolder::of_host(dir.path()).found(name, address.clone(), keychain)?;
     }
