@@ -45,8 +45,9 @@ pub async fn run(
         return Ok(ExitCode::SUCCESS);
     }
 
-    // On a terminal, finding the options may prompt for a password. That must come before the spinner, and has no time
-    // limit. Otherwise `options` is `None`, and the probe finds them within its time limit.
+    // `options` are the settings with which cfgctl connects to its store. On a terminal, finding them may prompt for a
+    // password, which must happen before the spinner starts and without a time limit. Without a terminal, `options` is
+    // `None`, and the probe finds them within its time limit.
     let options = io::stdin()
         .is_terminal()
         .then(|| probe::options_of_cfgctl(connection));
@@ -56,7 +57,8 @@ pub async fn run(
     report.print(output)
 }
 
-/// Runs all checks. `options` are those of cfgctl, or the reason why it has none, if they are known already.
+/// Runs all checks. `options` is `Some(Ok(_))` with cfgctl's connection options, `Some(Err(_))` with the reason why
+/// they are invalid, or `None` if the probe must still find them.
 fn examine(connection: &Connection, options: Option<Result<Options, String>>) -> Report {
     let timeout = seconds(connection.timeout);
     let mut report = Report::default();
@@ -143,7 +145,8 @@ fn run_probes(programs: &[StoreProgram], timeout: Duration) -> Vec<Report> {
     let mut reports = Vec::new();
     for (program, answer) in programs.iter().zip(ask_all(programs, timeout)) {
         let mut report = answer.unwrap_or_else(|why| failed_probe(&program.name, &why.to_string()));
-        // Another user has chosen this program's settings, and could so plant commands in the report's advice.
+        // If another user has chosen this program's settings, that user could plant commands in the report's advice.
+        // `distrust` removes the advice.
         if program.has_untrusted_variables() && program.uid() != Some(cfgstore_os::effective_user_id()) {
             report.distrust(&program.name);
         }

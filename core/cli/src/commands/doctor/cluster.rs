@@ -1,7 +1,8 @@
 //! The part of `cfgctl doctor` that reports a store's health, and whether a program can reach the store's members.
 //!
-//! The members are the cluster's servers. An agent is the server of an application host, which follows the members. A
-//! *closed* cluster runs with --secure while authentication is off, and refuses clients until `cfgctl auth init`.
+//! The members are the cluster's servers. An agent is the server of an application host, which keeps a copy of the
+//! members' keys. The *verdict* is the health of the whole cluster, as `cfgctl cluster status` shows it. A *closed*
+//! cluster runs with --secure while authentication is off, and refuses clients until `cfgctl auth init`.
 
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ const SECURE: &str = "turn on TLS and users, and then restart each member with E
 /// Examines a store with a program's options. Returns `None` if the store does not answer, and otherwise its cluster
 /// id, which is 0 if the answers lack it.
 pub async fn examine(program: &str, store: &str, mut options: Options, report: &mut Report) -> Option<u64> {
-    // Doctor starts nothing, not even an agent.
+    // Doctor starts nothing. `Address::Agent` would need a local agent, so the members are asked directly.
     options.autostart = false;
     if let Address::Agent(members) = options.address {
         options.address = Address::Members(members);
@@ -94,6 +95,7 @@ struct StoreAnswer {
 /// Connects, and asks for one server's status and for the health of the whole cluster.
 async fn ask_store(options: Options) -> Result<StoreAnswer, Error> {
     let client = Client::new(options)?;
+    // `status` would retry a closed cluster's refusal until it times out, so a second call watches for that refusal.
     let status = tokio::select! {
         status = client.status() => status?,
         Some(error) = refusal_of_closed(client.options()) => return Err(error),
@@ -145,7 +147,7 @@ async fn examine_servers(
         .iter()
         .any(|warning| warning.code == Some(ErrorCode::AuthDisabled));
     match client.members().await {
-        // The members are not asked if there is only one, and this host's server has answered for it.
+        // Ask each member, unless the cluster has only one member and the status came from this host's server.
         Ok(list) if !is_closed && (list.members.len() > 1 || status.agent.is_none()) => {
             examine_members(client, list.members, known_findings, report).await;
         }
@@ -221,8 +223,8 @@ async fn examine_members(
                 }
                 report_version(&name, metrics.as_deref(), report);
             }
-            // This is no problem. A program that uses the host's socket needs no certificate and no password for the
-            // members.
+            // A member has refused the certificate or the login, but the program does not connect to the members
+            // itself. That is no problem: a program that uses the host's socket needs no credentials for them.
             Err(error)
                 if matches!(
                     error.kind,

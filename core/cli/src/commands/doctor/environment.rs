@@ -1,7 +1,8 @@
 //! The part of `cfgctl doctor` that checks whether a PHP program gets the environment variables that its settings ask for.
 //!
-//! `cfgstore.env` names keys whose documents hold the variables, and `cfgstore.environment` names a declared environment.
-//! The report has the variables' names, and never their values.
+//! PHP has two settings for that. `cfgstore.env` names store keys whose values are documents with variables.
+//! `cfgstore.environment` names an environment, which is a set of variables that the store manages, such as
+//! `shop/prod`. The report has the variables' names, and never their values.
 
 use std::sync::Arc;
 
@@ -28,7 +29,8 @@ pub async fn examine(program: &StoreProgram, options: Option<Options>, report: &
         );
     };
 
-    // Doctor starts nothing, not even an agent.
+    // Doctor starts nothing. `Address::Agent` would need a local agent (a caching server), so the cluster's members are
+    // asked directly.
     options.autostart = false;
     if let Address::Agent(members) = options.address {
         options.address = Address::Members(members);
@@ -56,7 +58,8 @@ pub async fn examine(program: &StoreProgram, options: Option<Options>, report: &
                 report.warning(Check::Php, message, "correct the stored document");
             }
         }
-        // These failures are doctor's own, and the program may well succeed.
+        // The program may succeed where doctor fails: doctor starts no server, and may lack the keyring that decrypts
+        // the documents.
         Err(error) if is_outage(&error) || (error.kind == ErrorKind::Sealed && lacks_keyring) => {
             report.unexamined(
                 Check::Php,

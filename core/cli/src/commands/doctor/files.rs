@@ -65,8 +65,9 @@ pub async fn examine_sealed(
     const USUAL: &str = "/etc/cfgstore/keys.json";
     let keyring = match setting.filter(|setting| !setting.is_empty()).map(Source::parse) {
         Some(Ok(Source::File(file))) if file.is_file() => Some(Source::File(file).load().ok()?),
-        // No keyring is set, so the program decrypts nothing. But a program without settings, which is any but PHP,
-        // gets its keyring as an argument. It is assumed to use the host's usual file, if that exists.
+        // No keyring is set, so the check goes on without one. There is one exception, which the next arm skips: a
+        // program other than PHP has no `settings`, and gets its keyring as an argument in its code. If the host has
+        // the usual keyring file, such a program probably uses it.
         None if !program.settings.is_empty() || !Path::new(USUAL).exists() => None,
         // The program's keyring is unknown to doctor.
         _ => return None,
@@ -80,7 +81,8 @@ pub async fn examine_sealed(
     let agent = client.ok()?.agent_status().await.ok()??;
     let mirror = Reader::open(&agent.mirror_dir).ok()?.snapshot().ok()?;
 
-    // A keyring need not open the secrets of other applications, nor those that the server manages.
+    // Two kinds of values are no reason for a warning: those at store keys that the keyring does not cover, which
+    // belong to other applications, and those that the server itself has encrypted (`is_managed`).
     let cannot_decrypt = |key, id| {
         keyring
             .as_ref()
@@ -150,7 +152,8 @@ fn check_readable(program: &str, what: &str, file: &Path, report: &mut Report) -
     let Err(error) = opened else { return true };
 
     let remedy = match error.kind() {
-        // Another user could replace the file with a symbolic link, which these commands follow.
+        // Suggest no command if a user other than root controls the path. That user could replace the file with a
+        // symbolic link, and root's `chgrp` and `chmod` would follow it.
         ErrorKind::PermissionDenied if !is_fixed_by_root(file) => {
             "let that user read the file, and enter the directories above".to_owned()
         }

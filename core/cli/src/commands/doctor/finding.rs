@@ -59,7 +59,7 @@ pub struct ProgramStore {
     pub program: String,
     /// The store's directory or addresses, as messages name it.
     pub name: String,
-    /// It is `None` if the store has not told it.
+    /// The id of the store's cluster, or `None` if the store has not reported one.
     pub cluster_id: Option<u64>,
 }
 
@@ -135,8 +135,8 @@ impl Report {
         self.add(level, check, advice.message, &advice.remedy);
     }
 
-    /// Removes the remedies and commands from the report on a program whose settings its own user has chosen. Those
-    /// settings could make the report quote any text, and advise root to run a command on any path.
+    /// Removes the remedies and commands from the report on `program`, whose settings another user controls. By crafted
+    /// settings, that user could make the report quote any text, or advise root to run a command on any path.
     pub fn distrust(&mut self, program: &str) {
         for finding in &mut self.findings {
             finding.commands.clear();
@@ -202,8 +202,9 @@ impl Report {
 }
 
 impl Finding {
-    /// Returns the message without a final parenthesis. Measurements belong there, because they differ between probes that
-    /// find the same thing at different moments.
+    /// Returns the message without its final parenthesis: "the mirror is current (revision 7)" gives "the mirror is
+    /// current". Measurements belong in that parenthesis, so that two probes which find the same thing at different
+    /// moments are recognised as duplicates.
     fn without_measurements(&self) -> &str {
         match self.message.rsplit_once(" (") {
             Some((subject, _)) if self.message.ends_with(')') => subject,

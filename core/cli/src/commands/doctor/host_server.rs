@@ -79,13 +79,15 @@ pub async fn examine(program: &StoreProgram, options: &Options, report: &mut Rep
         }
         Err(ErrorKind::NotFound | ErrorKind::ConnectionRefused | ErrorKind::NotADirectory) => {
             start::examine(program, options, &paths, report);
-            // The directory of another socket, such as /run, is no data directory.
+            // The socket's directory is the data directory only if the socket has its default name. The directory of
+            // another socket, such as /run, says nothing about the store's space.
             if socket == paths.socket() {
                 let mirror_bytes = 0;
                 examine_space(&paths, options.mirror_dir.as_deref(), mirror_bytes, report);
             }
             return false;
         }
+        // After any other error, the process stays unknown, and the call for the status below reports the failure.
         stream => stream.ok().and_then(|stream| server_behind(&stream)),
     };
 
@@ -108,7 +110,7 @@ pub async fn examine(program: &StoreProgram, options: &Options, report: &mut Rep
             }
             examine_process(agent, &paths, &log_advice(&paths), report);
         }
-        // etcd has no mirror and no data directory that a client knows.
+        // The server is an etcd, which has no mirror, and does not tell its data directory.
         Ok(None) => return true,
         Err(error) if error.kind == cfgstore_client::ErrorKind::Denied => {
             report_refusal(name, &error.message, report);
@@ -275,6 +277,8 @@ fn examine_mirror(
     report: &mut Report,
 ) -> u64 {
     let name = &program.name;
+    // A program that logs in does not read the host's general mirror. These options do not lead to the agent that
+    // serves that login, so its mirror cannot be examined.
     if options.credentials.is_some() && !options.has_private_agent() {
         if !program.is_cfgctl() {
             let message = format!("{name} logs in, so it reads the mirror of an agent of its own");
@@ -387,11 +391,12 @@ fn report_freshness(freshness: Freshness, link: &Path, revision: i64, log_advice
 /// because a new generation of the mirror, and a new snapshot on disk, are written before the old ones are removed.
 fn examine_space(paths: &HostPaths, mirror_dir: Option<&Path>, mirror_bytes: u64, report: &mut Report) {
     let dir_on_disk = mirror_dir.filter(|dir| dir.is_absolute() && !dir.starts_with(SHARED_MEMORY));
-    // A fault of the shared memory does not matter if the user has chosen another place for the mirror.
-    let is_chosen = dir_on_disk.is_some_and(|dir| !dir.starts_with(paths.data_dir()));
+    // A mirror inside the data directory is the server's fallback for unusable shared memory. Any other directory on
+    // disk is the user's choice, and then a fault of the shared memory does not matter.
+    let is_chosen_by_user = dir_on_disk.is_some_and(|dir| !dir.starts_with(paths.data_dir()));
     let for_mirror = mirror_bytes + MIN_FREE_BYTES;
     if let Some(fault) = host::shared_memory_fault()
-        && !is_chosen
+        && !is_chosen_by_user
     {
         report.warning(Check::Space, fault, host::SHARED_MEMORY_REMEDY);
     } else if let Some(dir) = dir_on_disk {

@@ -31,6 +31,8 @@ use cfgstore_site::wording::AS_ROOT;
 pub async fn run(connection: &Connection, output: &mut Output) -> Result<(), Failure> {
     let request: ProbeRequest = serde_json::from_reader(io::stdin().lock())
         .map_err(|_| Failure::invalid("--probe is for cfgctl's own use: leave it out".to_owned()))?;
+    // Take on the program's user and variables. The result is `None` if root cannot become that user, or if the
+    // variables cannot be set.
     let imitation = imitate(&request.program);
 
     if request.has_trials() {
@@ -106,7 +108,8 @@ pub async fn examine(
         report.warning(Check::Store, message, remedy);
     }
 
-    // A host may admit only the users of its linked sites. For other programs, a refusal is then intended.
+    // A host can be set up to admit only the unix users that its links name. If no link needs this program and the
+    // socket is closed to it, the refusal is intended.
     let is_refused_on_purpose = || {
         program.needs_no_access
             && access(host_server::paths(&options).socket(), Access::WRITE_OK) == Err(Errno::ACCESS)
@@ -138,6 +141,7 @@ pub async fn examine(
 fn ignores_host_endpoints(program: &StoreProgram, options: &Options) -> bool {
     let is_intended =
         || options.require_endpoints.max(RequireEndpoints::of_environment()) == RequireEndpoints::Off;
+    // `Embedded` means that the program uses the store in its data directory, and names no endpoints.
     options.address == Address::Embedded
         && !program.is_cfgctl()
         && !is_intended()

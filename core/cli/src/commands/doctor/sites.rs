@@ -1,5 +1,8 @@
-//! The part of `cfgctl doctor` that reports on this host's links. A link gives the variables of an environment to the PHP
-//! scripts in a site's directory. Each link must work, and keep its variables from the users of other sites.
+//! The part of `cfgctl doctor` that reports on this host's links.
+//!
+//! An environment is a named set of variables in the store, such as `shop/prod`. A link gives those variables to the
+//! PHP scripts in a site's directory, such as `/var/www/shop`. Each link must work, and keep its variables from the
+//! unix users of other sites.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -61,7 +64,8 @@ pub fn examine_links(php: &HostPhp, options: Option<&Options>, timeout: Duration
 /// Adds the findings about one link to the report.
 fn add_verdict(link: &Link, verdict: &LinkVerdict, report: &mut Report) {
     let about = |finding| format!("link of {}: {finding}", link.directory.display());
-    // If the link works in one program, a failure in another is only a warning, because that may serve other sites.
+    // If the link works in one PHP program, a failure in another is only a warning. The failing program may serve only
+    // other sites.
     let level_of_failure = if verdict.working.is_empty() {
         Level::Problem
     } else {
@@ -140,8 +144,8 @@ pub fn examine_caches(php: &HostPhp, report: &mut Report) {
         return;
     }
 
-    // An old extension ignores the cache in memory. It must be new both in the web servers, which use the cache, and on
-    // the command line, which asks for it.
+    // An old version of cfgstore's PHP extension ignores the cache in memory. So the extension must be current both in
+    // the web servers, which use the cache, and on the command line, where `artisan config:cache` asks for it.
     let old_servers = php.servers.iter().filter(|server| server.lacks_new_options());
     let old_command_line = php.version.iter().filter(|version| !knows_new_options(version));
     for name in old_servers

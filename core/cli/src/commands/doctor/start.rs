@@ -67,6 +67,7 @@ pub fn examine(program: &StoreProgram, options: &Options, paths: &HostPaths, rep
         return report.problem(Check::Permissions, message, &remedy);
     }
 
+    // The application would start a store that is private to this host, although a cluster may have been meant.
     if options.address == Address::Embedded
         && !program.is_cfgctl()
         && options.require_endpoints.warns(paths.data_dir())
@@ -92,7 +93,8 @@ pub fn examine(program: &StoreProgram, options: &Options, paths: &HostPaths, rep
 fn remedy_for_unwritable(program: &StoreProgram, options: &Options, dir: &Path, existing: &Path) -> String {
     let user = quoted(Account::with_id(effective_user_id()).name);
 
-    // A php-fpm pool falls back to its home directory only while the host has no store, so the remedy is to create that.
+    // A php-fpm pool uses `~/.local/share/cfgstore` only while the host has no store in /var/lib/cfgstore. For such a
+    // pool, the remedy is to create /var/lib/cfgstore, and not to make the home directory writable.
     let home = program.account.as_ref().and_then(|account| account.home.as_ref());
     let is_fallback = options.data_dir.is_none()
         && home.is_some_and(|home| dir == Path::new(home).join(".local/share/cfgstore"));
@@ -120,11 +122,12 @@ fn remedy_for_unwritable(program: &StoreProgram, options: &Options, dir: &Path, 
 /// Reports whether the next start would work, judging by the log and the lock file of the last one. `absent` begins
 /// each message.
 ///
-/// A client cannot start a member of a cluster, but only Raft knows whether a directory belongs to a cluster. So any
-/// store that was last started in another way gets a warning.
+/// A client can start the store of a single host, but not a member of a cluster. Doctor cannot tell the two apart
+/// without reading Raft's state. So it warns of any store whose last server was not started by a client.
 fn examine_last_start(absent: &str, paths: &HostPaths, report: &mut Report) {
     let modified = |file: &Path| file.metadata().and_then(|found| found.modified()).ok();
-    // Each server writes the lock file at its start, and one that a client has started then writes the log.
+    // Every server writes the lock file at its start, but only a server that a client has started writes the log file.
+    // So a log that is at least as new as the lock file shows a start by a client.
     let logged = modified(&paths.log());
     let is_started_by_client = logged.is_some() && logged >= modified(&paths.lock());
     if !is_started_by_client && cfgstore_os::data_dir::role(paths.data_dir()).has_store {
