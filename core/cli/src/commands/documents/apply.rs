@@ -55,6 +55,7 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
 
     // Compare the files with the store.
     let range = Range::prefix(&arguments.prefix);
+    // `waiter` is `None` without --wait.
     let waiter = Waiter::prepare(client, &range, &arguments.wait).await?;
     let progress = Progress::spinner(output, "Reading the store");
     let (mut stored, envelopes) = sealed::read(client, &range).await?;
@@ -83,8 +84,8 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     )?;
     let txn = plan.txn();
     let mut check = WriteCheck::of_txn(client, &txn, arguments.intent.strict)?;
-    // Without --base, the write may undo edits that were made in the store. The check needs their history to warn of
-    // that.
+    // Without --base, the write may undo edits that people have made directly in the store. The check needs the history
+    // of the keys to warn of those edits.
     if base.is_none() && !plan.changes.is_empty() && !stored.kvs.is_empty() {
         check.edits = live_edits::read(client, &plan).await;
     }
@@ -109,7 +110,8 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     };
 
     warn(arguments, &source, &plan, output);
-    // An error of printing is returned only after --wait, because a closed pipe ends the command successfully.
+    // cfgctl treats a closed pipe as success. An error of printing is therefore returned only after --wait, which it
+    // would otherwise skip.
     let printed = report(client, arguments, &source, &differences, revision, output);
     if let Some(waiter) = waiter {
         waiter.wait(revision, output).await?;
@@ -160,8 +162,8 @@ fn read_files(
     Ok((source, base))
 }
 
-/// Removes the variables of environments, which `cfgctl env` manages, from `stored`, so that --prune leaves them alone.
-/// A variable for which there is a file stays.
+/// Removes the keys of environments from `stored`, so that --prune leaves them alone. An environment is a named set of
+/// variables, which `cfgctl env` manages. A variable that has a file in `source` is not removed.
 fn ignore_variables(stored: &mut RangeResult, prefix: &str, source: &SourceFiles) {
     let mut is_ordinary = without_variables();
     let has_file = |key: &[u8]| {
@@ -194,8 +196,12 @@ fn warn_of_unsealed(
     }
 }
 
-/// Handles files that may hold only a part of their key. A PHP file whose code was skipped keeps the stored settings that
-/// it lacks. A file such as `.env.local` replaces its key, with a warning if that loses variables.
+/// Handles the two kinds of files that may hold only a part of their key's value:
+///
+/// A *partial* file is a PHP file in which --skip-code has left out some settings. Its document is completed with the
+/// stored settings that it lacks.
+///
+/// A `.env` *variant*, such as `.env.local`, replaces the whole key `env`. It gets a warning if variables are lost.
 async fn handle_partial_files(
     client: &Client,
     arguments: &Apply,
@@ -255,7 +261,8 @@ async fn handle_partial_files(
     Ok(())
 }
 
-/// Copies the members that only `old` has, at any depth, and returns their number.
+/// Copies the object members that only `old` has into `new`, at any depth, and returns their number. For example, the
+/// old `{"a":1,"b":2}` turns the new `{"a":5}` into `{"a":5,"b":2}`, and the result is 1.
 fn add_missing(old: Value, new: &mut Value) -> usize {
     let (Value::Object(old), Value::Object(new)) = (old, new) else {
         return 0;
@@ -297,8 +304,8 @@ fn prune_refusal(arguments: &Apply, plan: &ApplyPlan<'_>, stored: &[KeyValue]) -
         );
     }
 
-    // Each key without a lease either has a file, or is deleted or spared by --prune. If the latter are all of them,
-    // the directory has nothing to do with the prefix.
+    // A key without a lease either has a file, or is deleted, or is spared (`kept` and `without_file`). If the deleted
+    // and the spared keys are all that exist, no file matches any key, and the directory is probably the wrong one.
     let unleased = stored.iter().filter(|kv| kv.lease == 0).count();
     let no_key_has_file = deleted + plan.kept.len() + plan.without_file == unleased;
     if arguments.yes || !no_key_has_file {

@@ -1,4 +1,7 @@
-//! Finds the files that `cfgctl apply` reads in a directory tree. A file's key is its path without the extension.
+//! Finds the files that `cfgctl apply` reads in a directory tree. A file's key is its path without the extension. For
+//! example, `db/main.yaml` gives the key `db/main`, to which the caller adds the prefix.
+//!
+//! To *prune* is to delete the stored keys that have no file, as --prune does.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirEntry};
@@ -11,8 +14,8 @@ use crate::input::document;
 
 pub const EXTENSIONS: &str = ".json, .yaml, .yml, .ini, .env, .php, .toml or .properties";
 
-/// Marks a file that holds a value byte for byte. A usual extension such as `bin` would turn files that are skipped
-/// in existing folders into keys.
+/// The extension of a *raw* file, whose bytes are stored without parsing. It is unusual on purpose: with an extension
+/// such as `bin`, unrelated files in existing folders would become keys.
 pub const RAW_EXTENSION: &str = "cfgstore-raw";
 
 /// Returns the key of a file with the name `KEY.cfgstore-raw`.
@@ -94,7 +97,8 @@ impl DirectoryListing {
         self.add_file(path, name, dir_key)
     }
 
-    /// Notes a hidden entry. Folders such as .git and files such as .gitignore are no documents, and get no message.
+    /// Records a hidden file or folder, which is never read. Only a file that looks like a document, such as
+    /// `.env.prod` or `.db.json`, is reported as skipped. Others, such as `.git` and `.gitignore`, get no message.
     fn add_hidden(&mut self, path: PathBuf, name: &str, dir_key: &str) {
         if path.is_dir() {
             self.hidden_folders.push(format!("{dir_key}{name}/"));
@@ -118,8 +122,8 @@ impl DirectoryListing {
         );
     }
 
-    /// Adds a regular file under its key. If another file has that key, this one is skipped if it alone has a low
-    /// priority, and otherwise it is an error.
+    /// Adds a regular file under its key. Two files with one key are an error, such as `db.json` and `db.yaml`. The
+    /// exception is a file of low priority beside an ordinary one: `db.toml` beside `db.json` is only skipped.
     fn add_file(&mut self, path: PathBuf, name: &str, dir_key: &str) -> Result<(), String> {
         let parsed = document(name).map(|(stem, format)| (stem, Some(format)));
         let Some((stem, format)) = parsed.or(raw_key(name).map(|stem| (stem, None))) else {

@@ -1,5 +1,8 @@
-//! `cfgctl export` writes the keys below a prefix to files, which `cfgctl apply` can read again. With --dotenv, it writes
-//! only the key `env`, as a `.env` file.
+//! `cfgctl export` writes the keys below a prefix to files, which `cfgctl apply` can read again. With --dotenv, it
+//! writes only the key `env`, as a `.env` file.
+//!
+//! A keyring holds the encryption keys with which the client decrypts secret values. An environment is a named set of
+//! variables that `cfgctl env` manages.
 
 use std::fs;
 use std::io;
@@ -49,7 +52,7 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     skip_variables(&mut found.kvs, output);
     skip_leased(&mut found.kvs, arguments.include_leased, output);
     if let Some(key) = &dotenv_key {
-        // An application could do nothing with the encrypted form.
+        // The key must exist, and must be decrypted, because an application cannot use the encrypted form.
         check_opened(found.kvs.first().ok_or_else(|| Failure::not_found(key))?)?;
         warn_of_other_dotenvs(client, &arguments.prefix, key, output).await;
     }
@@ -61,7 +64,8 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
 
     cfgstore_os::create_dirs(dir, 0o777).map_err(|error| unwritable(dir, &error))?;
 
-    // With a keyring, any file may hold a decrypted secret. A .env file usually has passwords anyway.
+    // Files are private (mode 0600) if they may hold secrets. With a keyring, any file may have a decrypted value. A
+    // new `.env` file is private too, because such a file usually has passwords.
     let has_keyring = client.options().keyring.is_some();
     let is_private = has_keyring || (arguments.dotenv && !dir.join(dotenv_name).exists());
     write(dir, &files, if is_private { 0o600 } else { 0o666 }, output)?;
@@ -88,7 +92,8 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
 fn skip_variables(kvs: &mut Vec<KeyValue>, output: &mut Output) {
     let mut is_ordinary = without_variables();
     for kv in kvs.extract_if(.., |kv| !is_ordinary(&kv.key, &kv.value)) {
-        // The key without a variable's name declares the environment, so this warns once for each environment.
+        // An environment has exactly one key with an empty variable name, which declares it. Matching that key gives
+        // one warning for each environment.
         if let Some((environment, [])) = Name::of_key(&kv.key) {
             output.warn(&format!(
                 "skipped the variables of {environment}, which `cfgctl env export {environment}` prints"
@@ -112,7 +117,8 @@ fn skip_leased(kvs: &mut Vec<KeyValue>, include_leased: bool, output: &mut Outpu
     leased::warn(what, &omitted, output);
 }
 
-/// Drops cfgstore's own lists of the keys that are not promoted, that is, not copied from one prefix to another.
+/// Drops the promotion lists, which are cfgstore's own bookkeeping. `cfgctl promote` copies keys from one prefix to
+/// another, and such a list names the exceptions.
 fn skip_promotion_lists(kvs: &mut Vec<KeyValue>, output: &mut Output) {
     for list in kvs.extract_if(.., |kv| is_promotion_list(&kv.key, &kv.value)) {
         let key = to_line(&list.key);

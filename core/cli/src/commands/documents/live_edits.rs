@@ -24,7 +24,7 @@ use crate::print::author::author_text;
 use crate::steps::check::temporary_changes;
 use crate::steps::sealed::{Envelopes, check_opened};
 
-/// Each key costs a call, so only the most recently changed ones are examined.
+/// The most keys whose history is read. Each costs a call, so only the most recently changed keys are examined.
 const MAX_KEYS: usize = 100;
 const MAX_EDITS_PER_KEY: u64 = 20;
 
@@ -57,8 +57,9 @@ pub async fn read(client: &Client, plan: &ApplyPlan<'_>) -> HashMap<Bytes, Vec<E
     edits
 }
 
-/// Returns whether a write came from the caller, whose name is `user`, or `None` if that is unknown. Without user
-/// names, the only certain case is a write from another program, which is not the caller's.
+/// Returns whether the present `user` has made a write, or `None` if that is unknown. If either user name is missing,
+/// the names of the client programs are compared: a write by another program is not the user's own, and a write by the
+/// same program could be anybody's.
 fn is_own(write: &HistoryChange, user: &str, client: &Client) -> Option<bool> {
     if !write.author.user.is_empty() && !user.is_empty() {
         Some(write.author.user == user)
@@ -105,13 +106,15 @@ pub async fn keep(
             .map(|at| &stored[at]);
         let envelope = envelopes.get(key.as_bytes());
 
-        // A secret that was exported without a keyring is compared in its sealed form. Any other needs its plaintext.
+        // An export without a keyring leaves a secret encrypted (sealed) in its file. Such a file is compared with the
+        // stored ciphertext, and any other file with the stored plaintext.
         let is_sealed_in_file = old.iter().chain(&new).any(|value| is_envelope(value));
         let live = match envelope {
             Some(envelope) if is_sealed_in_file => Some(envelope),
             _ => kv.map(|kv| &kv.value),
         };
         let live = live.map(|live| formatted_like_files(live, &old, &new));
+        // A change of the file can be merged only if the stored value was decrypted.
         if let Some(kv) = kv
             && old != new
             && !is_sealed_in_file
@@ -119,8 +122,8 @@ pub async fn keep(
             check_opened(kv)?;
         }
 
-        // A temporary change set puts the earlier values back at its end. Its value is therefore no edit to keep, and
-        // its end would undo a file's change of the same field.
+        // A temporary change set is a group of writes that the store reverts after a while. If the file changes a field
+        // that such a set has written, the revert would undo the file's change. So that is refused.
         let touches_same_field = |change: &KeyDifference| {
             change.key == key && overlap(&change.key, [[&old, &new], [&change.before, &change.after]])
         };
@@ -134,6 +137,7 @@ pub async fn keep(
         } else {
             old
         };
+        // Apply the difference between `old` and `new` to the live value.
         let overwrites_conflicts = false;
         let merged = replay(key.as_bytes(), [&old, &new], &live, overwrites_conflicts);
         for path in &merged.conflicts {

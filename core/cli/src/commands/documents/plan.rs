@@ -25,7 +25,7 @@ const ENTRY_BYTES: usize = 24;
 /// A key whose stored value differs from its file.
 pub struct PlannedChange<'a> {
     pub key: Bytes,
-    /// It is `None` for a new key.
+    /// The stored key and value, or `None` for a new key.
     pub before: Option<&'a KeyValue>,
     /// The new value. Like `document`, it is `None` for a deletion.
     pub after: Option<Bytes>,
@@ -35,7 +35,8 @@ pub struct PlannedChange<'a> {
 }
 
 impl PlannedChange<'_> {
-    /// Returns the difference as it may be printed. If either side is sealed, both are hidden.
+    /// Returns the difference as it may be printed. If either side is sealed, both are hidden: a sealed side becomes
+    /// `HIDDEN`, and a plain side becomes `HIDDEN_PLAINTEXT`.
     pub fn masked(&self, client: &Client) -> KeyDifference {
         let is_sealed = seals(client, &self.key) || self.after.as_deref().is_some_and(is_envelope);
         let mask = |value: &Bytes, is_encrypted| {
@@ -62,7 +63,8 @@ pub struct ApplyPlan<'a> {
     pub changes: Vec<PlannedChange<'a>>,
     /// Keys without a document that are not pruned, because their file is skipped.
     pub kept: Vec<&'a KeyValue>,
-    /// The number of keys that never had a file, such as lists of what is not promoted. They are not pruned.
+    /// The number of keys that are not pruned because they never had a file. These are the lists of exceptions for
+    /// `cfgctl promote`, and with --base the keys that were created directly in the store.
     pub without_file: usize,
     /// Keys with a lease that already have the value of their file, and so keep the lease.
     pub expiring: Vec<&'a KeyValue>,
@@ -187,7 +189,8 @@ impl<'a> ApplyPlan<'a> {
         // To prune, a request lists every key that remains, which may be too much. If nothing is to be deleted, a
         // second attempt sends only the changes.
         if arguments.prune && applied.as_ref().is_err_and(is_too_large) && self.deleted().next().is_none() {
-            request = self.request(arguments, false, read_at);
+            let prune = false;
+            request = self.request(arguments, prune, read_at);
             applied = client.apply(&request).await;
         }
         match applied {
@@ -241,7 +244,8 @@ impl<'a> ApplyPlan<'a> {
 
         why += "; ";
         if error.kind == ErrorKind::TooLarge {
-            // Sealing makes a value a third longer.
+            // Suggest a limit with a margin of one half, because sealing makes a value a third longer. It is rounded up
+            // to whole MiB, and is at most 256 MiB.
             let enough = (bytes + bytes / 2).next_multiple_of(1 << 20).min(256 << 20);
             why +=
                 &format!("start the members, or the embedded store, with --max-request-bytes {enough}, or ");
@@ -286,8 +290,9 @@ fn full_key(prefix: &str, name: &str) -> Bytes {
     Bytes::from(format!("{prefix}{name}"))
 }
 
-/// Returns a value in the form in which it is stored. A key that stays must be sent like that, because a keyring may
-/// decrypt a key that it would not seal again.
+/// Returns a value as it is stored, which is its envelope if it is sealed. An unchanged key must be sent in that form.
+/// The keyring may be able to decrypt a value that it would not seal again, and sending the plaintext would then expose
+/// that value.
 fn as_stored(kv: &KeyValue, envelopes: &Envelopes) -> Bytes {
     envelopes.get(&kv.key).unwrap_or(&kv.value).clone()
 }

@@ -21,7 +21,7 @@ const MAX_TOTAL_BYTES: usize = 256 << 20;
 
 /// How files are parsed.
 pub struct ParseOptions<'a> {
-    /// Tells whether a key, without the prefix, is to be sealed.
+    /// Tells whether the value of a key is secret, so that the client will encrypt it. The key lacks the prefix.
     pub is_secret: &'a dyn Fn(&str) -> bool,
     /// Whether to take only the literal settings of a PHP file, instead of refusing its code.
     pub skips_code: bool,
@@ -80,14 +80,15 @@ pub struct SourceFiles {
     pub warnings: Vec<String>,
     /// Whether the source stands for everything below the prefix, so that other keys may be pruned.
     pub is_complete: bool,
-    /// With --base, the full keys whose files are gone. No other key is pruned.
+    /// With --base, which names an earlier version of the files: the full keys whose files have been removed since.
+    /// Only these keys may be pruned (deleted). `None` without --base, when any key without a file may be pruned.
     pub removed: Option<BTreeSet<Bytes>>,
 }
 
 #[derive(Debug)]
 pub struct FileDocument {
     pub file: PathBuf,
-    /// The value as it is stored. A parsed value would need many times the memory.
+    /// The bytes to store: JSON text, or the content of a raw file. A parsed value would need many times the memory.
     pub value: Bytes,
     /// A warning to print if the value is written.
     pub warning: Option<String>,
