@@ -3,6 +3,9 @@
 //! It starts the server, waits until the application's variables can be read, and runs the application with them.
 //! Meanwhile it passes on signals and restarts a crashed server. The server stops last, so that it can *sign off*: tell
 //! the cluster that this container has ended.
+//!
+//! The variables come from an *environment*, a named set of variables in the store, such as `shop/prod`. The server is
+//! either a standalone store or an *agent*, which keeps a local copy of a cluster's store.
 
 // Each module imports only the groups before its own.
 mod directory;
@@ -59,9 +62,10 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
     let directory = ContainerDirectory::create()?;
     let (store, mut servers) = ContainerStore::prepare(connection, arguments.group.as_deref(), &directory)?;
 
-    // The *link* makes PHP's extension give the environment's stored variables to every script in the container. The
-    // container may yet opt out of them, but that depends on the stored APP_ENV, which cannot be read yet. Meanwhile
-    // the link must exist, so that `docker exec` does not run PHP on the application's defaults.
+    // The *link* is the setting by which PHP's extension gives the environment's variables to every script in the
+    // container. It is written before the store is up, so that PHP in an early `docker exec` does not run on the
+    // application's defaults. It is removed later if the container turns out to opt out of the variables. That decision
+    // needs the stored APP_ENV, which cannot be read yet.
     let link = environment::link(arguments.environment.as_deref(), store.is_standalone)?;
     directory.write_links(link.as_ref())?;
     container::prepare().map_err(failed(&directory.path))?;
@@ -100,8 +104,8 @@ fn open_copy(file: &Path, name: Option<&Name>, servers: &mut [Server]) -> Option
             servers[0].exported_from = Some(copy.saved.cluster_id);
             Some(copy)
         }
-        // The message does not repeat the setting, because somebody may have put the copy's text, with its secrets,
-        // there.
+        // The message does not quote the value of CFGSTORE_OUTAGE_COPY. Somebody may have set it to the copy's text,
+        // with its secrets, in place of a path.
         Err(reason) => {
             stderr::say(&format!(
                 "warning: the file in CFGSTORE_OUTAGE_COPY is refused: {reason}"

@@ -39,7 +39,8 @@ pub struct Application<'a> {
     /// `None` if the container names no environment, or has opted out of it.
     pub link: Option<Link>,
     pub reader: VariableReader,
-    /// The exported copy for a start during an outage. `None` once the container has better values.
+    /// The file from `cfgctl env export --outage-copy`, from which the container can start while the cluster is down.
+    /// `None` if there is no such file, or once it is no longer needed.
     pub copy: Option<OutageCopy>,
     pub worker: WorkerPolicy,
     pub php_settings: PhpSettings,
@@ -58,6 +59,7 @@ impl Application<'_> {
             let values = start::wait(processes, &self.store, &self.reader, self.copy.as_mut(), timeout)?;
             start::warn_of_unused_grant(&self.store);
             self.php_settings.record_start(&values);
+            // Make `watch_variables` read the variables at least once.
             self.has_unread_change = true;
 
             // Decide which variables the command gets.
@@ -74,8 +76,9 @@ impl Application<'_> {
                 self.report_outranked(values.outranked);
                 variables
             } else {
-                // The container has opted out with its own variables. Web requests and cron do not see those, and
-                // would still follow the link.
+                // The container has opted out of the stored variables, for example by its own APP_ENV. Web requests and
+                // cron jobs do not see the container's variables, and would still get the stored ones. So the link is
+                // removed.
                 self.directory.remove_link()?;
                 self.link = None;
                 sets_stored_names = false;
@@ -130,10 +133,10 @@ impl Application<'_> {
         }
     }
 
-    /// Is called regularly while the command runs, and reports the changes that cannot reach it.
+    /// Reports changes of stored variables that cannot reach the running command. It is called regularly.
     ///
-    /// `sets_stored_names` says whether the container itself sets any stored variable. A change may then make the two
-    /// differ.
+    /// `sets_stored_names` says whether the container's process environment has a variable that is also stored. A
+    /// change of the stored value is then hidden by the container's value.
     fn watch_variables(&mut self, sets_stored_names: bool) -> Result<(), Failure> {
         // While the container runs on the outage copy, only watch for the cluster's return.
         if let Some(copy) = &mut self.copy {
@@ -147,6 +150,7 @@ impl Application<'_> {
         if self.link.is_none() {
             return Ok(());
         }
+        // Reading is worthwhile only if PHP's configuration uses a variable as `${NAME}`, or if one can be outranked.
         let settings_use_variables = self.php_settings.collect_names();
         if !settings_use_variables && !sets_stored_names {
             return Ok(());
@@ -167,7 +171,8 @@ impl Application<'_> {
         Ok(())
     }
 
-    /// Tells the log and the agent to which stored variables the container gives other values, if that list is new.
+    /// Reports the `names` of the outranked variables to the log and to the agent (the container's `cfgstored`), unless
+    /// the list is the same as last time.
     fn report_outranked(&mut self, names: Vec<String>) {
         let Some(environment) = &self.reader.name else {
             return;
@@ -176,6 +181,7 @@ impl Application<'_> {
             return;
         }
 
+        // Kubernetes sets variables for its services, such as REDIS_PORT. These get a message of their own.
         let (of_services, own): (Vec<_>, Vec<_>) = names
             .iter()
             .cloned()

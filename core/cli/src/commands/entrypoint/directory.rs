@@ -61,7 +61,8 @@ impl ContainerDirectory {
             .transpose()?;
         let mode = match (group, effective_user_id()) {
             (Some(_), _) => 0o750,
-            // Only root can start processes of other users.
+            // Root's container may run programs as other users, such as php-fpm's pools, so all users get access. Any
+            // other container has only one user.
             (None, 0) => 0o755,
             (None, _) => 0o700,
         };
@@ -95,7 +96,8 @@ impl ContainerDirectory {
             self.write(container::LINKS, &format!("{first_line}\n{of_image}"))?;
         }
 
-        // Record the values of the settings that the entrypoint has applied. Each is kept as the target of a symlink.
+        // Record the values of the container's variables that the entrypoint has applied as settings. Each becomes a
+        // symlink with the variable's name, whose target is the value.
         for name in container::APPLIED_VARIABLES {
             if let Some(value) = container::own_variable(name) {
                 symlink(value, self.path.join(name)).map_err(failed(&self.path))?;
@@ -133,7 +135,8 @@ impl Drop for ContainerDirectory {
 
 /// Creates the directory, after removing abandoned ones. Returns an open handle that holds the directory's lock.
 fn create_locked(path: &Path) -> io::Result<File> {
-    // The containers of a pod share /dev/shm and start together, so they take turns.
+    // The containers of a pod share /dev/shm and start together. This lock keeps one of them from removing a directory
+    // that another has created, but not locked yet.
     let shm_lock = File::open(SHARED_MEMORY)?;
     rustix::fs::flock(&shm_lock, rustix::fs::FlockOperation::LockExclusive)?;
 

@@ -1,4 +1,5 @@
-//! Checks the setting that names a container's environment, and prepares the variables of the container's command.
+//! Checks the setting that names a container's environment, and prepares the variables of the container's command. An
+//! *environment* is a named set of variables in the store, such as `shop/prod`.
 //!
 //! The setting becomes a *link* for the whole container, by which PHP's extension gives the variables to every script.
 //! The command also gets them in its process environment, because it may not be PHP.
@@ -41,7 +42,8 @@ pub fn link(text: Option<&str>, is_standalone: bool) -> Result<Option<Link>, Fai
 
     let problem = match link.environment() {
         "" if is_standalone => return Ok(None),
-        // Compose turns a missing value into an empty one, and the application would start with its defaults.
+        // An empty name is refused for a cluster. Docker Compose turns an unset variable into an empty one, and the
+        // application would then start with its defaults.
         "" => "is empty",
         name if name.contains(Token::PREFIX) => "has a token",
         _ if !link.options().all(is_option) => "has an unknown option",
@@ -64,7 +66,7 @@ fn is_option(word: &str) -> bool {
     }
 }
 
-/// Finds stored variables that are empty, and hide a value in the dotenv `file`. That happens after an import of
+/// Returns a warning if empty stored variables hide values in the dotenv `file`. That happens after an import of
 /// `.env.example`, whose secrets are empty.
 fn describe_blanked(file: &Path, variables: &Variables) -> Option<String> {
     let is_blanked = |(name, value): &(String, String)| {
@@ -91,7 +93,8 @@ fn dotenv_problems(variables: &Variables, command: &[OsString]) -> Vec<String> {
     let reader = SiteReader::default();
     let mut problems = Vec::new();
 
-    // A stored APP_ENV can make Laravel load another file. If the container sets its own, Laravel has always done so.
+    // With a stored APP_ENV such as `staging`, Laravel loads `.env.staging` in place of `.env`. If the container sets
+    // APP_ENV itself, Laravel has always done so, and no warning is needed.
     if let Some(app_env) = variables.get("APP_ENV")
         && env::var_os("APP_ENV").is_none()
     {
@@ -129,7 +132,7 @@ pub fn for_application(
         return Ok(None);
     }
 
-    // An image may work despite these, so they must not keep it from starting.
+    // Problems with dotenv files are only warnings, because the image may work despite them.
     for problem in dotenv_problems(&variables, command) {
         stderr::say(&format!("warning: {problem}"));
     }
@@ -157,8 +160,9 @@ pub fn for_application(
     Ok(Some(variables))
 }
 
-/// Returns whether the rules of links give the variables to the container as a whole. Fails if those rules would stop
-/// its commands.
+/// Returns whether the container gets the stored variables, by the same rules that decide for a linked PHP process.
+/// Fails if these rules would refuse to run the container's commands, because its APP_ENV conflicts with the stored
+/// one.
 fn gets_variables(link: &Link, variables: &Variables) -> Result<bool, Failure> {
     let decision = decide(&ProgramFacts {
         program: Program::Container,
@@ -192,8 +196,8 @@ fn gets_variables(link: &Link, variables: &Variables) -> Result<bool, Failure> {
 
 /// Records that the command keeps the values of its start, so that `env status` can say when they are outdated.
 ///
-/// PHP and `cfgctl env run` keep their own records, and so get none here. Nor does any command in an image with PHP,
-/// where it may be only their supervisor.
+/// Returns `None` for PHP and `cfgctl env run`, which keep their own records. In an image that has PHP, no command gets
+/// a record, because the command may be a mere supervisor of PHP processes.
 pub fn record(link: &Link, fingerprint: Fingerprint, folder: &Path, command: &[OsString]) -> Option<Record> {
     let is_php = |file: &Path| {
         file.file_name()

@@ -72,8 +72,8 @@ impl OutageCopy {
         })
     }
 
-    /// Writes the copy for the container's programs, and returns its values. The mode of the folder `place` decides who
-    /// can read it, as it does for the mirror.
+    /// Writes the copy for the container's programs, and returns its values. `place` is the folder of the agent's
+    /// socket and mirror. That folder's mode alone decides who can read the copy.
     pub fn serve(&mut self, place: &HostPaths) -> Result<CommandValues, Failure> {
         let dir = place.data_dir();
         let folder = self.folder.insert(SavedFolder::of_mirror(&place.mirror_link()));
@@ -98,7 +98,8 @@ impl OutageCopy {
     /// from a backup, the agent then keeps these values for `env export --before-restore`.
     fn hand_to_agent(&self) {
         let mut copy = self.saved.clone();
-        // Unlike the programs' copy, this one must not be used in place of a current mirror.
+        // `stands_in` lets readers use a saved copy even though the mirror is current. Only the programs' copy may do
+        // that.
         copy.stands_in = None;
 
         // This is tried twice, because a running agent may remove the first attempt's unfinished file as a leftover.
@@ -113,12 +114,14 @@ impl OutageCopy {
     /// Removes the copy once the cluster gives the variables, and returns whether it is still needed. Fails once the
     /// cluster has refused the container for some time.
     pub fn check_cluster(&mut self, reader: &VariableReader) -> Result<bool, Failure> {
+        // The copy was never served, because the container has started without it.
         let Some(folder) = &self.folder else {
             return Ok(false);
         };
 
-        // The cluster has answered if the agent has published a mirror without an error, or has emptied it after a
-        // refusal.
+        // The cluster has answered in two cases: the agent has published a mirror and reports no error, or the cluster
+        // has refused the container, and the agent has emptied the mirror. The generation 0 means that no mirror is
+        // published.
         let has_answer = reader.status().is_some_and(|status| {
             status.mirror_generation > 0 && (status.last_error.is_empty() || reader.is_withdrawn())
         });

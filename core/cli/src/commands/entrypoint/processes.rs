@@ -2,7 +2,7 @@
 //! running.
 //!
 //! At the end, the application's processes stop first and the servers last. An agent then *signs off*: it tells the
-//! cluster that the container has ended.
+//! cluster that the container has ended. An *agent* is a `cfgstored` that keeps a local copy of a cluster's store.
 
 use std::ffi::c_int;
 
@@ -84,7 +84,7 @@ impl Processes {
         }
 
         while let Some((process, status)) = init::reap() {
-            if self.note_exit(process).is_some() {
+            if self.mark_server_ended(process).is_some() {
                 return Err(server_failure(status));
             }
         }
@@ -102,7 +102,7 @@ impl Processes {
     }
 
     /// If the ended `process` was a server, marks that server as not running, and returns it.
-    fn note_exit(&mut self, process: u32) -> Option<&Server> {
+    fn mark_server_ended(&mut self, process: u32) -> Option<&Server> {
         let server = self
             .servers
             .iter_mut()
@@ -154,9 +154,10 @@ impl Processes {
         let mut first_status = None;
 
         loop {
+            // Deliver the stop signals that were held back for a job that has now finished.
             let holds_signals = self.forwarder.release();
-            let patience = if holds_signals { TASK_POLL } else { IDLE_POLL };
-            if let Some(signal) = self.next_signal(patience)
+            let poll_interval = if holds_signals { TASK_POLL } else { IDLE_POLL };
+            if let Some(signal) = self.next_signal(poll_interval)
                 && ![SIGCHLD, SIGPIPE].contains(&signal)
             {
                 awaited.last_signal = Some(signal);
@@ -167,9 +168,10 @@ impl Processes {
             }
 
             while let Some((process, status)) = init::reap() {
-                if let Some(server) = self.note_exit(process) {
-                    // An agent that exits with 1 before it has joined was refused by the cluster. If it were restarted,
-                    // the container would serve the copy that it started with for ever.
+                if let Some(server) = self.mark_server_ended(process) {
+                    // An agent that exits with 1 before it has joined was refused by the cluster, so the container
+                    // stops. If the agent were restarted instead, the application would keep running on its initial
+                    // copy of the store for ever.
                     if server.awaits_join() && status.code() == Some(1) {
                         return Err(server_failure(status));
                     }
@@ -198,8 +200,9 @@ impl Processes {
 
     /// Waits for the children of a start script that a forwarded signal has killed.
     ///
-    /// A script without `exec` dies of the signal that was meant for its command, which this process then adopts. If
-    /// `status` shows such a death, the orphans get the signal, and are awaited in the script's place.
+    /// Example: the command is `start.sh`, which runs `php-fpm` without `exec`. SIGTERM kills only the script, and this
+    /// process adopts `php-fpm`. So if `status` shows a death by the forwarded signal, the newly adopted children get
+    /// that signal too, and are awaited in the script's place.
     fn await_orphans(&mut self, awaited: &mut Awaited, status: ExitStatus) {
         let Some(signal) = awaited.last_signal else {
             return;
@@ -241,7 +244,8 @@ impl Processes {
         }
 
         let spent = self.stop_began.map_or(Duration::ZERO, |began| began.elapsed());
-        // A container that has outlived Docker's default has a longer grace period.
+        // If the container still runs after Docker's default grace period, it must have a longer one. The agent then
+        // gets the full time.
         let time = if spent < DOCKERS_GRACE {
             SIGN_OFF.saturating_sub(spent)
         } else {
@@ -264,7 +268,7 @@ impl Processes {
             while !list(self).is_empty() && Instant::now() < deadline {
                 self.next_signal(POLL);
                 while let Some((process, _)) = init::reap() {
-                    self.note_exit(process);
+                    self.mark_server_ended(process);
                 }
             }
         }

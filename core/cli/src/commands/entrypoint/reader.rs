@@ -20,7 +20,8 @@ use cfgstore_mirror::Snapshot;
 
 use super::environment::Variables;
 
-/// How long a slow cluster is preferred to an old copy, and how long a new host's permissions may take to arrive.
+/// The time for which the container waits for a slow cluster before it uses an old copy of the store. It is also the
+/// time that the permissions of a new host may take to arrive, and the timeout of calls to the server.
 pub const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The values for the container's command. Where the container itself sets a variable, its value outranks the stored one.
@@ -40,7 +41,8 @@ pub struct CommandValues {
 impl CommandValues {
     pub fn of(variables: local::Variables) -> Result<CommandValues, Error> {
         let container = Process::current();
-        // Resolve the references twice: here without the container's own values, and below with them.
+        // A value may refer to other variables, as in `${DB_HOST}`. Resolve these references twice: here with the
+        // stored values alone, and below with the container's own values, which `of_shell` looks up.
         let stored = variables.clone().resolve(|_, _| None)?;
 
         let mut outranked = Vec::new();
@@ -163,8 +165,8 @@ impl VariableReader {
 
     /// Returns whether a read of a current mirror has failed because the cluster withholds the environment.
     ///
-    /// Missing encryption keys (`Sealed`) count only if the container also lacks the role to decrypt. Members that were
-    /// restored without the recovery key grant that role, but have no keys to give.
+    /// `Sealed` means that encryption keys are missing. That is a refusal only if the container lacks the role to
+    /// decrypt. If it has the role, the cluster itself has lost the keys, as after a restore without the recovery key.
     pub fn is_refusal(&self, error: &Error) -> bool {
         let lacks_grant = |name: &Name| {
             let identity = self.client.run(async |client| client.identity().await);

@@ -35,18 +35,20 @@ pub enum Upstream {
 pub struct Server {
     /// The server's data directory.
     pub paths: HostPaths,
-    /// The user as whom root runs the server.
+    /// The user id under which root starts the server. With `None`, the server runs as this process's user.
     pub owner: Option<u32>,
     /// For an agent: its source, and the directory of its socket and of its mirror, the copy of the store in shared
     /// memory. It is `None` for a standalone store.
     pub agent: Option<(Upstream, HostPaths)>,
     /// Whether it admits every user who can reach its socket.
     pub is_open: bool,
-    /// The lock that gives the right to run the server. `None` while another container with the same volume holds it.
+    /// The locked file that gives this container the right to run the server. `None` until `try_claim` gets the lock,
+    /// which another container with the same volume may hold.
     pub claim: Option<File>,
     /// The server's process id, while it runs.
     pub process: Option<u32>,
-    /// The id of the store from which the container's outage copy was exported.
+    /// The id of the store from which the container's outage copy was exported, if it has one. An outage copy is a file
+    /// with the variables, for a start while the cluster is down.
     pub exported_from: Option<u64>,
     /// Identifies this run of the container, so that the cluster can tell a restarted container from a restarted agent.
     run: u64,
@@ -108,7 +110,8 @@ impl Server {
             return Ok(());
         }
 
-        // The pause doubles with each start, unless the server has run for a good while.
+        // The pause doubles with each start. It is reset if the last start is long ago: at least twice the longest
+        // pause, so that the pause itself is not mistaken for uptime.
         let previous_start = std::mem::replace(&mut self.started, Instant::now());
         let was_stable = previous_start.elapsed() > 2 * MAX_PAUSE;
         self.pause = if was_stable {

@@ -1,8 +1,9 @@
 //! Reports when a container must restart, because a variable has changed that PHP's ini files or pools name as
 //! `${NAME}`.
 //!
-//! PHP expands those from the values that the entrypoint has given to its command, so not even a reload of php-fpm
-//! brings the new one. PHP's extension leaves notes of these names on a page of shared memory.
+//! For example, a pool has `env[DB_HOST] = ${DB_HOST}`. PHP takes that value from the process environment that the
+//! entrypoint gave to its command, so not even a reload of php-fpm brings a new value. PHP's extension writes the names
+//! of such variables as *notes* to a page of shared memory, where this module reads them.
 //!
 //! In this file, the *agent* is the container's `cfgstored`, which passes such findings on to `cfgctl env status`.
 
@@ -18,7 +19,8 @@ use super::wording::Notice;
 
 /// The longest list of names. A line of the log has room for this much, and the agent's report for less.
 const MAX_LIST_CHARS: usize = 500;
-/// The page of notes holds this many names at a time, but any process may keep replacing them with new ones.
+/// The limit of remembered names. The page of notes holds this many at a time, but any process could keep replacing
+/// them, and so make the set grow without end.
 const MAX_NAMES: usize = 1_024;
 
 /// Tracks which of the variables in PHP's configuration have changed since the command started.
@@ -26,7 +28,8 @@ const MAX_NAMES: usize = 1_024;
 pub struct PhpSettings {
     /// The variables with which the command was started.
     given: Variables,
-    /// The stored values at the container's start. A restart of its command does not renew its own variables.
+    /// The stored values at the first start of the command, or `None` before that. They are kept when the command
+    /// restarts, because the container's own variables, which may hide them, stay the same too.
     first_stored: Option<Variables>,
     /// The variables to which a restart would give other values.
     changed: Vec<String>,

@@ -22,8 +22,10 @@ const STOPS: [c_int; 3] = [SIGINT, SIGQUIT, SIGTERM];
 /// These init programs pass every signal on to their child, although `/proc` shows no handler.
 const INITS: [&str; 5] = ["catatonit", "docker-init", "dumb-init", "tini", "tini-static"];
 
-/// Returns whether a signal asks the container to stop. Docker passes on the SIGWINCH of a resized window even without
-/// a terminal, so only the image shows whether SIGWINCH is Apache's stop.
+/// Returns whether a signal asks the container to stop.
+///
+/// SIGWINCH is the stop signal of Apache's image. But Docker also sends it when a window is resized, even to a
+/// container without a terminal. So SIGWINCH counts as a stop only in Apache's image.
 pub fn is_stop(signal: c_int) -> bool {
     STOPS.contains(&signal) || may_be_apaches_stop(signal) && is_apaches_image()
 }
@@ -59,8 +61,9 @@ fn receivers(process: u32) -> Vec<u32> {
 
 /// Returns whether `process` should get SIGTERM in place of SIGWINCH.
 ///
-/// A command in Apache's image gets that image's stop signal, and would ignore it until it is killed. In another image,
-/// the signal is most likely a resized window, so it may end only a queue worker, which finishes its job.
+/// Only a process that handles SIGTERM but not SIGWINCH is concerned. In Apache's image, SIGWINCH is the stop signal,
+/// which that process would ignore until it is killed. In another image, SIGWINCH probably means a resized window.
+/// There only a queue worker gets SIGTERM, because it finishes its job before it exits.
 fn takes_sigwinch_for_stop(process: u32) -> bool {
     // `SigCgt` in `/proc` lists the signals for which a process has a handler.
     let would_miss_it = |receiver: u32| {
@@ -104,6 +107,7 @@ impl Forwarder {
         }
 
         if signal == SIGQUIT {
+            // By default, SIGQUIT writes a core file, which would contain the secrets.
             core_files::forbid();
         }
 
@@ -113,6 +117,7 @@ impl Forwarder {
             return HeldSignal { signal, ..earlier }.deliver();
         }
 
+        // Only a Laravel command without a signal handler needs the delay. `hold` keeps it from starting new work.
         let Some(work) = UnguardedCommand::hold(process) else {
             return send_signal(process, signal);
         };

@@ -36,7 +36,7 @@ pub fn wait(
 ) -> Result<CommandValues, Failure> {
     let began = Instant::now();
     let mut serving_since: Option<Instant> = None;
-    let mut has_said_why = false;
+    let mut has_explained_wait = false;
     let mut respite = Respite::new(processes.token().cloned());
     // During an outage, the exported copy counts only if it is newer than the one in the volume.
     let exported_revision = copy
@@ -61,11 +61,12 @@ pub fn wait(
         let is_current = status
             .as_ref()
             .is_some_and(|status| status.mirror_generation > 0 && status.last_error.is_empty());
-        let mut needs_export = exported_revision.is_some() && (is_late || began.elapsed() >= COPY_DELAY);
-        // Before a copy is used, a cluster that answers gets some extra time, the respite. Asking it may block.
+        let mut wants_outage_copy = exported_revision.is_some() && (is_late || began.elapsed() >= COPY_DELAY);
+        // If a member of the cluster answers, the agent gets some extra time to join, the *respite*, before a copy is
+        // used. `is_granted` may block, so this is a closure that runs only when it is needed.
         let mut may_use_copy = || is_late || is_current || !respite.is_granted(began.elapsed());
 
-        // Return if the mirror decides. Otherwise, find the failure with which to end if the time is up.
+        // Each arm either returns the values, or fails at once, or yields the `failure` to report if the time is up.
         let failure = match status {
             Some(status) if status.publish_failed => {
                 return Err(Failure::unreachable(status.last_error)
@@ -79,12 +80,13 @@ pub fn wait(
                     Err(error) => error,
                 };
 
-                // The exported copy may stand in only for a cluster that has lost its keys, and never for a refusal.
-                needs_export = false;
+                // The read has failed although the cluster is up. The outage copy is then used only if the cluster has
+                // lost its encryption keys (`Sealed`), and never if it refuses this container.
+                wants_outage_copy = false;
                 if is_settled {
-                    needs_export =
+                    wants_outage_copy =
                         copy.is_some() && error.kind == ErrorKind::Sealed && !reader.is_refusal(&error);
-                    if !needs_export {
+                    if !wants_outage_copy {
                         return Err(with_container_hint(error, store));
                     }
                     Notice::ClusterLacksKeys.log();
@@ -106,9 +108,9 @@ pub fn wait(
                 Ok(_) => continue,
                 Err(error) => {
                     // A container that the cluster has removed must not start from the exported copy.
-                    needs_export &= !reader.is_withdrawn();
-                    if is_settled && !has_said_why {
-                        has_said_why = true;
+                    wants_outage_copy &= !reader.is_withdrawn();
+                    if is_settled && !has_explained_wait {
+                        has_explained_wait = true;
                         stderr::say(&format!("waiting: {error}"));
                     }
                     if store.other_user_hint.is_some() {
@@ -123,7 +125,7 @@ pub fn wait(
         };
 
         if let Some(copy) = copy.as_mut()
-            && needs_export
+            && wants_outage_copy
             && may_use_copy()
         {
             return copy.serve(&store.place);
@@ -150,8 +152,8 @@ fn no_answer(store: &ContainerStore, timeout: Duration) -> Failure {
     )
 }
 
-/// Replaces the error's hint with one for containers. The usual hint is to grant access to the host, but a container
-/// does not outlast its failed start.
+/// Replaces the error's hint with one for containers. The usual hint, to grant access to this host, is useless here,
+/// because the container is gone after its failed start.
 fn with_container_hint(error: Error, store: &ContainerStore) -> Failure {
     let hint = match &store.other_user_hint {
         Some(hint) => hint.clone(),

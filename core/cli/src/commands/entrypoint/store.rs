@@ -26,7 +26,8 @@ use crate::steps::local::failed;
 use crate::sys::init::erase_variable;
 use crate::{clients, stderr};
 
-/// The variables, without their `CFGSTORE_`, with which a program would bypass the agent or start another.
+/// The names of the connection variables, without the prefix `CFGSTORE_`. A program that inherited them would bypass
+/// the container's agent, or start another.
 const MEMBER_VARIABLES: &str = "ENDPOINTS USER PASSWORD PASSWORD_FILE CACERT CERT KEY SERVER_NAME";
 
 /// The store as the container's programs see it.
@@ -39,7 +40,8 @@ pub struct ContainerStore {
     pub revision_in_volume: i64,
     /// Whether the agent has no copy, but the volume has one for another token or user.
     pub has_other_copy: bool,
-    /// If another user runs the standalone store: what to do in case it refuses this container's user.
+    /// The hint to print if the standalone store refuses this container. It is set only if another unix user runs that
+    /// store.
     pub other_user_hint: Option<String>,
 }
 
@@ -100,8 +102,9 @@ impl ContainerStore {
             (Upstream::Members(options.into()), agent)
         };
 
-        // Run that agent. The exception is an agent without a copy whose upstream is the machine's own agent, while
-        // that is cut off from its cluster. The programs then use the machine's agent directly.
+        // Normally the agent is added to the servers, and programs use its socket. The exception is a container that
+        // follows its machine's own agent while that one has lost its cluster. A new agent without a copy in the volume
+        // would have nothing to serve, so the programs use the machine's agent directly.
         let revision_in_volume =
             Snapshot::open_file(&agent.paths.last_copy()).map_or(0, |copy| copy.revision());
         let socket = if revision_in_volume == 0
@@ -186,11 +189,13 @@ fn claim_agent(
     scratch: &Path,
 ) -> Result<Server, Failure> {
     let mut agent = Server::new(volume.path.clone(), volume.owner);
+    // Reuse the top of the volume if an agent has already joined there with this token.
     if has_joined_with(volume, upstream) && agent.try_claim()? {
         return Ok(agent);
     }
 
-    let (folder, claim) = match volume.claim_folder(source, None) {
+    let full_volume = None;
+    let (folder, claim) = match volume.claim_folder(source, full_volume) {
         Ok(claimed) => claimed,
         Err(error) => {
             let path = volume.path.display();
@@ -268,6 +273,8 @@ fn has_joined_with(volume: &Volume, upstream: &Upstream) -> bool {
 /// take an empty store for its cluster.
 fn check_standalone(volume: &Volume) -> Result<(), Failure> {
     let no_endpoints = "";
+    // `RequireEndpoints` is the policy for a missing cluster address. It may forbid a standalone store, or ask for a
+    // warning.
     RequireEndpoints::Auto.check(no_endpoints, Some(&volume.path))?;
     if !RequireEndpoints::Warn.warns(&volume.path) {
         return Ok(());

@@ -1,8 +1,9 @@
 //! Lets Laravel's commands that handle no signal finish their work before the container stops.
 //!
-//! As process 1, such a command would ignore the stop signal. Below the entrypoint it would die at once, and its job or
-//! task with it. The mutex of a killed task then blocks that task's next runs for a day. So the signal is held back,
-//! and a command that loops is suspended, so that it begins nothing new.
+//! If such a command were the container's process 1, the kernel would drop the stop signal. As a child of the
+//! entrypoint, it would die at once, in the middle of its job or scheduled task. A killed task also keeps its mutex,
+//! which blocks its next runs for a day. So the entrypoint holds the signal back until the work is done. Meanwhile it
+//! suspends a command that loops, so that no new work begins.
 
 use std::ffi::c_int;
 use std::thread::sleep;
@@ -135,8 +136,9 @@ impl UnguardedCommand {
     }
 }
 
-/// Returns whether a scheduled task with `runInBackground` is running. Such a task is no child of the loop, but its
-/// shell's command line has the command that Laravel runs at a task's end.
+/// Returns whether a scheduled task with `runInBackground` is running. Such a task is not a child of `schedule:work`.
+/// It is recognised by the command line of its shell, which contains [`TASK_END`], the command that Laravel runs after
+/// a task.
 fn has_background_task() -> bool {
     let all = descendants(std::process::id());
     all.into_iter()

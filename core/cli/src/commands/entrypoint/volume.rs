@@ -24,12 +24,13 @@ use crate::stderr;
 use crate::steps::local::failed;
 use cfgstore_site::access::{Account, is_fixed_by_root};
 
-/// How many folders of other sources are kept although unused. They serve a rollback, and other services.
+/// How many unused folders of other sources are kept. A rollback to an earlier token, or another service with the same
+/// volume, may need them again.
 const MAX_UNUSED: usize = 16;
 
 pub struct Volume {
     pub path: PathBuf,
-    /// Set if root runs the server as the directory's owner.
+    /// The user id of the directory's owner, if this process is root and will run the server as that user.
     pub owner: Option<u32>,
 }
 
@@ -74,17 +75,18 @@ impl Volume {
         let metadata = path.metadata()?;
         let runs_as_owner = metadata.uid() != 0 && effective_user_id() == 0;
         let owner = runs_as_owner.then_some(metadata.uid());
-        // The image ships the directory with mode 1777. Here it was given to one user, and clients would not trust that
-        // user's files while everybody can write to it.
+        // The image ships the directory with mode 1777. If the directory has been given to one user since, it must stop
+        // being writable for all, or clients would not trust that user's files.
         if runs_as_owner && metadata.mode() & 0o1777 == 0o1777 {
             fs::set_permissions(&path, Permissions::from_mode(0o711))?;
         }
         Ok(Volume { path, owner })
     }
 
-    /// Prepares the volume of a standalone store that root would run, so that php-fpm's pools, which run as other
-    /// users, are not locked out. It either opens the store to all users, and returns `true`, or tries to give a new
-    /// volume to `www-data`.
+    /// Makes sure that php-fpm's pools, which do not run as root, can use a standalone store that root would run.
+    ///
+    /// Returns `true` if the server is to admit all users, which is done only in the image's own directory. Any other
+    /// new volume is given to `www-data` if possible, and the result is `false`.
     pub fn admit_pools(&mut self) -> bool {
         let set_mode = |mode| fs::set_permissions(&self.path, Permissions::from_mode(mode)).is_ok();
         let mut files = self.entries();
@@ -167,8 +169,8 @@ impl Volume {
             loop {
                 number += 1;
                 let folder = self.path.join(format!("{stem}{number}"));
-                // Other users may enter the folder, because a process that holds a lock of the store marks that in a
-                // file there. The other files are private.
+                // Other users may enter the folder, because a program that holds one of the store's locks records that
+                // in a file there. The other files are private.
                 create_dirs(&folder, 0o711)?;
                 trust::check(&folder)?;
                 let Some(claim) = claim(&folder)? else {
@@ -218,8 +220,8 @@ fn take_newest_copy(folder: &Path, candidates: &[PathBuf]) -> io::Result<()> {
         return Ok(());
     }
 
-    // The agent of that folder may be running. It saves a key before the secrets that need it, so the keys are read
-    // after the copy.
+    // The agent that owns `newest` may be writing to it now. It saves an encryption key before the secrets that need
+    // the key. So the copy is read first and the keys afterwards, and no key can be missing.
     let mut files = Vec::new();
     for name in [LAST_COPY, LAST_KEYS, LAST_RIGHTS] {
         let file = newest.join(name);
@@ -228,7 +230,8 @@ fn take_newest_copy(folder: &Path, candidates: &[PathBuf]) -> io::Result<()> {
         }
     }
 
-    // Writing in the agent's order leaves a usable copy if the volume fills up halfway.
+    // Write in the reverse order, with the copy last, as the agent does. The folder then stays usable if the volume
+    // fills up halfway.
     for (name, bytes) in files.iter().rev() {
         replace_file(&folder.join(name), bytes, 0o600)?;
     }

@@ -20,8 +20,8 @@ use super::wording::Notice;
 
 /// The longest time from a background worker's exit to that of a script which waits for it.
 const MAX_BACKGROUND_DELAY: Duration = Duration::from_secs(2);
-/// The longest time from a worker's exit to the command's, if the one is to count as the cause of the other. A script
-/// that goes on for longer, or a supervisor, ends for another reason.
+/// The longest time from a worker's exit to the command's exit for which the worker still counts as the cause. A script
+/// or supervisor that runs on for longer has ended for another reason.
 const MAX_EPILOGUE: Duration = Duration::from_secs(30);
 
 /// How the container's command has ended.
@@ -30,7 +30,7 @@ pub struct CommandExit {
     pub command: u32,
     pub status: ExitStatus,
     pub lifetime: Duration,
-    /// Identifies the stored values with which it started.
+    /// A hash of the stored values with which the command started.
     pub stored: Fingerprint,
 }
 
@@ -49,8 +49,9 @@ impl WorkerPolicy {
         }
     }
 
-    /// Announces that the command starts, and whether a worker is still to come. PHP announces a worker at once, but a
-    /// start script may first spend seconds on a changed value, and then fail.
+    /// Announces that the command starts, and whether a worker is still expected. If the command is PHP, the extension
+    /// announces the worker at once. A start script, however, may run for seconds, and fail on a changed value before
+    /// it starts any worker.
     pub fn announce_launch(&self, line: &[OsString]) {
         let is_php = |word: &OsString| {
             let name = Path::new(word).file_name();
