@@ -60,8 +60,8 @@ impl AccessList {
         self.rows.push([right.to_owned(), who]);
     }
 
-    /// Adds holders of one `right`: a row "`kind` NAME" for each of the `names`, and all names as one `field` of the
-    /// JSON.
+    /// Adds holders of one `right`. For example, `add("hosts", "decrypt", "host", ["web1"])` adds the row `decrypt
+    /// host web1`, and the JSON field `"hosts": ["web1"]`.
     fn add(&mut self, field: &str, right: &str, kind: &str, names: Vec<String>) {
         for name in &names {
             self.add_row(right, format!("{kind} {name}"));
@@ -283,15 +283,16 @@ async fn change(client: &Client, asked: Grants, revoke: bool, output: &mut Outpu
         reveal_users: asked.reveal,
         reveal_roles: asked.reveal_role,
     };
+    // Without any names in the arguments, the grant is for this host.
     if grants == pb::SecretGrants::default() {
         grants.agents.push(own_host_user(client).await?);
     }
-    let concerns_keys = !grants.agents.is_empty() || !grants.rule_roles.is_empty();
+    let concerns_decryption = !grants.agents.is_empty() || !grants.rule_roles.is_empty();
 
     let list = update_grants(client, environment, Some(grants), revoke).await?;
     list.print(client, output).await?;
 
-    if revoke && concerns_keys {
+    if revoke && concerns_decryption {
         output.warn(&format!("warning: a program may have kept the keys. Run `cfgctl env rotate {environment}`, change the passwords, and \
              check `cfgctl env access {environment}` for tokens that still grant them"));
     }

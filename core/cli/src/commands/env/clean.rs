@@ -28,7 +28,8 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
         output.warn(&format!("note: {BACKUPS_STAY_HERE}; {}", advice_on_backups()));
     }
 
-    // A file that a container uses is never changed. `is_done` means that nothing else is left to remove.
+    // `is_done` means that nothing can be removed. Variables may still remain in files that containers use, because
+    // those files are never changed.
     let for_containers = cleaning.left_for_containers();
     if cleaning.is_done() && !for_containers.is_empty() {
         return output.print(
@@ -65,7 +66,7 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
     )
 }
 
-/// Fails while a program still reads the files, or no backup could bring their secrets back.
+/// Fails if a program still reads the dotenv files, or if no backup of the store could bring their secrets back.
 async fn refuse_if_files_are_needed(
     connection: &Connection,
     client: &Client,

@@ -53,7 +53,8 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
     }
     let texts = variables.reveal(stored).await?;
 
-    // An import encrypts the variables that look like secrets by itself, but must be told of the others.
+    // An import encrypts variables such as DB_PASSWORD by itself, because they look like secrets. Keep only the other
+    // secrets, which a later import would store in plaintext unless it is told.
     secrets.retain(|name| !is_secret_variable(name, &texts[name]));
     let heading = announce_secrets(&secrets, arguments, output);
 
@@ -102,8 +103,8 @@ async fn read_variables<'a>(
     Ok(variables)
 }
 
-/// Returns the lines of all variables, and warns of what they cannot express. `texts` still have their references to
-/// other variables, and `values` have them resolved.
+/// Returns the dotenv lines of all variables, and warns of anything that the file cannot express. `texts` still have
+/// their references, as in `${HOST}:80`, and `values` have them resolved. `omitted` names the emptied secrets.
 fn dotenv_lines(
     texts: &BTreeMap<String, Text>,
     values: &BTreeMap<String, String>,
@@ -112,6 +113,7 @@ fn dotenv_lines(
 ) -> Result<String, Failure> {
     let mut lines = String::new();
     let mut without_references = Vec::new();
+    // A variable comes before those that refer to it.
     for name in targets_first(texts) {
         let mut line = line_for(name, &texts[name], values, dialect);
         // The dialect cannot express this line, so try the resolved value instead.
@@ -165,8 +167,8 @@ fn write_dotenv_file(
 
 /// Keeps a later import from storing the secrets `names` in plaintext, and returns the file's first lines.
 ///
-/// An export for recovery (--host-copy or --before-restore) gets a comment with the names, which `env import
-/// --before-restore` reads. Any other gets no such lines, and the user gets a warning.
+/// For an export with --host-copy or --before-restore, these lines are a comment with the names, which `env import
+/// --before-restore` reads. For any other export, the result is empty, and the user is warned instead.
 fn announce_secrets(names: &[String], arguments: &ExportVariables, output: &Output) -> String {
     if names.is_empty() {
         return String::new();

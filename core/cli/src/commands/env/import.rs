@@ -76,8 +76,9 @@ pub async fn prepare(
     let path = arguments.path.as_deref().unwrap_or(Path::new("."));
     let is_directory = path.is_dir();
 
-    // Read the documents, which outrank the files, and then the files. Unless documents are named, the usual ones are
-    // tried only for the first import of a directory, or if no path is given and there is no `.env` here.
+    // Read the documents, which outrank the files, and then the files. Documents that the user has named are always
+    // read. The usual ones are looked for in two cases: at the first import of a directory, or if no path is given and
+    // the working directory has no `.env`.
     let choices = choices_of(arguments);
     let mut dotenv = DotenvFiles::new(&choices, &stored);
     let mut converts_documents = false;
@@ -108,8 +109,8 @@ pub async fn prepare(
         ));
     }
 
-    // Extend the user's choices: leave out the names in Symfony's vault, and encrypt the secrets that an export has
-    // marked.
+    // Extend the user's choices. Leave out the names in Symfony's vault, which is that framework's own store of
+    // secrets. With --before-restore, also encrypt the variables that a comment in the exported file lists as secrets.
     let values = dotenv.values()?;
     let vault = VaultVariables::find(&values, &stored, path);
     let mut choices = choices.clone();
@@ -155,8 +156,9 @@ pub async fn prepare(
         check_complete(arguments, &sources, &request)?;
     }
 
-    // Values from before a restore are written as `env set` would write them. As an import, the request would skip any
-    // value that the last import had too, and would outrank the application's files from then on.
+    // --before-restore brings back the values that restoring a backup has reverted. They are written as `env set` would
+    // write them, because an import has two unwanted effects: it skips each value that equals the last import's, and
+    // its values would outrank the application's files in later imports.
     if arguments.before_restore && !is_first {
         request.import = false;
         request.overwrite = false;
@@ -190,10 +192,10 @@ fn choices_of(arguments: &ImportVariables) -> Choices {
 
 /// The names in a Symfony application's own vault of secrets.
 struct VaultVariables {
-    /// The store or `.env.local` has these too, and its value wins over the vault's.
+    /// The names that the store or `.env.local` defines too. Those values win over the vault's.
     outranked: Vec<String>,
-    /// These are not imported, although `secrets:decrypt-to-local` may have copied them into a file. A stored copy
-    /// would hide each later rotation in the vault.
+    /// The other names. They are not imported, even if Symfony's `secrets:decrypt-to-local` has copied them into a
+    /// file, because a stored value would hide each later change in the vault.
     left_out: Vec<String>,
 }
 
@@ -423,7 +425,8 @@ async fn warn_of_other_users(client: &Client, environment: &Name, path: &Path, o
         return;
     };
 
-    // The secrets are readable from now on, even before the directory has its link. So the check assumes that link.
+    // The secrets are readable from now on, even if the directory has no link yet. In that case, the check pretends
+    // that the link exists, to tell the site's own users from the others.
     let mut links = readable_links();
     if links
         .iter()
@@ -451,8 +454,8 @@ fn expected_link(environment: &Name, imported: &Path) -> Option<Link> {
 
 /// Warns if a first import would lose variables that only this host's saved copy has, and asks the user if possible.
 ///
-/// After the loss of a store, a site runs on that copy, which may be the only place of its secrets. The first import
-/// replaces it.
+/// The *saved copy* is the file in which a host keeps an environment for an outage. After the loss of the store, a site
+/// runs on that file, which may hold the only copy of its secrets. The first import replaces the file.
 fn warn_of_saved_copy(
     client: &Client,
     environment: &Name,

@@ -79,11 +79,12 @@ async fn rotate_environment_key(
 }
 
 async fn save_recovery_key(client: &Client, file: &Path, output: &mut Output) -> Result<(), Failure> {
-    // `way_back::watch` warns if the call makes a downgrade of cfgstore impossible.
+    // `way_back::watch` runs the call, and warns if the store can then no longer be downgraded to an older cfgstore.
     let key = way_back::watch(client, client.recovery_key(&pb::MasterKeysRequest {})).await?;
     save(file, &key.content)?;
 
-    // Send the saved file back as proof. Until then, the store's status warns that the recovery key is unsaved.
+    // `unlock` sends the saved file to the store, which here only proves that the key was saved. Until then, the
+    // store's status warns that the recovery key is unsaved.
     unlock(client, file).await?;
 
     let text = format!(
@@ -97,7 +98,7 @@ async fn save_recovery_key(client: &Client, file: &Path, output: &mut Output) ->
     Ok(())
 }
 
-/// Returns the next step after `--recovery-key-lost`. An older server does not say whether the master key is new.
+/// Returns the next step after `--recovery-key-lost`. `has_new_master_key` is `None` if the server is too old to say.
 fn recovery_key_advice(has_new_master_key: Option<bool>) -> &'static str {
     match has_new_master_key {
         Some(true) => "\nSave the new recovery key with `cfgctl env recovery-key FILE`.",
@@ -163,7 +164,8 @@ async fn rotate_master(client: &Client, file: &Path, output: &mut Output) -> Res
         save(file, &proposed.content)?;
     }
 
-    // The key is read back from the file, so that the members never use one that was not saved.
+    // The key is read back from the file, so that the members (the cluster's servers) never use a key that was not
+    // saved.
     let saved = read_recovery_key(file).map_err(|error| error.with_hint("name a new file"))?;
     let request = pb::MasterKeysFile {
         content: saved.to_text().to_string(),

@@ -2,7 +2,7 @@
 //!
 //! A link gives an environment's variables to the PHP scripts in one directory of this host. `cfgstore_site::link`
 //! checks and writes the links, and `print::env::links` prints the results. This file adds what needs the command's
-//! connection.
+//! connection. An *environment* is a named set of variables in the store, such as `shop/prod`.
 
 use std::path::Path;
 
@@ -58,8 +58,8 @@ async fn link(connection: &Connection, arguments: NewLink, output: &mut Output) 
         }
     }
 
-    // Scripts may rely on a single line of output for one plain directory. So the folders that the links cover are
-    // listed only for several directories, or for a pattern.
+    // The output may list the folders that each link covers. It does so only if the user has named several directories
+    // or a pattern. For one plain directory, scripts may rely on a single line of output.
     let lists_covered_folders =
         directories == arguments.directories && (directories.len() > 1 || is_pattern(&directories[0]));
 
@@ -81,8 +81,10 @@ async fn link(connection: &Connection, arguments: NewLink, output: &mut Output) 
         force: arguments.force,
     };
 
-    // Adding unix users may make a downgrade of cfgstore impossible, of which `way_back::watch` warns.
-    let making = make(connection, &options, None, output);
+    // `way_back::watch` runs the future, and warns if the store can then no longer be downgraded to an older cfgstore.
+    // Adding unix users can have that effect.
+    let proof = None;
+    let making = make(connection, &options, proof, output);
     let adds_users = !options.users.is_empty() || !options.writers.is_empty();
     let made = if adds_users && !options.force {
         way_back::watch(&clients::connect(connection)?, making).await?
@@ -172,9 +174,10 @@ fn restore(
     // not change the files.
     LinksFile::lock()?;
     let site = MovedSite::find_any(directory)?;
+    let autostart = false;
     let mut restoring = Restoring::new(
         &site,
-        &clients::options(connection, false)?,
+        &clients::options(connection, autostart)?,
         seconds(connection.timeout),
     )?;
 
@@ -183,6 +186,7 @@ fn restore(
     print::restored(&restoring.restored, output)?;
     written?;
     if !is_forced {
+        // PHP's opcache may still have Symfony's `.env.local.php` from before the variables were written back.
         restoring.wait_for_opcache()?;
     }
     Ok(restoring.variables)
@@ -198,7 +202,8 @@ async fn unlink(
 ) -> Result<(), Failure> {
     // Invalid settings of the client are an error, unless the command is forced.
     if !is_forced {
-        clients::options(connection, false)?;
+        let autostart = false;
+        clients::options(connection, autostart)?;
     }
     match link::unlink(&clients::store_access(connection), directory, is_forced, restored).await {
         Ok(unlinked) => print::unlinked(&unlinked, output),
@@ -206,7 +211,8 @@ async fn unlink(
     }
 }
 
-/// Prints each link, with the processes that keep old values, and with whatever keeps its variables from PHP.
+/// Prints each link with two kinds of problems: running processes that keep old values after a change, and reasons why
+/// PHP may not get the variables at all.
 fn list(connection: &Connection, output: &mut Output) -> Result<(), Failure> {
     let all = LinksFile::read()?;
     if all.is_empty() {

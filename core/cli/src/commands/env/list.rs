@@ -1,5 +1,7 @@
-//! `cfgctl env list`: prints the names of all environments, or the variables of some as a table. A name such as `shop`
-//! gives each environment below it a column, so that they can be compared.
+//! `cfgctl env list`: prints the names of all environments, or the variables of some as a table.
+//!
+//! An environment is a named set of variables, such as `shop/prod`. The name `shop` selects both `shop/prod` and
+//! `shop/staging`, and gives each a column, so that they can be compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -137,6 +139,7 @@ async fn listed_variables(
     shown.retain(|_, stored| reveals || !stored.is_secret());
     let texts = variables.reveal(shown).await?;
 
+    // References such as `${DB_HOST}` are shown unresolved.
     let as_written = |text: &Text| text.as_literal().map_or_else(|| text.template(), str::to_owned);
     let mut listed = BTreeMap::new();
     for (name, stored) in &variables.stored {

@@ -37,16 +37,19 @@ use cfgstore_site::host_server::{no_copy, with_source};
 use cfgstore_site::link::{HostUsage, running};
 use cfgstore_site::php::Php;
 
-/// After this time, running processes have read the changed file. The margin allows for their coarse clock.
+/// The time that running processes need to notice a changed file: their polling interval, plus a margin for their
+/// coarse clock.
 const READ_TIME: Duration = Duration::from_millis(CHECK_EVERY_MS + 20);
-/// How long to wait for the store if its answer only chooses the text of a warning.
+/// The timeout for the question to the store in [`warn_of_changed_values`]. It is short, because the answer only
+/// chooses the wording of a warning.
 const WARNING_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause between two comparisons for `--when-current`.
 const PAUSE: Duration = Duration::from_millis(200);
 
 pub async fn run(connection: &Connection, arguments: &Override, output: &mut Output) -> Result<(), Failure> {
     let environment = &arguments.environment;
-    let options = clients::options(connection, false)?;
+    let autostart = false;
+    let options = clients::options(connection, autostart)?;
     let paths =
         with_source(options.clone(), |source| source.host_paths()).ok_or_else(|| no_copy(environment))?;
 
@@ -94,8 +97,10 @@ fn update_file(arguments: &Override, options: &Options, paths: &HostPaths) -> Re
     let _lock = SealedOverrides::lock(paths).map_err(|error| unwritable(paths, &error))?;
     let removes_all = arguments.remove && arguments.variables.is_empty();
     let (overrides, sealed) = if removes_all {
-        // This needs no decryption, so it works for a damaged file, and after the host has lost its grant.
-        warn_of_changed_values(options, paths, environment, &[]);
+        // Removing all overrides needs no decryption. So it works even if the file is damaged, or if the host has lost
+        // its right to decrypt.
+        let all_overrides = &[];
+        warn_of_changed_values(options, paths, environment, all_overrides);
         (Overrides::default(), SealedOverrides::default())
     } else {
         changed_overrides(arguments, assigned, options, paths)?
@@ -211,8 +216,8 @@ fn shared_keyring<'a>(
     variables: &'a Variables,
     paths: &HostPaths,
 ) -> Result<&'a Keyring, Error> {
-    // Readers with different rights have separate saved copies on this host. A usable copy without keys shows a reader
-    // that works now, and would fail on an encrypted override.
+    // The host saves the environment on disk for outages, with one copy for each group of readers that have the same
+    // rights. A usable copy without encryption keys belongs to readers who work now, but could not open an override.
     let lacks_keys = |folder: &SavedFolder| match folder.read(environment) {
         Ok(Some(copy)) => copy.keys.is_empty() && copy.is_usable(),
         _ => false,
@@ -280,8 +285,8 @@ fn checked_text(
 /// Returns an override in the form in which it is kept, which is encrypted if it may contain a secret. `earlier` has
 /// the host's other overrides.
 ///
-/// Its references are resolved now, because the store knows nothing of them, and would let somebody delete their
-/// targets.
+/// A reference such as `${DB_HOST}` is replaced by its present value. The store does not know of overrides, so it would
+/// not keep anybody from deleting `DB_HOST`.
 fn stored_form(
     environment: &Name,
     name: &str,
@@ -310,8 +315,8 @@ fn stored_form(
     Ok(Stored::seal(environment.key(name).as_bytes(), text, keyring)?)
 }
 
-/// Lists the variables whose values would change on this host without the overrides in `removed`, ready to be printed.
-/// The text is empty if there are none. An empty `removed` stands for all overrides.
+/// Returns the names of the variables whose values would change on this host if the overrides in `removed` were gone,
+/// as a list for a message. The text is empty if there are none. An empty `removed` stands for all overrides.
 fn changed_by_removal(
     options: &Options,
     paths: &HostPaths,

@@ -44,6 +44,8 @@ impl<'a> ReadVariables<'a> {
             Err(error) if is_newest => return Err(suggest_host_copy(error)),
             result => result?,
         };
+        // The store's values are returned, but this host's sites may have others. The host's copy is read only to name
+        // those in a warning, so a failure to read it is ignored.
         if is_newest
             && has_overrides(client.options(), environment)
             && let Ok((variables, _)) = read_host(client.options(), environment)
@@ -85,7 +87,8 @@ impl<'a> ReadVariables<'a> {
 
         let has_secrets = wanted.values().any(|stored| stored.is_secret());
         let revealing = self.client.reveal(self.environment, wanted);
-        // Revealing a secret may make a downgrade of cfgstore impossible, of which `way_back::watch` warns.
+        // `way_back::watch` runs the call, and warns if the store can then no longer be downgraded to an older
+        // cfgstore. Revealing a secret can have that effect.
         let revealed = if has_secrets {
             way_back::watch(self.client, revealing).await
         } else {

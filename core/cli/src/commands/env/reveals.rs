@@ -24,14 +24,14 @@ pub async fn run(
     person: Option<String>,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    // An empty environment or person matches all.
+    // A missing environment or person is sent as an empty string, which matches all.
     let request = pb::ListRevealsRequest {
         environment: environment.iter().map(Name::as_str).collect(),
         person: person.unwrap_or_default(),
     };
     let found = client.reveals(&request).await?;
-    // A misspelt environment must not look as if nobody had read it. This is only a warning, because a deleted
-    // environment has a record too.
+    // If the record has nothing for the environment, check that it exists. Otherwise a misspelt name would look as if
+    // nobody had read its secrets. A missing environment is only a warning, because it may have been deleted.
     if let Some(name) = environment
         && found
             .reveals

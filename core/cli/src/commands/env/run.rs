@@ -43,13 +43,15 @@ pub async fn run(
     // In a container, as under `docker exec`, wait until the entrypoint has joined the cluster.
     container::await_start();
 
-    // The program must not get the variables that a link has given to this process's parent.
+    // If this command was started by a linked PHP process, it has inherited the variables of that link. They are
+    // withheld from the program.
     let process = Process::current();
     let withheld = Vec::from_iter(process.inherited.into_keys());
     // This command may itself run below another `env run`, which has listed the names that it has set.
     let names_of_outer_run = process.run.map(|run| run.names).unwrap_or_default();
 
-    // A container's own variables outrank its linked environment for every command, but were not meant for another one.
+    // A container's own variables, as from `docker run -e`, outrank the environment to which the container is linked.
+    // If this command names another environment, they were not meant for it, and the stored values win.
     let of_container = variables_of_container(&withheld);
     let outranking = if is_linked_to_container(environment)? {
         of_container.clone()
@@ -113,7 +115,7 @@ pub async fn run(
 /// The decrypted and resolved values for the program.
 struct ProgramValues {
     values: BTreeMap<String, String>,
-    /// Identifies the values, so that `env status` can tell whether the program's are outdated.
+    /// A hash of the values, by which `env status` can tell whether the program's are outdated.
     fingerprint: Fingerprint,
 }
 
@@ -176,8 +178,8 @@ impl ValueReader<'_> {
             Some(texts) => texts,
             None => client.reveal(environment, stored).await?,
         };
-        // If the container replaces a secret, the program does not have the stored values. A special fingerprint says
-        // so.
+        // If the container's own variables replace a secret, the program does not run with the stored secrets. A
+        // special fingerprint tells `env status` so.
         if has_own_secret(environment, &texts, &secrets, &self.outranking) {
             fingerprint = Fingerprint::OWN_SECRET;
         }
@@ -233,7 +235,8 @@ fn warn_of_replaced(
     }
 }
 
-/// Adds the variables by which PHP's extension recognises those of `env run`.
+/// Returns the program's variables: the `values`, plus a marker variable that lists their names, and those that an
+/// outer `env run` has set. PHP's extension reads that marker.
 fn variables_for_program(
     environment: &Name,
     mut values: BTreeMap<String, String>,
@@ -280,8 +283,8 @@ fn dumps_variables(words: &[OsString]) -> bool {
 
 /// Returns the variables that the container itself sets, as opposed to those that are `inherited` from a link.
 ///
-/// There are none on a host. Nor are there any below another `env run`, whose variables have no mark that would tell
-/// them from the container's.
+/// The result is empty outside a container. It is also empty if this command runs below another `env run`, because the
+/// variables of that one cannot be told from the container's own.
 fn variables_of_container(inherited: &[OsString]) -> BTreeMap<String, String> {
     let is_below_run = env::var_os(SWITCH).is_some_and(|switch| switch == "off");
     if container::file(container::LINKS).is_none() || is_below_run {

@@ -68,9 +68,9 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
     }
     question::confirm_unless(arguments.yes, "Move the application?")?;
 
-    // Linking calls `prove` just before it writes the links, with the variables that the site would get. `prove`
-    // returns other options for the link if the proof shows that it needs them. It leaves its result, and the warnings
-    // about the variables (`gaps`), in `proof_results`.
+    // `links::make` calls `prove` just before it writes the links, with the variables that the site would get. `prove`
+    // runs the proof, and returns amended options if the link needs them. Its other results go into `proof_results`:
+    // the outcome of the proof, and the `gaps`, which are warnings about the site's variables.
     let proof_results = RefCell::default();
     let prove = |variables: &Resolved| {
         let proven = proof.run(variables)?;
@@ -92,7 +92,7 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
         }
         links::make(connection, &plan.link, Some(&prove), output).await
     };
-    // `way_back::watch` warns if the move makes a downgrade of cfgstore impossible.
+    // `way_back::watch` runs the move, and warns if the store can then no longer be downgraded to an older cfgstore.
     let made = way_back::watch(client, moving).await?;
     let (proven, gaps) = proof_results.take();
 
@@ -127,7 +127,8 @@ fn report_dry_run(
             secrets.map(|variable| variable.name.clone()).collect(),
         ))
     } else {
-        // This host may still lack its grant, which only the real run would get.
+        // A failed read is ignored. This host may still lack its *grant*, the right to decrypt the environment, which
+        // only a real run creates.
         (store.options.clone()).and_then(|options| link::read(options, &plan.link.environment).ok())
     };
     let Some(variables) = variables else {
@@ -181,10 +182,12 @@ fn options_of(arguments: &Setup) -> SetupOptions {
 /// Returns the facts that the plan needs: the unix user of this host's server, the stored `APP_ENV`, and whether the
 /// environment is empty.
 async fn store_state(client: &Client, store: &StoreAccess, name: &Name) -> Result<StoreState, Failure> {
-    let (is_empty, variables) = match client.variables(name, 0).await {
+    let newest_revision = 0;
+    let (is_empty, variables) = match client.variables(name, newest_revision).await {
         Ok(variables) => (variables.is_empty(), variables),
         Err(error) if error.kind == ErrorKind::NotFound => (true, Default::default()),
-        // This is no error yet: linking gets the grant for this host, or says how to get it.
+        // A denial is no error yet. Linking later gets this host the right to read the environment, or says how to get
+        // it. Until then, the environment is assumed to have variables.
         Err(error) if error.kind == ErrorKind::Denied => (false, Default::default()),
         Err(error) => return Err(error.into()),
     };

@@ -39,7 +39,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 const ARRIVAL_TIME: Duration = Duration::from_secs(5);
 /// After this time, --wait says which hosts it waits for, because somebody may have to act.
 const QUIET_TIME: Duration = Duration::from_secs(10);
-/// The limits of the verdict "current".
+/// The notes that follow the verdict "current", and name the places that this command cannot see.
 const UNSEEN: &str = "Not seen: exported copies, other programs that a script or a container has started, and PHP without the extension or an edit of .env by hand, unless you ask with sudo on its host.";
 const UNSEEN_AFTER_RESTORE: &str = "This store comes from a backup. Not seen either: a host that has not reported since, unless it had joined with a token and the backup knew it, or a member that was running during the restore.";
 
@@ -79,7 +79,8 @@ pub async fn run(connection: &Connection, arguments: &Status, output: &mut Outpu
         };
         add_to_own_host(&client, &mut status, &own_host).await;
 
-        // A report from before this command began could also be from before a link or an override.
+        // With --wait, the hosts' reports must be newer than this command. An older report could miss a link or an
+        // override that the user has made just before.
         let is_stale = arguments.wait && Duration::from_millis(status.age_ms) > waited;
         let mut obstacle = obstacle(&status);
         if obstacle.is_none() && is_stale {
@@ -92,7 +93,7 @@ pub async fn run(connection: &Connection, arguments: &Status, output: &mut Outpu
             status.is_arriving
         };
         if !keeps_waiting || waited >= limit {
-            // A closed output ends the command successfully, so its error must not hide the verdict.
+            // cfgctl treats a closed pipe as success, so an error of printing is returned only if the verdict is good.
             let printed = print(name, &status, obstacle.is_none(), output);
             return match obstacle {
                 Some(why) => Err(Failure::unconfirmed(cause!(
@@ -153,6 +154,8 @@ struct OwnHostFindings {
 
 /// Looks for PHP without the extension, for edited dotenv files, and for processes that have not reported their values.
 fn examine_own_host(connection: &Connection, name: &Name) -> Result<OwnHostFindings, Failure> {
+    // A link gives an environment to the PHP scripts in a directory. A host without a link to this environment has
+    // nothing to examine.
     let all = Links::new(readable_links());
     let is_of_environment = |link: &&Link| environment_of(link).as_ref() == Some(name);
     let own = Vec::from_iter(all.lines().iter().filter(is_of_environment));
@@ -161,7 +164,8 @@ fn examine_own_host(connection: &Connection, name: &Name) -> Result<OwnHostFindi
         return Ok(found);
     }
 
-    let options = clients::options(connection, false)?;
+    let autostart = false;
+    let options = clients::options(connection, autostart)?;
     let servers = HostServers::find(Some(&options), seconds(connection.timeout));
     let read = |source: &mut Source| {
         let (variables, _) = source.environment(name).ok()?;
@@ -235,10 +239,10 @@ async fn own_host_name(client: &Client) -> String {
     hostname.trim().to_owned()
 }
 
-/// Returns how a host is called in the output. A container that has taken over an identity in its volume has the name
-/// of an earlier container, so its own name is added.
+/// Returns a host's name for the output. A new container may reuse the identity that an earlier one has left in its
+/// volume, and so its name. The title then has both names, as in `a1b2 (container c3d4)`.
 fn title(host: &EnvironmentOnHost) -> String {
-    // This also holds on an ordinary host, whose `container` is empty.
+    // An ordinary host takes this branch too, because its `container` is empty.
     if host.name.starts_with(&host.container) {
         cell(&host.name)
     } else {
@@ -351,7 +355,8 @@ fn host_rows(hosts: &[EnvironmentOnHost]) -> Vec<[String; 3]> {
     rows
 }
 
-/// Returns a host's findings, or else what is current on it, followed by its warnings.
+/// Returns the lines about one host: its findings, or without any the kinds of processes that are current, and then its
+/// warnings.
 fn host_lines(host: &EnvironmentOnHost) -> Vec<String> {
     let mut lines = Vec::new();
     for finding in &host.findings {

@@ -81,7 +81,8 @@ pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output
     }
 }
 
-/// Adds the ways to start an environment to a failure, unless the store has one with this name or a similar one.
+/// Adds a hint on how to create the environment to a "not found" failure. The failure stays as it is if an environment
+/// with this name or a similar one exists.
 async fn suggest_setup(client: &Client, environment: &Name, failure: Failure) -> Failure {
     let Ok(known) = client.environments().await else {
         return failure;
@@ -123,7 +124,8 @@ async fn create(client: &Client, environment: &Name, output: &mut Output) -> Res
     Ok(output.written(revision)?)
 }
 
-/// Lets an environment have variables with these reserved names, or with `remove`, forbids them again.
+/// Permits these reserved names in an environment, or with `remove` forbids them again. Reserved names are those that
+/// the store refuses by default.
 async fn allow(
     client: &Client,
     environment: &Name,
@@ -206,7 +208,8 @@ async fn get(
     // Only this variable and the targets of its references are decrypted.
     let mut needed = needed_for(name, stored);
 
-    // At an earlier revision, the variable itself or a target of its references may be missing.
+    // At an earlier revision, the variable or a target of its references may be missing. That gets its own message,
+    // because the value may have been redacted, that is, erased from the history.
     if revision != 0 {
         let mut required = Vec::new();
         if !is_unresolved {
@@ -358,7 +361,8 @@ fn read_value(name: &str) -> Result<String, Failure> {
         Input::of_file(Path::new("-"))?.text()?
     };
 
-    // A pipeline whose first command has failed must not erase a password.
+    // Empty input is refused. In `generate | cfgctl env set ENV PASSWORD`, a failure of `generate` would otherwise
+    // erase the password.
     let value = text
         .strip_suffix("\r\n")
         .or(text.strip_suffix('\n'))
@@ -446,8 +450,9 @@ async fn copy(
     };
     let results = write(client, target, request, writing, &HashMap::new(), output).await?;
 
-    // Compare the result with the application's other environments. For that, a copied secret keeps the encrypted form
-    // that it has in the source, which shows that the two are equal.
+    // Compare the target with the application's other environments, such as `shop/prod` for `shop/staging`. For that
+    // comparison, `in_target` gets the new variables. A copied secret is entered with the source's ciphertext, so that
+    // the two compare as equal. A secret that was not copied is entered as empty.
     for (name, value) in missing {
         let value = if texts.contains_key(&name) {
             value

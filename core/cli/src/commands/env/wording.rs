@@ -12,7 +12,8 @@ use cfgstore_client::environment::Name;
 use crate::stderr;
 use crate::steps::check;
 
-/// Something that the user may not expect. The command goes on, unless `--strict` or a question ends it.
+/// A warning of `cfgctl env`. The command goes on, unless `--strict` makes the warning an error, or the user declines
+/// to continue.
 pub enum Warning<'a> {
     /// The vault of a Symfony application has variables, which an import leaves there.
     LeftInVault { names: String },

@@ -65,7 +65,7 @@ pub async fn write(
     };
 
     // A dry run shows what the write would do, which the checks need to know.
-    let planned = send(true)
+    let planned = send(/* dry_run */ true)
         .await
         .map_err(|error| explain_denial(error, environment))?;
     let skipped = skipped_secrets(&request, &planned.results);
@@ -89,7 +89,7 @@ pub async fn write(
         check.report().await?;
         planned
     } else {
-        check.write(send(false)).await?
+        check.write(send(/* dry_run */ false)).await?
     };
 
     // A failure to print is returned last, so that it skips neither the warnings nor --wait.
@@ -124,7 +124,8 @@ pub async fn write(
 fn skipped_secrets(request: &WriteVariablesRequest, planned: &[VariableResult]) -> Option<Warning<'static>> {
     let mut names = Vec::new();
     for (asked, result) in request.variables.iter().zip(planned) {
-        // A line that looks like a password is a dummy in git, but whoever edits an ordinary line expects an effect.
+        // A line such as `DB_PASSWORD=secret` is usually a placeholder from git, and skipping it is no surprise. But
+        // the user expects an effect from an ordinary line, and from any line with --overwrite.
         let expects_effect = request.overwrite || looks_plain(asked);
         let has_value = !matches!(asked.template(), "" | "null");
         if result.kind() == ResultKind::KeptSecret && expects_effect && has_value {
@@ -161,13 +162,14 @@ fn warn_of_unreached_sites(
 
     let has_changed_store = !is_dry_run && done.change_set == 0 && done.results.iter().any(is_written);
     if has_changed_store {
+        // A hindrance is a problem on this host that keeps the new values from its sites.
         let hindrances = hindrances(client.options(), environment);
         check::print(&Vec::from_iter(hindrances.iter().map(ToString::to_string)));
     }
 }
 
-/// Adds a hint to a denial if a link, which gives the environment to a site, lets this unix user only read. That user
-/// could edit the site's `.env` before, and needs to learn why the variables cannot be changed.
+/// Adds a hint to a denial if this unix user has only read access through a link, which gives the environment to a
+/// site. Such a user could edit the site's `.env` before the link, and needs to learn why changes are now refused.
 fn explain_denial(error: Error, environment: &Name) -> Failure {
     if error.kind != ErrorKind::Denied {
         return error.into();
@@ -208,8 +210,10 @@ async fn newly_encrypted(
     Ok(names)
 }
 
-/// Checks a new environment whose prefix has keys already. Programs with an old cfgstore that read the whole prefix may
-/// fail on its variables, so this refuses if a host has such a version, and otherwise warns.
+/// Checks that creating an environment breaks no program with an old version of cfgstore.
+///
+/// If the environment's prefix has ordinary keys already, an old program may read that whole prefix, and fail on the
+/// new variables. So this refuses if a host has such a version, and otherwise warns.
 pub async fn check_older_readers(
     client: &Client,
     environment: &Name,

@@ -66,7 +66,7 @@ fn outcome(answer: &Answer) -> String {
     }
 }
 
-/// Returns the rows that sort all variables by where they come from.
+/// Returns the rows for a question about all variables. Each row lists the names that share a source or a problem.
 fn rows_of_all(answer: &Answer) -> Vec<Row<'_>> {
     let files = answer.files.join(" and ");
     let mut rows = Vec::new();
@@ -106,7 +106,9 @@ fn rows_of_variable<'a>(answer: &Answer, Variable { name, sources }: &'a Variabl
     let is_uncertain = answer.outcome == Gets::Unknown || has_unread_environment;
 
     let row = |(index, source): (usize, &Source)| {
-        // Only the store's plain values are shown. Another source is at most compared with the stored value.
+        // A value is shown only if it is a plain value from the store. For any other source, such as a file, the row at
+        // most says whether it equals the stored value. A source without a value that is the environment itself is a
+        // secret.
         let value = match (&source.value, source.equals_stored) {
             (Some(value), _) => format!(": {value}"),
             (None, Some(true)) => ": the stored value".into(),

@@ -20,8 +20,9 @@ use crate::output::Output;
 
 const NAMES_PER_LINE: usize = 5;
 
-/// Prints the new links, of which there is at least one. `covered` has, for each link, the copies of the application
-/// that it applies to, such as releases. The text names these only with `lists_covered_folders`.
+/// Prints the new links, of which there is at least one. `covered` has the folders to which each link applies at
+/// present, such as the releases of an application. The JSON always has them, and the text only with
+/// `lists_covered_folders`.
 pub fn linked(
     made: &WrittenLinks,
     covered: &[Vec<PathBuf>],
@@ -161,7 +162,7 @@ fn warn_of(warnings: &[String], output: &mut Output) {
 /// A link with its state on this host, for `cfgctl env links`.
 pub struct ListedLink<'a> {
     pub link: &'a Link,
-    /// The running commands that keep their variables after a change.
+    /// The running commands that keep their old values after a change, and so must be restarted.
     pub not_following: Vec<String>,
     /// The reasons why its site may lack the stored values.
     pub findings: Vec<UsageFinding>,

@@ -23,7 +23,8 @@ use crate::print::warnings;
 
 const WORDS_PER_LINE: usize = 5;
 
-/// Prints what the move will do. `runners` are the users as whom the application's code will run for the check.
+/// Prints the plan. Before linking, the move checks the application by loading its configuration. `runners` are the
+/// unix users as whom that check runs, and are empty if the application will not be run.
 pub fn plan(
     plan: &MovePlan,
     imported: &[VariableResult],
@@ -35,6 +36,8 @@ pub fn plan(
         let variables = imported.iter().filter(|variable| variable.secret == are_secret);
         Vec::from_iter(variables.map(|variable| variable.name.as_str()))
     };
+    let secret_names = names(true);
+    let plain_names = names(false);
     let check = if runners.is_empty() {
         "compare the files with the store, without running the application".into()
     } else {
@@ -53,8 +56,8 @@ pub fn plan(
             "framework": site.framework.key(),
             "reader": site.reader,
             "files": site.real_files,
-            "encrypted": names(true),
-            "plain": names(false),
+            "encrypted": secret_names,
+            "plain": plain_names,
             "directories": site.directories,
             "users": Vec::from_iter(users),
             "tools": plan.link.tools,
@@ -65,14 +68,14 @@ pub fn plan(
     }
 
     let plain = if site.is_importing {
-        wrapped(&names(false))
+        wrapped(&plain_names)
     } else {
         vec![format!("nothing, because {} has its variables", site.environment)]
     };
     let sections = [
         ("framework", vec![name_of_framework(site.framework).to_owned()]),
         ("files", paths(&site.real_files)),
-        ("encrypt", wrapped(&names(true))),
+        ("encrypt", wrapped(&secret_names)),
         ("import", plain),
         ("link", paths(&site.directories)),
         ("users", lines_of_users(plan)),
@@ -103,7 +106,7 @@ fn searched(plan: &MovePlan) -> Vec<String> {
     vec![format!("for jobs: {}", jobs::SEARCHED), of_servers]
 }
 
-/// Returns the name and the tasks of each user.
+/// Returns the name of each unix user who needs the variables, with the tasks that this user runs for the site.
 fn users(plan: &MovePlan) -> Vec<(String, BTreeSet<String>)> {
     let users = plan.users.iter();
     users

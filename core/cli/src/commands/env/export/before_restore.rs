@@ -23,8 +23,8 @@ pub async fn read(options: &Options, environment: &Name) -> Result<Variables> {
     Variables::of_saved(environment, &displaced.copy)
 }
 
-/// Warns the user of `--host-copy` if the host's copy already has the backup's values, which must not be taken for the
-/// newer ones.
+/// Warns if `--host-copy` gives the values of a restored backup. The user might mistake them for the newer values from
+/// before the restore.
 pub async fn warn_if_displaced(options: &Options, environment: &Name) {
     if let Ok(Some(displaced)) = find(options, environment).await
         && !displaced.missing.is_empty()
@@ -57,8 +57,8 @@ async fn find_host(options: &Options) -> (Option<HostPaths>, Option<u64>) {
             status: Some(_),
         }) => {
             let newest = with_source(options.clone(), |source| source.newest().ok()).flatten();
-            // A snapshot is "restored" if it was loaded from disk, and no member has confirmed it. Its id may be the
-            // old one.
+            // `is_restored` does not refer to a backup here. It means that the server has loaded its copy of the store
+            // from disk, and that no member of the cluster has confirmed the copy yet. Its store id may be outdated.
             let confirmed = newest.filter(|snapshot| !snapshot.is_restored());
             (Some(paths), confirmed.map(|snapshot| snapshot.cluster_id()))
         }
@@ -79,8 +79,8 @@ fn in_folder(
         Error::new(ErrorKind::Internal, message)
     })?;
 
-    // On a full disk, the server cannot set the values aside, and leaves them in the saved copy. That copy is then of
-    // another store than the one that the server follows.
+    // On a full disk, the server cannot move the displaced values to their own file, and leaves them in the saved copy.
+    // A restored store has a new id, so that case shows as a saved copy whose id is not `followed_store`.
     if let Ok(Some(saved)) = folder.read(environment)
         && followed_store.is_some_and(|cluster_id| cluster_id != saved.cluster_id)
         && saved.is_usable()

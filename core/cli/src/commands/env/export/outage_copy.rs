@@ -68,7 +68,8 @@ pub async fn read(client: &Client, environment: &Name) -> Result<ExportedCopy, F
 /// works without this note, so a failure is only a warning.
 pub async fn note(client: &Client, environment: &Name, copy: &ExportedCopy) {
     match client.note_exported_copy(environment, copy.revision).await {
-        // A denial is no surprise: the note needs the permission to reveal, but a copy without secrets does not.
+        // A denial gets no warning. Recording the export needs the permission to reveal secrets, which a user who
+        // exports an environment without secrets may well lack.
         Err(error) if error.kind != ErrorKind::Denied => check::print(&[format!(
             "the store has not noted this copy, so `cfgctl env status` cannot say when it is outdated: {error}"
         )]),
@@ -81,7 +82,8 @@ async fn authorities(client: &Client) -> Result<Vec<String>, Failure> {
     let authorities = match client.discover(&pb::DiscoverRequest::default()).await {
         Ok(cluster) => cluster.authorities,
         Err(error) if is_outage(&error) => return Err(error.into()),
-        // An agent does not pass this call on, but has the certificates in its data directory.
+        // An agent, the caching server of an application host, does not forward `discover`. But it has the certificates
+        // in its data directory.
         Err(_) => IdentityFolder::of_host(client.options().host_paths().data_dir()).trusted(),
     };
 
