@@ -1,4 +1,5 @@
 //! The options of an import of `.env` files, which people choose with the flags of `cfgctl` or in the console's form.
+//! The console is cfgstore's web interface.
 
 use std::ffi::OsString;
 
@@ -15,7 +16,7 @@ pub struct Choices {
     pub tool: Tool,
     /// The application's library for `.env` files. Without one, a line is refused if the libraries disagree about it.
     pub reader: Option<Reader>,
-    /// The `APP_ENV` that the application runs with. It outranks that of the files.
+    /// The `APP_ENV` that the application runs with. It outranks an `APP_ENV` in the files.
     pub app_env: Option<String>,
     /// The variables to encrypt, besides the likely secrets.
     pub secret: Vec<String>,
@@ -23,7 +24,7 @@ pub struct Choices {
     pub plain: Vec<String>,
     /// The variables to leave out.
     pub except: Vec<String>,
-    /// Whether the files win where the store has changed too.
+    /// Whether a file's value replaces a variable that somebody has edited in the store.
     pub overwrite: bool,
     /// Whether the comment above a variable becomes its description.
     pub descriptions: bool,

@@ -19,15 +19,16 @@ use crate::values::ImportedVariable;
 use crate::wording;
 use crate::{ABOVE_FILES, Choices, DUMP, DotenvFiles, SeenVariable, Tool, Values, invalid};
 
-/// Variables that Symfony's Dotenv sets for its own use, which are never imported. If the first were stored, Symfony
-/// would let the files override the store.
+/// The variables that Symfony's Dotenv sets for its own use, which are never imported. `SYMFONY_DOTENV_VARS` lists the
+/// variables that the files may overwrite, so storing it would let the files override the store.
 const BOOKKEEPING: [&str; 2] = ["SYMFONY_DOTENV_VARS", "SYMFONY_DOTENV_PATH"];
 
 /// The variables of an import.
 pub struct ImportPlan {
     /// The variables as the application gets them from the files.
     pub values: Values,
-    /// The stored variables whose texts [`ImportPlan::finish`] needs. The user may reveal them.
+    /// The stored variables that the caller must decrypt for [`ImportPlan::finish`]. It has no secret that the user may
+    /// not reveal.
     pub to_reveal: Variables,
     /// The variables to store.
     imports: Imports,
@@ -73,7 +74,8 @@ impl ImportPlan {
         let mut values = files.values()?;
         values.retain(|name, _| !BOOKKEEPING.contains(&name.as_str()));
         check_chosen_names(choices, &values, files.stored)?;
-        // The console reads no dump, and a file's name must not cause this quadratic search in a server.
+        // Only `cfgctl` searches Symfony's dump (`.env.local.php`) for secrets. The search takes quadratic time, and
+        // the web console runs in a server, where a file that is merely named like the dump must not trigger it.
         if choices.tool == Tool::Cfgctl {
             files.find_dumped_secrets(&mut values);
         }
@@ -86,9 +88,12 @@ impl ImportPlan {
         let imports = files.imports(&values, is_wanted);
         check_chosen_secrets(choices, &imports, files.stored)?;
 
-        // Repeating an import must not change a variable. But a reference that found no target the first time may now
-        // find a stored one. So plan a second time, as if the store were empty. A stored variable whose references
-        // (`uses`) match only that second plan may be such a case, and `finish` needs its text to decide.
+        // Repeating an import must not change a variable. Example: `A=${B}` comes before the line for `B`, so the
+        // reference finds nothing, and the first import stores `A` without it. Later, the line for `B` is deleted. A
+        // second import would now find the stored `B`, and turn `A` into a reference.
+        //
+        // To detect that, plan again as if the store were empty. If a stored variable's references (`uses`) match only
+        // that second plan, `finish` needs the variable's text to decide.
         let files_alone = DotenvFiles {
             stored: &Variables::new(),
             ..files.clone()
@@ -121,8 +126,8 @@ impl ImportPlan {
         choices: &Choices,
         revealed: BTreeMap<String, Text>,
     ) -> (WriteVariablesRequest, Vec<String>) {
-        // A reference to a later line finds nothing. When that line is deleted from the file, the reference must not
-        // start to find the stored secret. So a variable stays as it is if the files alone give its stored text.
+        // Keep a variable as it is if the files alone give exactly its stored text. See the example in `new`: a
+        // reference that found nothing in the first import must not start to find a stored secret.
         for (name, stored_text) in revealed {
             if let Some(alone) = self.without_store.remove(&name)
                 && alone.text == stored_text
@@ -136,8 +141,9 @@ impl ImportPlan {
         (request(choices, self.imports, left_out), warnings)
     }
 
-    /// Lists the valid names that are not imported. The server remembers each with a precedence, so that no later
-    /// import adds it from a file of a lower rank.
+    /// Lists the valid names that are not imported. The server remembers each with a *precedence*, the rank of a
+    /// source: `.env.local` outranks `.env`, for example. A later import cannot add the name from a source of a lower
+    /// rank. `ABOVE_FILES` outranks every file.
     fn left_out(&self, choices: &Choices) -> Vec<LeftOutVariable> {
         let mut left_out = Vec::new();
         for name in self.values.keys().chain(&choices.except) {
@@ -220,7 +226,8 @@ fn remark_on_import(
     }
 }
 
-/// Finds `:?` or `:-` after a literal `${`, which a template spells as `${$}{`.
+/// Returns whether the text seems to have `${NAME:-text}` or `${NAME:?text}` as literal text. In a template, a literal
+/// `${` is escaped as `${$}{`.
 fn has_unresolved_default(text: &Text) -> bool {
     let template = text.template();
     let mut after_braces = template.split("${$}{").skip(1);

@@ -17,7 +17,8 @@ use cfgstore_write_warnings::is_secret_variable;
 
 use crate::{ABOVE_FILES, APP_ENV, Choices, DUMP, MAX_FILE_BYTES, Reader, invalid, precedence};
 
-/// Stands for text that only the running application knows. No file contains it.
+/// A placeholder for text that only the running application knows, such as the output of `$(command)`. No file contains
+/// this character. A variable whose value has the placeholder is not imported.
 const UNKNOWN: &str = "\0";
 /// The shortest secret that is searched for in other values. A shorter one, such as `root`, occurs there by chance.
 const MIN_SECRET_BYTES: usize = 6;
@@ -176,8 +177,8 @@ impl<'a> DotenvFiles<'a> {
         Ok(values)
     }
 
-    /// Returns whether the library ignores a line. If a file repeats a name, CodeIgniter replaces only a value that PHP
-    /// calls empty.
+    /// Returns whether the library ignores a line. Only CodeIgniter does: if a file repeats a name, the first value
+    /// stays, unless it is `""` or `"0"`, which PHP counts as empty.
     fn is_ignored(&self, line: &Assignment, values: &Values) -> bool {
         if self.reader != Some(Reader::Codeigniter) {
             return false;
@@ -339,7 +340,8 @@ impl<'a> DotenvFiles<'a> {
         if let Some(SeenVariable { line: definition, .. }) = target {
             let refers_to_itself = definition.references().any(|(other, _)| other == name);
             let extends_itself = refers_to_itself && definition.pieces().len() > 1;
-            // The target is not empty as long as its own references are unresolved, so the default may not apply.
+            // Example: `A=${B:-x}` and `B=${C}`, with an empty `C`. Symfony may see `B` as the text `${C}`, which is
+            // not empty, and so skip the default `x`.
             let has_references = definition.references().next().is_some();
             let may_miss_default = has_references && is_empty && !if_empty.text().is_empty();
             if extends_itself || may_miss_default {
@@ -359,8 +361,9 @@ impl<'a> DotenvFiles<'a> {
                 .any(assigns_target)
     }
 
-    /// Returns the value that Symfony finds for a line that refers to its own name. It comes from the first file with
-    /// that name, and is `None` if that is the line's own file. Anything but simple text is [`UNKNOWN`].
+    /// Returns the value that Symfony finds for a line that refers to its own name, such as `A=${A}x`. That value comes
+    /// from the first file that defines the name. The result is `None` if that is the line's own file, and [`UNKNOWN`]
+    /// unless the value is simple text.
     fn value_in_first_file(&self, line: &Assignment) -> Option<String> {
         let mut definitions = self.lines.iter().filter(|other| other.name == line.name);
         let first_file = &definitions.clone().next()?.source;
@@ -413,21 +416,23 @@ impl<'a> DotenvFiles<'a> {
         }
     }
 
-    /// Returns what to store for each name that `is_wanted` accepts, unless only the application can compute its value.
+    /// Returns the variables to store. These are the names that `is_wanted` accepts, without those whose value only the
+    /// application can compute.
     pub(crate) fn imports(
         &self,
         values: &Values,
         is_wanted: impl Fn(&String) -> bool,
     ) -> BTreeMap<String, ImportedVariable> {
         let mut names = BTreeSet::from_iter(values.keys().filter(|name| is_wanted(name)));
-        // A variable that drops out can no longer be a target, so the others are computed again until none drops out.
+        // A variable with an `UNKNOWN` value is dropped, and can then no longer be the target of a reference. That may
+        // make other values unknown, so the loop repeats until nothing is dropped.
         loop {
             let mut imports = BTreeMap::new();
             for &name in &names {
                 // A target must exist in the store afterwards, and must not close a cycle.
                 let can_be_target = |target: &String| {
                     if values.contains_key(target) {
-                        names.contains(target) && !reaches(&imports, target, name)
+                        names.contains(target) && !refers_through_chain(&imports, target, name)
                     } else {
                         self.stored.contains_key(target)
                     }
@@ -444,8 +449,8 @@ impl<'a> DotenvFiles<'a> {
     }
 }
 
-/// Returns the variable that counts if a line of the files (`of_line`) sets one that is `given` already. The given one
-/// wins, with the two exceptions below.
+/// Decides between a line of the files (`of_line`) and a variable of the same name that is `given` before the files are
+/// read, as by the dump or --app-env. The given variable wins, with the two exceptions below.
 fn combine_with_given(mut of_line: SeenVariable, given: &SeenVariable) -> SeenVariable {
     let line = &of_line.line;
     let is_dumped = line.name != APP_ENV && given.line.source == DUMP;
@@ -454,7 +459,8 @@ fn combine_with_given(mut of_line: SeenVariable, given: &SeenVariable) -> SeenVa
     // If the line says the same, it is the better source, because it may have references.
     if given.value() == of_line.value() {
         of_line.is_secret = given.is_secret;
-        // A value that somebody chose is no default, even if it equals one.
+        // Somebody has chosen this value explicitly. So it gets at least the rank of `.env`, even if the equal line is
+        // in a file of defaults.
         if given.line.precedence == ABOVE_FILES {
             of_line.line.precedence = of_line.line.precedence.max(precedence(".env"));
         }
@@ -496,7 +502,8 @@ impl ImportedVariable {
         let mut parts = Vec::new();
         for (piece, resolved) in seen.line.pieces().iter().zip(&seen.resolved) {
             if let ValuePiece::Reference(name, if_empty) = piece {
-                // In the store, a reference finds its target's final value. It stays if it found the same in the files.
+                // In the store, a reference always finds its target's final value, whereas in a file it may have found
+                // an earlier one. The reference is kept only if both give the same text.
                 let target = values.get(name);
                 let default = if_empty.text().to_owned();
                 let final_value = target.map_or(UNKNOWN.to_owned(), SeenVariable::value);
@@ -516,7 +523,8 @@ impl ImportedVariable {
                 import.is_secret |= resolved.is_secret;
                 if let Some(target) = target {
                     import.is_detached |= *name != seen.line.name;
-                    // Without the overriding file, the next import would see a reference here, and change the value.
+                    // The text comes from the target's file, so the variable gets at least that file's rank. Otherwise
+                    // a later import without that file would replace the text with a reference, and change the value.
                     import.precedence = import.precedence.max(target.line.precedence);
                 }
             }
@@ -529,7 +537,7 @@ impl ImportedVariable {
 }
 
 /// Returns whether `from` is `to`, or refers to it through any chain of references.
-fn reaches(imports: &BTreeMap<String, ImportedVariable>, from: &str, to: &str) -> bool {
+fn refers_through_chain(imports: &BTreeMap<String, ImportedVariable>, from: &str, to: &str) -> bool {
     let mut visited = BTreeSet::from([from]);
     let mut waiting = vec![from];
     while let Some(name) = waiting.pop() {

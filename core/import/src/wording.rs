@@ -1,4 +1,5 @@
-//! Puts the findings of an import into sentences. A hint may differ between `cfgctl` and the console.
+//! Puts the findings of an import into sentences. A hint may differ between `cfgctl` and the console. The console is
+//! cfgstore's web interface. A [`Remark`] says why a variable is left out, or is stored in an unexpected form.
 
 use std::collections::BTreeMap;
 
