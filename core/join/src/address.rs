@@ -14,7 +14,8 @@ use tokio::net::TcpStream;
 use crate::{invalid, pb};
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
-/// The file that records an address once an interface of this machine has had it. Behind NAT it is never written.
+/// The file in which a member records its address, once an interface of this machine has had that address. Behind NAT
+/// the file is never written.
 const OWN_ADDRESS_FILE: &str = "own-address";
 
 /// A member's address, as the others reach it.
@@ -83,8 +84,8 @@ impl Address {
 
     /// Tests whether the address leads to this machine, as through NAT, by connecting to its client port.
     pub async fn is_forwarded_here(&self) -> bool {
-        // A member whose machine has a new address still listens only on the old one, and would not answer. So a
-        // temporary listener accepts the connection.
+        // If the machine's own IP address has changed, the member still listens only on the old one, and the test would
+        // fail. So a temporary listener on the new interface accepts the connection.
         let _listener = self.listen_on_outgoing_interface();
         dial(&self.endpoint()).await.is_ok()
     }
@@ -138,9 +139,10 @@ impl Address {
         self.ports().map(|port| SocketAddr::new(ip, port))
     }
 
-    /// Like [`Address::to_bind`], but never falls back to all interfaces for an IP address that
-    /// [`Address::track_absence`] has recorded in `folder`. An address that comes up late at boot would look like one
-    /// behind NAT, and the fallback could open the ports on a public interface.
+    /// Returns the sockets to bind when the member restarts. Unlike [`Address::to_bind`], it never falls back to all
+    /// interfaces for an IP address that [`Address::track_absence`] has recorded in `folder`. If that address comes up
+    /// late at boot, it would look like an address behind NAT, and the fallback could open the ports on a public
+    /// interface.
     pub fn to_bind_again(&self, folder: &Path) -> [SocketAddr; 2] {
         match self.host.parse() {
             Ok(ip) if self.was_local(folder) => self.ports().map(|port| SocketAddr::new(ip, port)),

@@ -22,7 +22,8 @@ use crate::{Address, IdentityFolder, Node, Token, dial, internal, invalid, now, 
 
 /// The greatest difference between the clocks of a joiner and a member.
 const MAX_SKEW_SECS: u64 = 120;
-/// Proofs get more tolerance, because a clock that drifts after the join must not stop renewals before it stops TLS.
+/// The greatest age of a proof. It is as generous as the clock tolerance of TLS, so that a clock which drifts after the
+/// join does not stop renewals while TLS still works.
 const MAX_PROOF_AGE_SECS: u64 = cfgstore_tls::CLOCK_TOLERANCE.as_secs();
 /// The timeout of a call to a member. It leaves time for the election of a leader.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -68,7 +69,8 @@ pub fn anonymous(folder: &IdentityFolder, endpoint: &str) -> Result<Client> {
     client(endpoint, tls)
 }
 
-/// Tries each member until one answers or refuses. `call` also gets this host's address towards the member.
+/// Runs `call` for each member in turn, until one succeeds or gives a final refusal. After a transient error or a TLS
+/// error, the next member is tried. `call` gets the member's endpoint, and this host's IP address on the route to it.
 async fn ask_any<T, F: Future<Output = Result<T>>>(
     endpoints: &[String],
     call: impl Fn(String, IpAddr) -> F,
@@ -236,8 +238,9 @@ impl Cluster {
     /// Returns whether the identity in `folder` belongs to this cluster: whether a member that the identity trusts has
     /// the token's CA.
     pub async fn has_issued(&self, folder: &IdentityFolder) -> Result<bool> {
-        // Usually only the member that has answered is asked. But a member that has got another one's address fails the
-        // check of its name, although it has the right CA. So if the identity trusts the token's CA, all are tried.
+        // Usually only the member that has answered is asked. But if that member has taken over another member's
+        // address, its certificate has the wrong host name, and TLS fails although the CA is right. So if the identity
+        // already trusts the token's CA, all members are tried.
         let asked = if folder.trusts(&self.token) {
             self.endpoints()
         } else {
@@ -307,10 +310,10 @@ impl Cluster {
         };
 
         if checks_ports && let Some(address) = &wish.address {
-            let dry_run = |endpoint, _| call(endpoint, true);
+            let dry_run = |endpoint, _| call(endpoint, /* dry_run */ true);
             endpoints = check_ports(folder, &endpoints, dry_run, address).await?;
         }
-        ask_any(&endpoints, |endpoint, _| call(endpoint, false)).await
+        ask_any(&endpoints, |endpoint, _| call(endpoint, /* dry_run */ false)).await
     }
 }
 
@@ -336,8 +339,8 @@ pub async fn bind(address: &Address) -> Result<Vec<TcpListener>> {
 
 /// Checks both ports in both directions with each member that runs, and returns those members.
 ///
-/// `check` is a dry run of the join, during which the member connects to this machine's ports, and expects its public
-/// key.
+/// `check` is a dry run of the join. During it, the member connects to this machine's ports, and expects to read this
+/// machine's public key there.
 async fn check_ports<F: Future<Output = Result<pb::Enrolled>>>(
     folder: &IdentityFolder,
     endpoints: &[String],
@@ -402,9 +405,10 @@ pub fn renew(folder: &IdentityFolder) -> BoxFuture<'_, Result<Node>> {
     })
 }
 
-/// Like [`renew`], but saves nothing.
+/// Asks the cluster whether it knows the key in `folder`. This sends the request of [`renew`], but saves nothing.
 pub async fn check(folder: &IdentityFolder, endpoints: &[String]) -> Result<pb::Enrolled> {
-    // The cluster may forget an ephemeral machine. That one names no cluster, so that this does not count as a removal.
+    // A cluster whose id is sent treats an unknown key as removed (`Denied`). An ephemeral machine, such as a
+    // container, may simply have been forgotten. So it sends 0, and gets `NotFound`.
     let permanent = folder.node().ok().filter(|node| !node.is_ephemeral);
     let cluster_id = permanent.map_or(0, |node| node.cluster_id);
     let last_write = 0;
@@ -425,9 +429,9 @@ pub async fn working_cluster(folder: &IdentityFolder, endpoints: &[String]) -> O
 
 /// Like [`check`], but the caller chooses when an unknown key is [`ErrorKind::Denied`] instead of `NotFound`.
 ///
-/// It is denied by the store with `cluster_id`, which once knew the key and so has removed it. It is also denied by a
-/// store that was restored after `last_write`, the time of this member's last write to its log. Either may be 0 for
-/// none.
+/// An unknown key is `Denied` in two cases. Either the store has the id `cluster_id`, and so once knew the key and has
+/// removed it. Or the store was restored after `last_write`, the time of this member's last write to its log. A value
+/// of 0 turns that case off.
 pub async fn check_as_of(
     folder: &IdentityFolder,
     endpoints: &[String],

@@ -37,7 +37,7 @@ pub struct Node {
     pub address: Option<Address>,
     /// The members as of the last contact.
     pub members: Vec<Address>,
-    /// When a login expires, or 0 if it does not.
+    /// The expiry of a login in Unix seconds, or 0 if it does not expire.
     pub ends: u64,
     /// Whether the cluster may forget this host or login when it is gone.
     pub is_ephemeral: bool,
@@ -52,15 +52,16 @@ pub struct Node {
     /// Until a restored member has registered itself: the machines that the store before the restore knew.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub machines_before_restore: BTreeMap<String, Unheard>,
-    /// Whether a restore has stopped this member's cluster, which may have the only copy of some writes.
+    /// Whether this member has stopped because a restored cluster has replaced its own. Its data may be the only copy
+    /// of the writes since the backup.
     #[serde(default)]
     pub is_superseded: bool,
     /// Whether the host got its store by joining.
     pub has_joined: bool,
     /// The cluster's id as of the last contact. A restore changes it.
     pub cluster_id: u64,
-    /// The id of the join token in the server's environment variables, once that token is dealt with: the host has used
-    /// it, or `cfgctl join` has overruled it. It is empty before that.
+    /// The id of the join token from the server's environment variables, once that token must not be used again: the
+    /// host has joined with it, or `cfgctl join` has overruled it. It is empty before that.
     #[serde(default)]
     pub environment_token: String,
 }
@@ -181,7 +182,8 @@ impl IdentityFolder {
         self.write("node.crt", &enrolled.certificate)?;
         self.write("ca.crt", &enrolled.trusted)?;
 
-        // Only a member gets the master keys, which belong into the data directory above this folder, and the keychain.
+        // Only a member's response has the master keys, which protect the store's secrets, and the keychain. The master
+        // keys belong in the data directory, which is the parent of this folder.
         if !enrolled.master_keys.is_empty() {
             let keys = MasterKeys::parse(enrolled.master_keys.as_bytes());
             let data_dir = self.0.with_file_name("");
@@ -196,8 +198,8 @@ impl IdentityFolder {
         Ok(node)
     }
 
-    /// Creates the folder and its key. The key of an interrupted attempt stays, because the cluster recognises the
-    /// repetition by it.
+    /// Creates the folder and its private key. An existing key is kept, so that the cluster can recognise the retry of
+    /// an interrupted join.
     pub(crate) fn create_key(&self) -> Result<()> {
         cfgstore_os::create_dirs(&self.0, 0o700).map_err(|error| self.failed("create", "", error))?;
         if self.identity().key_file.exists() {
@@ -217,7 +219,7 @@ impl IdentityFolder {
         self.read("node.crt").unwrap_or_default()
     }
 
-    /// Returns whether a token names a CA that this identity trusts. One from before a rotation does not.
+    /// Returns whether a token names a CA that this identity trusts. A token from before a rotation of the CA does not.
     pub fn trusts(&self, token: &Token) -> bool {
         self.trusted().iter().any(|pem| token.names_authority(pem))
     }
@@ -258,7 +260,8 @@ impl IdentityFolder {
         }
     }
 
-    /// Returns the CA file for a member's clients. It can list replaced CAs, because only registered keys are accepted.
+    /// Returns the CA file with which a member verifies its clients. The file may safely include replaced CAs, because
+    /// a client's key must also be registered in the cluster.
     pub fn client_authorities(&self) -> PathBuf {
         self.0.join("clients.crt")
     }

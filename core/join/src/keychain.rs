@@ -16,7 +16,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Address, internal};
 
-/// A host name that only members have in their certificates. The port for other members requires it.
+/// A host name that only members have in their certificates. A member's peer port accepts only certificates with this
+/// name.
 pub const MEMBER_HOST: &str = "member.cfgstore.internal";
 
 /// How many CAs are kept. rustls verifies at most six intermediate certificates.
@@ -156,7 +157,8 @@ impl Keychain {
 
         let (list, issuer) = self.issuer()?;
         let mut chain = issuer.certify(&subject, key).map_err(internal)?;
-        // Append the cross-certificates, which lead back to the oldest CA. That CA's own one is not needed.
+        // Append the cross-certificates, which lead back to the oldest CA in the list. The oldest CA's own
+        // cross-certificate is left out, because the CA that signed it is not kept.
         for authority in &list[..list.len() - 1] {
             chain.push_str(&authority.link);
         }
@@ -193,7 +195,8 @@ pub fn is_half_over(pem: &str) -> bool {
         return true;
     };
     let valid = certificate.validity();
-    // A certificate is backdated for clocks that are behind, which does not count as a part of its life.
+    // A certificate's start is backdated by `CLOCK_TOLERANCE`, for hosts whose clocks are behind. That time does not
+    // count as a part of its life.
     let issued = valid.start + CLOCK_TOLERANCE;
     let life = valid.end.duration_since(issued).unwrap_or_default();
     let first_half = valid.start..valid.end - life / 2;

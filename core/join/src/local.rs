@@ -60,8 +60,8 @@ pub struct Leave {
     pub force: bool,
 }
 
-/// Disables the web console, so that one cluster's setting does not open it on the next cluster. `dir` is the data
-/// directory.
+/// Disables the web console when a host changes its cluster, so that a console that was enabled for one cluster is not
+/// open on the next. `dir` is the data directory.
 pub fn close_console(dir: &Path) {
     let _ = std::fs::remove_dir_all(dir.join(data_dir::CONSOLE));
 }
@@ -91,7 +91,7 @@ pub fn commit_leave(dir: &Path) -> cfgstore_client::Result<()> {
 pub struct Changed {
     /// The roles that the host's programs have gained.
     pub granted: Vec<String>,
-    /// Those that they have lost.
+    /// The roles that the host's programs have lost.
     pub revoked: Vec<String>,
     /// After `leave`: the environments for which the host had the keys to decrypt secrets.
     pub environments: Vec<String>,
@@ -116,7 +116,8 @@ impl Join {
     }
 }
 
-/// The response of `role`. A call that changes the role responds before the server restarts, and this one afterwards.
+/// The response of `role`. A call such as `join` responds first, and the server then restarts in its new role. So
+/// `cfgctl` calls `role` afterwards to learn the outcome.
 #[derive(Serialize, Deserialize)]
 pub struct Role {
     /// The host's role in its cluster. It is `None` on a single host.
@@ -125,7 +126,7 @@ pub struct Role {
     pub is_ready: bool,
     /// Whether a program has started the server as its own user, and therefore has all rights.
     pub is_autostarted: bool,
-    /// Why the last change failed after its call had been answered.
+    /// The reason why the last change of role has failed, if it failed after its call was answered.
     pub refusal: Option<String>,
     /// Whether a host that has joined can use another token. An older server ignores such a token.
     #[serde(default)]
