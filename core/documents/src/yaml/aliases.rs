@@ -1,4 +1,4 @@
-//! Measures what the aliases of a YAML file expand to, before anything is copied.
+//! Measures the size of a YAML file with its aliases expanded, before anything is copied.
 //!
 //! An alias (`*name`) stands for a copy of the value with that anchor (`&name`), so a few lines can expand to
 //! gigabytes. Measuring first makes a refusal quick, and leaves the budget to the other files.
@@ -36,6 +36,7 @@ pub(super) fn reserve(text: &str, budget: &mut Budget) -> Result<HashSet<usize>,
         return Ok(HashSet::new());
     }
 
+    // The measuring works on a copy of the budget.
     let mut expansion = Expansion {
         budget: budget.clone(),
         ..Expansion::default()
@@ -99,7 +100,7 @@ impl Expansion {
     fn alias(&mut self, anchor: usize, place: Marker) -> Result<(), ParseError> {
         // An alias inside its own anchor has no size yet. It is reported later, when the document is built.
         let size = self.size_by_anchor.get(&anchor).copied().unwrap_or_default();
-        // The first alias also pays for the copy that is kept under the anchor.
+        // The first alias of an anchor costs two copies: its own, and the one that the builder keeps for all aliases.
         let is_first_use = self.used_anchors.insert(anchor);
         let copies = if is_first_use { 2 } else { 1 };
         self.budget.spend(place.line(), copies * size.memory_bytes())?;

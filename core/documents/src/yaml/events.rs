@@ -17,13 +17,13 @@ pub(super) fn for_each(
     // If the file has no last line end, this is the line and column at which it stops.
     let last_line = text.rsplit('\n').next().unwrap_or_default();
     let lacks_line_end = !last_line.trim_start_matches(' ').is_empty();
-    let open_end = lacks_line_end.then(|| (text.split('\n').count(), last_line.chars().count()));
+    let unterminated_end = lacks_line_end.then(|| (text.split('\n').count(), last_line.chars().count()));
 
     for next in Parser::new_from_str(text) {
         let (mut event, span) = next.map_err(|error| explain(text, &error))?;
         // The parser ends a block scalar with a line end even if the file has none. Symfony Yaml and PyYAML do not.
         if let Event::Scalar(block, ScalarStyle::Literal | ScalarStyle::Folded, ..) = &mut event
-            && open_end == Some((span.end.line(), span.end.col()))
+            && unterminated_end == Some((span.end.line(), span.end.col()))
             && block.ends_with('\n')
         {
             block.to_mut().pop();
@@ -33,8 +33,14 @@ pub(super) fn for_each(
     Ok(())
 }
 
-/// Indents each `]` and `}` that begins a line by one more space. People write it directly below the name of its
-/// list, which Symfony Yaml and libyaml accept, but the specification and the parser do not.
+/// Indents each `]` and `}` that begins a line by one more space. People often close a list in the column of its name,
+/// as below. Symfony Yaml and libyaml accept that, but the specification and the parser do not.
+///
+/// ```text
+/// hosts: [
+///   a, b
+/// ]
+/// ```
 pub(super) fn indent_closers(text: &str) -> Cow<'_, str> {
     let begins_with_closer = |line: &str| line.trim_start_matches(' ').starts_with([']', '}']);
     if !text.lines().any(begins_with_closer) {
@@ -56,12 +62,14 @@ pub(super) fn indent_closers(text: &str) -> Cow<'_, str> {
     // which shows the lines that really close a list or a mapping.
     let trial = indent(&|_| true);
     let mut closing = HashSet::new();
-    let mut string_end = 0;
+    let mut last_scalar_line = 0;
     for (event, span) in Parser::new_from_str(&trial).map_while(Result::ok) {
         match event {
-            Event::Scalar(text, ..) if !text.is_empty() => string_end = span.end.line(),
+            Event::Scalar(text, ..) if !text.is_empty() => last_scalar_line = span.end.line(),
             // An end with an empty span has no bracket. A bracket on the last line of a string is left alone too.
-            Event::SequenceEnd | Event::MappingEnd if !span.is_empty() && span.start.line() > string_end => {
+            Event::SequenceEnd | Event::MappingEnd
+                if !span.is_empty() && span.start.line() > last_scalar_line =>
+            {
                 closing.insert(span.start.line());
             }
             _ => {}

@@ -1,16 +1,23 @@
-//! YAML 1.2 with its core schema, and with the merge keys and numbers of Symfony Yaml. Only `true` and `false` are
-//! booleans: `yes`, `no`, `on` and `off` are strings.
+//! Parses a YAML file into a [`Value`]. The library `saphyr_parser` turns the text into events (a scalar, the start or
+//! the end of a list or a mapping), and [`Builder`] assembles the value from them. A *name* is the key of a mapping.
 //!
-//! The value is that of Symfony Yaml, except where Symfony departs from YAML 1.2. An unquoted date is a string. `+5`,
-//! `-0` and very long integers are numbers. A quoted `'<<'`, `true` and `1.5` are ordinary names. In brackets, an
-//! anchored scalar keeps its type, and a name may contain spaces. A block scalar keeps its last line end after a
-//! header comment or `---`.
+//! The dialect is YAML 1.2 with its core schema, plus the merge keys (`<<: *defaults`) and the numbers (`1_000`) of
+//! Symfony Yaml, the usual reader in PHP. Only `true` and `false` are booleans: `yes`, `no`, `on` and `off` are
+//! strings.
+//!
+//! The result equals that of Symfony Yaml, except in these cases, where Symfony departs from YAML 1.2:
+//!
+//! - An unquoted date, such as `2024-01-31`, is a string.
+//! - `+5`, `-0` and very long integers are numbers.
+//! - A quoted `'<<'`, `true` and `1.5` are ordinary names.
+//! - In brackets, an anchored scalar keeps its type (`[&a 1]`), and a name may contain spaces (`{a b: 1}`).
+//! - A block scalar keeps its last line end after a header comment (`text: | # note`) or `---`.
 //!
 //! Refused are tags other than the standard ones, a second document, `.inf` and `.nan`, a repeated name, scalars on
 //! which readers disagree (`010`, `0X1F`, `tRUE`), and a no-break space that changes the meaning.
 //!
-//! A *false space* is a character that looks like a space but is text for YAML, such as the no-break space. An alias
-//! (`*name`) stands for a copy of the value with that anchor (`&name`).
+//! An alias (`*base`) stands for a copy of the value with that anchor (`&base`). A *false space* is a character that
+//! looks like a space but is text for YAML, such as the no-break space. The examples below write one as `·`.
 
 mod aliases;
 mod characters;
@@ -30,12 +37,13 @@ use self::events::error_at;
 use self::mapping::Mapping;
 use crate::budget::Budget;
 use crate::error::ParseError;
-use crate::pasted::fence;
+use crate::pasted;
 use crate::value::{MAX_DEPTH, Value, repeated, too_deep};
 
 /// The parser numbers anchors from 1, and uses 0 for a value without one.
 const NO_ANCHOR: usize = 0;
 
+/// Parses a YAML file, and gives each scalar its type. `budget` limits the memory that the copies for aliases may take.
 pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError> {
     let is_typed = true;
     build(text, is_typed, budget)
@@ -46,11 +54,14 @@ pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError
 pub fn parse_yaml_as_text(bytes: &[u8]) -> Result<Value, ParseError> {
     let text = text::decode(bytes).map_err(|error| ParseError::new(error.line, error.cause.to_string()))?;
     let is_typed = false;
+    // If parsing fails because the text was pasted with the fences of a Markdown code block, the error says so.
     let fence_may_be_in_string = false;
     build(&text, is_typed, &mut Budget::default())
-        .map_err(|error| fence(&text, fence_may_be_in_string, error.line).unwrap_or(error))
+        .map_err(|error| pasted::fence(&text, fence_may_be_in_string, error.line).unwrap_or(error))
 }
 
+/// Builds the value. Before that, `aliases::reserve` measures the copies that aliases need, and charges them to
+/// `budget`.
 fn build(text: &str, is_typed: bool, budget: &mut Budget) -> Result<Value, ParseError> {
     characters::check_controls(text)?;
     let text = &events::indent_closers(text);
@@ -83,14 +94,15 @@ struct Builder {
 /// A list or a mapping that is being read.
 struct Container {
     anchor: usize,
-    /// Whether it is written in brackets, which YAML calls the flow style.
+    /// Whether it is a mapping in braces, or lies inside one. YAML calls that the flow style.
     is_flow: bool,
     content: Content,
 }
 
 enum Content {
     List(Vec<Value>),
-    /// The members so far. Between a key and its value, this also has the key and its place.
+    /// The members so far, and the pending key with its position. In `a: 1`, the key `a` is pending until `1` is
+    /// complete.
     Mapping(Mapping, Option<(Key, Marker)>),
 }
 
@@ -102,7 +114,7 @@ enum Key {
 
 impl Builder {
     fn on_event(&mut self, event: Event, span: Span) -> Result<(), ParseError> {
-        let place = span.start;
+        let position = span.start;
         match event {
             Event::Nothing
             | Event::StreamStart
@@ -113,12 +125,20 @@ impl Builder {
             Event::Scalar(text, ScalarStyle::Plain, _, None) if text.is_empty() && self.open.is_empty() => {
                 Ok(())
             }
-            _ if self.document.is_some() => {
-                Err(error_at(place, "a second document begins here; a file holds one"))
-            }
+            // Any other content after the top-level value belongs to a second document.
+            _ if self.document.is_some() => Err(error_at(
+                position,
+                "a second document begins here; a file holds one",
+            )),
             Event::Scalar(text, style, anchor, tag) => {
                 self.check_characters(&text, style, span)?;
-                self.scalar(&text, style == ScalarStyle::Plain, anchor, tag.as_deref(), place)
+                self.scalar(
+                    &text,
+                    style == ScalarStyle::Plain,
+                    anchor,
+                    tag.as_deref(),
+                    position,
+                )
             }
             Event::SequenceStart(anchor, tag) => {
                 self.begin(Content::List(Vec::new()), anchor, tag.as_deref(), span)
@@ -130,7 +150,7 @@ impl Builder {
                 span,
             ),
             Event::SequenceEnd | Event::MappingEnd => self.end(),
-            Event::Alias(anchor) => self.alias(anchor, place),
+            Event::Alias(anchor) => self.alias(anchor, position),
         }
     }
 
@@ -139,7 +159,7 @@ impl Builder {
     }
 
     /// Returns whether the next scalar is a key of a mapping.
-    fn wants_name(&self) -> bool {
+    fn expects_name(&self) -> bool {
         matches!(self.innermost(), Some(Content::Mapping(_, None)))
     }
 
@@ -153,6 +173,7 @@ impl Builder {
             return Ok(());
         }
 
+        // `at` is an offset in `text`. In a scalar of several lines, the error points at the scalar's start instead.
         let error = |at: usize, message: String| {
             let is_one_line = span.start.line() == span.end.line();
             let before = if is_one_line {
@@ -175,24 +196,28 @@ impl Builder {
         }
     }
 
-    /// Finds a false space in an unquoted scalar where an ordinary space would give the file another meaning.
+    /// Finds a false space in an unquoted scalar where an ordinary space would give the file another meaning. Returns
+    /// its offset and the character. A false space in ordinary prose, as in `title: 10·km`, is allowed.
     fn misleading_false_space(&self, text: &str, span: Span) -> Option<(usize, char)> {
+        // `·port: 1` and `-·item` look like indentation and like a list's item, but are text.
         if let Some(found) = characters::false_indentation(text) {
             return Some(found);
         }
 
-        // No other name can stand on the line of a name, so a colon there belongs to the text.
-        let follows_name = matches!(
+        // `port:·80` looks like a name and its value, but is one string. The exception is a scalar that is already the
+        // value of a name on its line, as in `title: Note:·text`, where the second colon can only be text.
+        let is_value_on_line_of_name = matches!(
             self.innermost(),
             Some(Content::Mapping(_, Some((_, name)))) if name.line() == span.end.line()
         );
-        if !follows_name && let Some(found) = characters::false_separator(text) {
+        if !is_value_on_line_of_name && let Some(found) = characters::false_separator(text) {
             return Some(found);
         }
 
-        // At the end, a false space changes a name, or turns a number into a string. Before `# `, it hides a comment.
+        // Two cases remain. A trailing false space changes a name (`port·: 80`), or turns a number, a boolean or null
+        // into a string (`port: 80·`). And in `a·# note`, a false space makes the comment a part of the value.
         let visible = text.trim_end_matches(|c| c == ' ' || is_false_space(c));
-        let end_matters = self.wants_name() || !matches!(scalar::plain(visible), Ok(Value::String(_)));
+        let end_matters = self.expects_name() || !matches!(scalar::plain(visible), Ok(Value::String(_)));
         text.char_indices().find(|&(at, c)| {
             let is_at_end = at >= visible.len();
             is_false_space(c) && ((end_matters && is_at_end) || text[at + c.len_utf8()..].starts_with("# "))
@@ -206,29 +231,31 @@ impl Builder {
         is_plain: bool,
         anchor: usize,
         tag: Option<&Tag>,
-        place: Marker,
+        position: Marker,
     ) -> Result<(), ParseError> {
         let is_typed = self.is_typed;
         let value = || {
             if is_typed {
-                scalar::typed(text, is_plain, tag).map_err(|message| error_at(place, message))
+                scalar::typed(text, is_plain, tag).map_err(|message| error_at(position, message))
             } else {
                 Ok(scalar::as_text(text, is_plain, tag))
             }
         };
-        if !self.wants_name() {
+        if !self.expects_name() {
             return self.complete(value()?, anchor);
         }
 
-        // A name stays text, so its type matters only to a tag and to an alias.
+        // The scalar is a name, which stays text: `1: a` has the name "1". Its typed value is computed only to check a
+        // tag (`!!int 1: a`), or because an alias refers to it (`&one 1: a`).
         if tag.is_some() || self.used_anchors.contains(&anchor) {
-            self.remember(anchor, &value()?);
+            self.keep_for_aliases(anchor, &value()?);
         }
+        // Symfony Yaml would read the name in `0x10: a` as 16, so such a name needs quotes.
         let is_bare = is_plain && tag.is_none();
         if is_bare && is_typed && !self.is_in_flow() && scalar::is_respelled_name(text) {
             let message =
                 "a name such as 010, 0x1F or 1_000, which readers of YAML turn into other digits; quote it";
-            return Err(error_at(place, message));
+            return Err(error_at(position, message));
         }
 
         let key = if is_bare && text == "<<" {
@@ -236,35 +263,39 @@ impl Builder {
         } else {
             Key::Name(text.to_owned())
         };
-        self.key(key, place)
+        self.set_pending_key(key, position)
     }
 
     /// Keeps a key until its value is complete.
-    fn key(&mut self, key: Key, place: Marker) -> Result<(), ParseError> {
+    fn set_pending_key(&mut self, key: Key, position: Marker) -> Result<(), ParseError> {
         if let Some(Content::Mapping(mapping, next)) = self.open.last_mut().map(|open| &mut open.content) {
             if let Key::Name(name) = &key
                 && mapping.is_written(name)
             {
-                return Err(repeated(place.line(), name).at_column(place.col() + 1));
+                return Err(repeated(position.line(), name).at_column(position.col() + 1));
             }
-            *next = Some((key, place));
+            *next = Some((key, position));
         }
         Ok(())
     }
 
-    fn alias(&mut self, anchor: usize, place: Marker) -> Result<(), ParseError> {
+    /// Takes a copy of an anchored value as the next name or value.
+    fn alias(&mut self, anchor: usize, position: Marker) -> Result<(), ParseError> {
+        // The parser has refused unknown anchors, so a missing value is one that is still open, as in `&a [*a]`.
         let value = self.anchors.get(&anchor).cloned();
-        let value = value.ok_or_else(|| error_at(place, "the alias refers to a value that contains it"))?;
+        let value =
+            value.ok_or_else(|| error_at(position, "the alias refers to a value that contains it"))?;
         let merges = matches!(self.innermost(), Some(Content::Mapping(_, Some((Key::Merge, _)))));
         match value {
-            Value::String(name) if self.wants_name() => self.key(Key::Name(name), place),
-            _ if self.wants_name() => Err(error_at(
-                place,
+            Value::String(name) if self.expects_name() => self.set_pending_key(Key::Name(name), position),
+            _ if self.expects_name() => Err(error_at(
+                position,
                 "only an alias of a string can be a name; write the name out",
             )),
-            // Symfony Yaml would merge the positions 0, 1, 2… and other readers the items.
-            Value::Array(_) if merges => Err(not_mergeable(place)),
-            _ if self.open.len() + value.depth() > MAX_DEPTH => Err(too_deep(place.line())),
+            // `<<: *list` is refused, because readers disagree on it. Symfony Yaml would add members with the names 0,
+            // 1, 2…, while other readers would merge each mapping in the list.
+            Value::Array(_) if merges => Err(not_mergeable(position)),
+            _ if self.open.len() + value.depth() > MAX_DEPTH => Err(too_deep(position.line())),
             _ => self.complete(value, NO_ANCHOR),
         }
     }
@@ -277,11 +308,12 @@ impl Builder {
         tag: Option<&Tag>,
         span: Span,
     ) -> Result<(), ParseError> {
-        if self.wants_name() {
+        if self.expects_name() {
             let message = "a list or mapping can't be a name; quote text that begins with a bracket, such as {{ name }}";
             return Err(error_at(span.start, message));
         }
 
+        // The only tag allowed is `!!seq` on a list, and `!!map` on a mapping.
         let kind = if matches!(content, Content::List(_)) {
             "seq"
         } else {
@@ -294,8 +326,9 @@ impl Builder {
             return Err(too_deep(span.start.line()));
         }
 
-        // The span of a mapping's start is its brace, or else it is empty.
-        let is_flow = self.is_in_flow() || kind == "map" && !span.is_empty();
+        // The start event of `{a: 1}` spans the brace, while that of an indented mapping has an empty span.
+        let opens_with_brace = kind == "map" && !span.is_empty();
+        let is_flow = self.is_in_flow() || opens_with_brace;
         self.open.push(Container {
             anchor,
             is_flow,
@@ -304,6 +337,7 @@ impl Builder {
         Ok(())
     }
 
+    /// Closes the innermost list or mapping.
     fn end(&mut self) -> Result<(), ParseError> {
         let Some(done) = self.open.pop() else {
             return Ok(());
@@ -319,7 +353,7 @@ impl Builder {
     }
 
     /// Keeps a copy of a value, if an alias will need it.
-    fn remember(&mut self, anchor: usize, value: &Value) {
+    fn keep_for_aliases(&mut self, anchor: usize, value: &Value) {
         if self.used_anchors.contains(&anchor) {
             self.anchors.insert(anchor, value.clone());
         }
@@ -327,22 +361,23 @@ impl Builder {
 
     /// Adds a finished value to the list or mapping around it, or makes it the document.
     fn complete(&mut self, value: Value, anchor: usize) -> Result<(), ParseError> {
-        self.remember(anchor, &value);
+        self.keep_for_aliases(anchor, &value);
         match self.open.last_mut().map(|open| &mut open.content) {
             None => self.document = Some(value),
             Some(Content::List(items)) => items.push(value),
             Some(Content::Mapping(mapping, key)) => match (key.take(), value) {
                 (Some((Key::Name(name), _)), value) => mapping.insert(name, value),
                 (Some((Key::Merge, _)), Value::Object(members)) => mapping.merge(members),
-                (Some((Key::Merge, place)), Value::Array(items)) => {
+                // `<<: [*a, *b]` merges each mapping of the list.
+                (Some((Key::Merge, position)), Value::Array(items)) => {
                     for item in items {
                         let Value::Object(members) = item else {
-                            return Err(not_mergeable(place));
+                            return Err(not_mergeable(position));
                         };
                         mapping.merge(members);
                     }
                 }
-                (Some((Key::Merge, place)), _) => return Err(not_mergeable(place)),
+                (Some((Key::Merge, position)), _) => return Err(not_mergeable(position)),
                 (None, _) => {}
             },
         }
@@ -350,9 +385,9 @@ impl Builder {
     }
 }
 
-fn not_mergeable(place: Marker) -> ParseError {
+fn not_mergeable(position: Marker) -> ParseError {
     error_at(
-        place,
+        position,
         "a merge key (<<) takes a mapping, an alias of one, or a list such as [*a, *b]",
     )
 }

@@ -57,8 +57,8 @@ pub(super) fn typed(text: &str, is_plain: bool, tag: Option<&Tag>) -> Result<Val
         Some("int") => number(text)?
             .filter(|number| !number.as_str().contains(['.', 'e', 'E']))
             .map(Value::Number),
-        // Only a plain float is accepted. Symfony Yaml casts the raw text, so quotes or underscores would give
-        // another number.
+        // `!!float` is accepted only without quotes. Symfony Yaml casts the raw text, so quotes or underscores would
+        // give another number. An integer gets a fraction: `!!float 5` is `5.0`.
         Some("float") if is_plain => match as_index(text.trim_start_matches('+')) {
             Some(_) => Number::of_decimal(&format!("{text}.0")),
             None => Number::of_decimal(text),
@@ -82,7 +82,8 @@ pub(super) fn as_text(text: &str, is_plain: bool, tag: Option<&Tag>) -> Value {
     }
 }
 
-/// Returns the value of a plain scalar without a tag.
+/// Returns the value of a plain scalar without a tag. `~` is null, `0x1F` is 31, `yes` is a string, and `tRUE` is
+/// refused.
 pub(super) fn plain(text: &str) -> Result<Value, &'static str> {
     let is_any_of = |words: &[&str]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
     Ok(match text {
