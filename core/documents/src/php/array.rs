@@ -74,7 +74,7 @@ impl<T> Array<T> {
         &mut self.items[at]
     }
 
-    /// Returns the key of an item that is given none.
+    /// Returns the key of an item that is given none. As in PHP, `$a[5] = 'x'; $a[] = 'y';` gives `'y'` the key 6.
     pub fn next_key(&self) -> Result<String, &'static str> {
         match self.largest_index {
             Some(..-1) => {
@@ -100,7 +100,8 @@ impl<T> Array<T> {
     /// Returns a list or an object, as `json_encode()` does. With `is_object`, the result is an object even if the keys
     /// are those of a list.
     pub fn into_value(self, is_object: bool, convert: fn(T) -> Value) -> Value {
-        // Loops need less stack for each level of nesting than iterators do without optimisation.
+        // This function recurses through `convert`. It uses plain loops, because iterator adapters need more stack for
+        // each level in a build without optimisation.
         if self.positions.is_empty() && !is_object {
             let mut items = Vec::with_capacity(self.items.len());
             for item in self.items {

@@ -1,4 +1,6 @@
 //! Reads a PHP file that is one class whose properties are the settings, such as Joomla's `configuration.php`.
+//!
+//! For example, `class JConfig { public $host = 'db'; private $x = 1; }` gives `{"host": "db"}`.
 
 use super::datum::{ArrayDatum, Datum};
 use super::{NO_CODE_IS_RUN, Parser, is_one_of, is_whitespace, is_word};
@@ -9,7 +11,7 @@ use crate::error::ParseError;
 struct Modifiers<'a>(&'a str);
 
 impl Modifiers<'_> {
-    /// `wanted` has words with spaces between them.
+    /// Returns whether any modifier is in `wanted`, a list with spaces such as `"private protected"`.
     fn has_one_of(self, wanted: &str) -> bool {
         self.0.split(|c| !is_word(c)).any(|word| is_one_of(word, wanted))
     }
@@ -83,7 +85,8 @@ impl Parser<'_> {
                 && !modifiers.has_one_of("private protected")
             {
                 let depth = value.depth();
-                *self.located(start, properties.place(Some(name.to_owned()), depth))? = value;
+                let slot = properties.slot_for(Some(name.to_owned()), depth);
+                *self.or_error_at(start, slot)? = value;
             }
             if !self.eat(",")? {
                 return self.expect(";");
@@ -97,6 +100,7 @@ impl Parser<'_> {
             return Ok(is_untyped.then_some(Datum::Null));
         }
         Ok(Some(match self.expression()? {
+            // PHP converts the integer in `public float $a = 1;` to 1.0, but not in `public int|float $a = 1;`.
             Datum::Int(number) if modifiers.has_one_of("float") && !modifiers.has_one_of("int") => {
                 Datum::Float(number as f64, None)
             }

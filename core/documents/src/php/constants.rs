@@ -19,6 +19,7 @@ pub(crate) enum Constant {
 
 /// Returns `None` if PHP is not known to define the name.
 pub(crate) fn constant(name: &str) -> Option<Constant> {
+    /// The value of each constant as JSON text, or the empty text for a name in `UNRESOLVED`.
     static TABLE: LazyLock<HashMap<&str, &str>> = LazyLock::new(|| {
         let words = FIXED.split_whitespace().chain(UNRESOLVED.split_whitespace());
         words
@@ -46,7 +47,8 @@ const EXTENSION_PREFIXES: &str =
     "CURLOPT_ CURLAUTH_ CURLPROXY_ CURL_SSLVERSION_ CURL_HTTP_VERSION_ LDAP_OPT_ MHASH_ MYSQLI_ SODIUM_";
 
 /// The constants that have one value in every PHP 8, as `NAME=JSON`. `E_ALL` is an exception: PHP 8.4 took the unused
-/// bit of `E_STRICT` out of it, but the older value selects the same errors in every version.
+/// bit of `E_STRICT` out of it, but the older value selects the same errors in every version. White space separates the
+/// entries, so a space in a value is written `\u0020`.
 const FIXED: &str = r#"
 CASE_LOWER=0 CASE_UPPER=1 DATE_ATOM="Y-m-d\\TH:i:sP" DATE_COOKIE="l,\u0020d-M-Y\u0020H:i:s\u0020T"
 DATE_ISO8601="Y-m-d\\TH:i:sO" DATE_RFC1036="D,\u0020d\u0020M\u0020y\u0020H:i:s\u0020O"

@@ -26,7 +26,7 @@ pub(crate) enum Datum {
     Null,
     Bool(bool),
     Int(i64),
-    /// A finite float, with its digits if it was written and not computed.
+    /// A finite float. One that was written and not computed also has its digits, so that `1.50` stays `1.50` in JSON.
     Float(f64, Option<Number>),
     String(String),
     Array(Box<ArrayDatum>),
@@ -46,7 +46,7 @@ pub(crate) struct ArrayDatum {
 
 impl ArrayDatum {
     /// Returns the slot in which to store a value of the given depth. Without a key, the slot is appended.
-    pub fn place(&mut self, key: Option<String>, depth: usize) -> Result<&mut Datum, Refusal> {
+    pub fn slot_for(&mut self, key: Option<String>, depth: usize) -> Result<&mut Datum, Refusal> {
         if depth >= MAX_DEPTH {
             return Err(TOO_DEEP);
         }
@@ -97,6 +97,8 @@ impl Datum {
 
     /// Returns the approximate memory of a copy.
     pub fn memory_bytes(&self) -> usize {
+        // This is the assumed overhead of one allocation. A number is charged one too, because it becomes text in the
+        // document. The factors for an array and its keys are rough allowances for their containers.
         const ALLOCATION: usize = 32;
         let mut bytes = size_of::<Datum>();
         match self {
@@ -207,7 +209,7 @@ pub(super) fn is_space(c: char) -> bool {
     matches!(c, ' ' | '\t'..='\r')
 }
 
-/// Returns the longest start of the text that is a decimal number.
+/// Returns the longest start of the text that is a decimal number. For `1.5e3px`, that is `1.5e3`.
 pub(super) fn numeric_prefix(text: &str) -> &str {
     let after_sign = |at: usize| at + usize::from(text[at..].starts_with(['+', '-']));
     let after_digits = |at: usize| at + text[at..].bytes().take_while(u8::is_ascii_digit).count();
@@ -229,8 +231,10 @@ pub(super) fn numeric_prefix(text: &str) -> &str {
     &text[..end]
 }
 
-/// Prints a float as PHP does with its default `precision` of 14 digits.
+/// Prints a float as PHP does with its default `precision` of 14 digits. For example, 0.1 + 0.2 gives `0.3`, and 1e25
+/// gives `1.0E+25`.
 fn float_text(value: f64) -> String {
+    // One digit before the point and 13 after it make 14.
     let rounded = format!("{value:.13e}");
     let (mantissa, exponent) = rounded.split_once('e').expect("the format has an exponent");
     let exponent: i32 = exponent.parse().expect("an exponent is an integer");

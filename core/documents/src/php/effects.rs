@@ -54,7 +54,8 @@ impl<'a> Effects<'a> {
     }
 
     /// Returns the effects of running a statement or an expression. The bodies of functions in it do not run, and so do
-    /// not count.
+    /// not count. For example, `$a['x'] = f($b);` may change `$a['x']` and `$b`, while `echo count($b);` changes
+    /// nothing.
     pub fn of_code(tokens: &[Token<'a>]) -> Effects<'a> {
         let mut effects = Effects::default();
         // This says for each open bracket whether a variable that stands alone in it may be assigned.
@@ -94,7 +95,8 @@ impl<'a> Effects<'a> {
     pub fn of_file(tokens: &[Token<'a>]) -> Effects<'a> {
         let mut effects = Effects::default();
         for statement in tokens.split(|token| token.is(";")) {
-            // If a statement creates a reference, any variable in it may later change under another name.
+            // If a statement creates a reference, any variable in it may later change under another name. After
+            // `$b = &$a;`, an assignment to `$b` changes `$a`.
             let binds = (0..statement.len()).any(|at| binds_variable(statement, at));
             for (at, token) in statement.iter().enumerate() {
                 if token.is_in_function {
@@ -109,6 +111,7 @@ impl<'a> Effects<'a> {
                 } else if binds && token.kind == TokenKind::Variable {
                     effects.add_whole_write(&token.text[1..]);
                 }
+                // `global $$name` and `extract(…, EXTR_REFS)` bind variables whose names are known only at run time.
                 effects.changes_any_variable |= (binds && token.is("$")) || token.is("EXTR_REFS");
             }
         }
@@ -150,6 +153,8 @@ impl<'a> Effects<'a> {
 
         let before = near(tokens, at, -1);
         let next = near(tokens, end, 0);
+        // The variable is assigned in `$a = …`, `++$a` and `foreach (… as $a)`. It stands alone if it is a whole
+        // argument or item, as in `f($a, 1)` but not in `f($a + 1)`.
         let is_assigned = next.is(ASSIGNMENTS) || before.is("++ -- as");
         let stands_alone =
             (before.kind == TokenKind::Word || before.is("( [ , => : ...")) && next.is(", ) ]");

@@ -3,6 +3,9 @@
 //! An operator waits on an explicit stack until its right operand is complete, so only brackets recurse. Brackets may
 //! nest hundreds of levels deep. The functions on that path therefore do little else, which keeps their frames small.
 //!
+//! In `1 + 2 * 3`, both operators wait until the expression ends, and then `*` is applied before `+`. In `1 * 2 + 3`,
+//! `*` is applied as soon as the looser `+` is read.
+//!
 //! A *partial* value is one that skipped code may have changed (see `partial.rs`), so nothing can be computed from it.
 //! `spend` charges a copy to the budget that limits the file's memory.
 
@@ -127,10 +130,12 @@ impl Parser<'_> {
         let mut has_middle = false;
         if let Some((operator, _)) = found {
             self.scanner.advance(operator.len());
+            // `a ? b : c` has a middle part, and the short form `a ?: c` has none.
             has_middle = operator == "?" && !self.eat(":")?;
         }
 
-        // At the end of the expression, the level is `None`, which is looser than all.
+        // At the end of the expression, the level is `None`, which is looser than all. Operators of equal level apply
+        // from the left, except that `a ** b ** c` means `a ** (b ** c)`, and likewise for `??`.
         let groups_right = matches!(next_level, Some(Precedence::Power | Precedence::Coalesce));
         let applies_first = |earlier: &mut PendingOperator| {
             Some(earlier.level) > next_level || (Some(earlier.level) == next_level && !groups_right)
@@ -198,14 +203,15 @@ impl Parser<'_> {
     /// Computes the result of an operator whose right operand is complete.
     fn apply(&mut self, pending: PendingOperator, right: Datum) -> Parsed {
         if right.is_partial() || pending.left.as_ref().is_some_and(Datum::is_partial) {
-            return self.located(pending.start, Err(UNCERTAIN));
+            return self.or_error_at(pending.start, Err(UNCERTAIN));
         }
         if pending.operator == "object" && self.skipping.is_on() {
-            return self.located(pending.start, Err("skipped code may change an object"));
+            return self.or_error_at(pending.start, Err("skipped code may change an object"));
         }
 
-        // These operators copy their right operand. Brackets can make them do that many times, so the budget pays for
-        // it.
+        // These operators copy their right operand. Nested brackets, as in `a . (b . (c . d))`, copy the same bytes
+        // again at each level, so each copy is charged to the budget. Negating a float copies its digits, which counts
+        // only if they are many.
         match (pending.operator, &right) {
             (".", Datum::String(text)) => self.spend(text.len())?,
             ("+", Datum::Array(_)) => self.spend(right.memory_bytes())?,
@@ -220,7 +226,7 @@ impl Parser<'_> {
             (Some(left), None) => operators::binary(pending.operator, left, right),
             (None, _) => operators::prefix(pending.operator, right),
         };
-        self.located(pending.start, result)
+        self.or_error_at(pending.start, result)
     }
 
     fn operand(&mut self) -> Parsed {
@@ -250,7 +256,7 @@ impl Parser<'_> {
                 literals::heredoc(&mut self.scanner, literals::expand_next).map(Datum::String)
             }
             _ if self.eat_here("@") => {
-                // This silences the errors of a call, which is then refused by its name.
+                // PHP's `@`, as in `@file('x')`, silences the errors of a call. The error here names that call.
                 let start = self.skip()?;
                 let name = self.name()?;
                 Err(self.refuse_name(start, name))
@@ -302,7 +308,7 @@ impl Parser<'_> {
         if literal.spreads {
             self.spread_into(literal, value)?;
         } else if literal.key.is_none() && self.eat("=>")? {
-            let key = self.located(start, value.into_key())?;
+            let key = self.or_error_at(start, value.into_key())?;
             if !literal.has_spread && literal.nested.array.get(&key).is_some() {
                 return Err(self.scanner.error_at(start, repeated(&key)));
             }
@@ -310,7 +316,8 @@ impl Parser<'_> {
             return Ok(());
         } else {
             let depth = value.depth();
-            *self.located(start, literal.nested.place(literal.key.take(), depth))? = value;
+            let slot = literal.nested.slot_for(literal.key.take(), depth);
+            *self.or_error_at(start, slot)? = value;
         }
 
         if self.eat(",")? || self.is_at(close) {
@@ -331,9 +338,10 @@ impl Parser<'_> {
         };
 
         for (key, item) in spread.array.into_pairs() {
+            // An integer key becomes `None`, which appends the item.
             let key = as_index(&key).is_none().then_some(key);
             let depth = item.depth();
-            *self.located(start, literal.nested.place(key, depth))? = item;
+            *self.or_error_at(start, literal.nested.slot_for(key, depth))? = item;
         }
         Ok(())
     }

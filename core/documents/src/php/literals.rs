@@ -92,7 +92,7 @@ pub(super) fn quoted(scanner: &mut Scanner) -> Result<String, ParseError> {
 }
 
 /// Parses `<<<LABEL` and its lines. `expand` consumes each character or escape of a heredoc. A nowdoc, whose label is
-/// in single quotes, has no escapes.
+/// in single quotes, has no escapes. The value is the text of the lines up to the one that begins with `LABEL`.
 pub(super) fn heredoc(
     scanner: &mut Scanner,
     expand: fn(&mut Scanner, &mut Vec<u8>) -> Result<(), ParseError>,
@@ -100,6 +100,7 @@ pub(super) fn heredoc(
     let start = scanner.offset();
     scanner.eat("<<<");
     scanner.take_while(is_blank);
+    // The label may be in quotes. The empty string, which always matches, stands for none.
     let quote = ["'", "\"", ""]
         .into_iter()
         .find(|quote| scanner.eat(quote))
@@ -175,7 +176,7 @@ pub(super) fn expand_next(scanner: &mut Scanner, text: &mut Vec<u8>) -> Result<(
     let begins_variable =
         |text: &str| text.starts_with(|c: char| c == '{' || is_label(c) && !c.is_ascii_digit());
     if rest.starts_with("{$") || rest.strip_prefix('$').is_some_and(begins_variable) {
-        // The name is not quoted, because it may be the rest of a password.
+        // The message does not show the variable's name, because in `"pa$sword"` that is the rest of a password.
         return Err(scanner.error(
             "a variable inside a string is not expanded: join the parts with a dot, or write \\$ for a dollar sign",
         ));

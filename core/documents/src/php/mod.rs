@@ -126,6 +126,7 @@ fn skip(scanner: &mut Scanner) -> Result<usize, ParseError> {
         if scanner.rest().starts_with("#[") {
             return Err(scanner.error("#[ begins an attribute in PHP 8; write # [ for a comment"));
         } else if scanner.eat("//") || scanner.eat("#") {
+            // A line comment ends at the line's end, or earlier at the closing tag `?>`.
             let line = scanner.rest().split('\n').next().unwrap_or_default();
             scanner.advance(line.find("?>").unwrap_or(line.len()));
         } else if !scanner.eat("/*") {
@@ -228,8 +229,8 @@ impl<'a> Parser<'a> {
         self.budget.spend(self.scanner.line(), bytes)
     }
 
-    /// Turns a refusal into an error at an offset.
-    fn located<T>(&self, offset: usize, result: Result<T, Refusal>) -> Result<T, ParseError> {
+    /// Returns the value of `result`, or turns its refusal, which is a bare message, into an error at `offset`.
+    fn or_error_at<T>(&self, offset: usize, result: Result<T, Refusal>) -> Result<T, ParseError> {
         result.map_err(|refusal| self.scanner.error_at(offset, refusal))
     }
 
@@ -273,6 +274,7 @@ impl<'a> Parser<'a> {
 
     /// Returns the error for a construct whose value only a run of PHP can tell, with a command that does so.
     fn needs_execution(&self, start: usize, construct: &str) -> ParseError {
+        // A file that uses Symfony's configuration builders gets Symfony's own command as its remedy.
         let is_configurator =
             |name: &str| name.starts_with("Symfony\\Config\\") || name.contains("\\Loader\\Configurator");
         let remedy = if is_configurator(self.names.namespace)

@@ -81,7 +81,8 @@ pub(super) fn prefix(operator: &str, operand: Datum) -> Result<Datum, Refusal> {
             let negated = digits
                 .strip_prefix('-')
                 .map_or_else(|| format!("-{digits}"), str::to_owned);
-            // The digits of the smallest integer would no longer be read as a float.
+            // The digits are dropped if they would read as an integer. That happens for `-9223372036854775808`, which
+            // is a float in PHP, because the number is beyond 64 bits before it is negated.
             Datum::Float(
                 -value,
                 Number::of_json(&negated).filter(|number| number.as_integer().is_none()),
@@ -106,12 +107,14 @@ fn cast(type_name: &str, operand: Datum) -> Result<Datum, Refusal> {
         ("object", _) => return Err("expected an array after (object)"),
         ("array", Datum::Null) => Datum::Array(Box::default()),
         ("array", operand) => {
+            // `(array) 5` is `[5]`: the scalar, whose depth is 0, is appended without a key.
             let mut nested = ArrayDatum::default();
-            *nested.place(None, 0)? = operand;
+            *nested.slot_for(None, 0)? = operand;
             Datum::Array(nested.into())
         }
 
-        // The remaining casts are to a float or an integer. Of a string, only the number at its start counts.
+        // The remaining casts are to a float or an integer. Of a string, only the number at its start counts. So
+        // `(int) '12px'` is 12, and `(int) 'px'` is 0.
         (_, Datum::String(text)) => match (type_name, numeric_prefix(text.trim_start_matches(is_space))) {
             // The printer of PHP files writes JSON's `-0` as this cast, so it must be read back with the same digits.
             ("float" | "double", "-0") => Datum::Float(-0.0, Number::of_json("-0")),
@@ -272,6 +275,7 @@ fn compare(left: Datum, right: Datum) -> Result<Ordering, Refusal> {
         }
         _ if !is_numeric(&left) || !is_numeric(&right) => left.into_text()?.cmp(&right.into_text()?),
         (Datum::Int(left), Datum::Int(right)) => left.cmp(right),
+        // Both operands look like numbers, as in `'1e3' == 1000`, so they are converted and compared again.
         (Datum::String(_), _) | (_, Datum::String(_)) => {
             let are_strings = matches!((&left, &right), (Datum::String(_), Datum::String(_)));
             let left = left.into_number()?;

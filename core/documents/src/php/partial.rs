@@ -23,9 +23,10 @@ use crate::error::ParseError;
 use crate::scanner::{Scanner, shortened};
 use crate::value::{MAX_DEPTH, Value, as_index, join_path};
 
-/// Each refusal reads the file up to its position to find its line, so their number needs a bound.
+/// The most pieces of code that may be refused. Each error scans the file up to its position to find its line number,
+/// so without a limit the time would be quadratic.
 const MAX_REFUSALS: usize = 1000;
-/// This ends the reason for skipped code that makes all variables unknown.
+/// The suffix of [`SkippedCode::reason`] for code that makes all variables unknown, such as a `require`.
 const LOSES_ALL: &str = "; it may change any variable, so earlier assignments are left out";
 
 /// The parts of a file that [`Format::parse_skipping_code`](crate::Format::parse_skipping_code) did not import.
@@ -69,7 +70,7 @@ pub(super) struct Skipping<'a> {
     refusals: usize,
     /// The variables that a reference or a function may change at any time.
     shared: HashSet<&'a str>,
-    /// Whether that is true of every variable.
+    /// Whether a reference or a function may change any variable at all.
     shares_all: bool,
     /// Whether skipped code may have defined a constant whose name is not known.
     pub may_have_defined_any: bool,
@@ -147,7 +148,9 @@ impl<'a> Parser<'a> {
         let code = self.refused_code(&from, statement_length, &error)?;
         self.note_early_end(code)?;
 
-        // Skipping must not hide a mistake in a `define()`, or lose an import on which later names depend.
+        // Skipping must not hide a mistake in a `define()`, or lose an import on which later names depend. The mistake
+        // is a missing semicolon, as in `define('A', 1) define('B', 2);`. The import is a `use` statement. (`code[1]`
+        // is the `(` of the call, and `after_call` is the token after its `)`.)
         let arguments_span = near(code, 1, 0).span;
         let after_call = near(code, arguments_span, 2);
         let lacks_semicolon =
@@ -204,8 +207,8 @@ impl<'a> Parser<'a> {
         Ok(Datum::unknown())
     }
 
-    /// Returns the tokens of the statement or item at `from`, whose number `length` finds. If it has no end, this
-    /// returns `error`.
+    /// Returns the tokens of the statement or item at `from`, and counts one refusal. `length` tells how many tokens
+    /// belong to it. If the code has no end, this returns `error`.
     fn refused_code(
         &mut self,
         from: &Scanner,
@@ -228,7 +231,8 @@ impl<'a> Parser<'a> {
 
     /// Marks the variables from which skipped code builds another value, as parsing it would have done.
     fn mark_as_read(&mut self, code: &[Token]) {
-        // Only an assignment or the item of an array makes a variable a part of another value.
+        // Only an assignment or the item of an array makes a variable a part of another value. A nesting of 0 means a
+        // whole statement. In `$a = f($b);`, the first token is the target, so only `$b` is marked.
         let used = match (self.nesting, code[0].kind) {
             (0, TokenKind::Variable) => &code[1..],
             (0, _) => &[],
@@ -254,6 +258,7 @@ impl<'a> Parser<'a> {
         let line = from.line();
         from.advance(code[code.len() - 1].end() - from.offset());
 
+        // The reason is the error's message without its remedy. A syntax error ("expected …") gets a general reason.
         let cause = error.message.split(NO_CODE_IS_RUN).next().unwrap_or_default();
         let cause = if cause.starts_with("expected") {
             "this is not a literal assignment"

@@ -42,7 +42,8 @@ impl Parser<'_> {
 
     /// Adds a key that was just read to `keys`, and consumes its `]`.
     fn end_key(&mut self, key: Option<Datum>, keys: &mut Vec<Option<String>>) -> Result<(), ParseError> {
-        keys.push(self.located(self.scanner.offset(), key.map(Datum::into_key).transpose())?);
+        let converted = key.map(Datum::into_key).transpose();
+        keys.push(self.or_error_at(self.scanner.offset(), converted)?);
         self.expect("]")
     }
 
@@ -94,6 +95,7 @@ impl Parser<'_> {
         self.read_name(start, name, &keys)
     }
 
+    /// Returns the value of a name that was just parsed: a keyword, a constant or an item of one, or `Name::class`.
     fn read_name(&mut self, start: usize, name: &str, keys: &[Option<String>]) -> Parsed {
         if keys.is_empty() && self.eat_here("::") {
             return self.class_name(start, name);
@@ -110,6 +112,7 @@ impl Parser<'_> {
             "__namespace__" => Some(Datum::String(self.names.namespace.to_owned())),
             _ => None,
         };
+        // The candidates are the full names that PHP tries. In `namespace App`, `X` is `App\X`, or else the global `X`.
         let candidates = if keyword.is_some() {
             Vec::new()
         } else {
@@ -155,7 +158,7 @@ impl Parser<'_> {
     }
 }
 
-/// Follows keys through nested arrays.
+/// Follows keys through nested arrays. Returns `None` if an item is missing, or a key is the empty `[]`.
 fn item<'a>(value: &'a Datum, keys: &[Option<String>]) -> Option<&'a Datum> {
     keys.iter().try_fold(value, |value, key| match value {
         Datum::Array(nested) if !nested.is_object => nested.array.get(key.as_ref()?),

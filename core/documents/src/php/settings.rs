@@ -1,7 +1,17 @@
 //! Collects the constants and variables that a PHP file sets. Unless the file has a `return`, they make up its value.
 //!
-//! A file that only builds `$config` has the value of that variable. Any other has an object with all its constants and
-//! variables. Where code is being skipped (see `partial.rs`), a value that such code may have changed is *partial*.
+//! A file that only builds one variable has the value of that variable. Any other file becomes an object with all its
+//! constants and variables:
+//!
+//! ```text
+//! $config['port'] = 80;                   {"port": 80}
+//! $host = 'db'; $config['host'] = $host;  {"host": "db"}, because $host is only a helper
+//! $host = 'db'; $port = 80;               {"host": "db", "port": 80}
+//! define('DEBUG', true); $port = 80;      {"DEBUG": true, "port": 80}
+//! ```
+//!
+//! `self.skipping` is on when a file is imported although it has code that would need to run (see `partial.rs`). Such
+//! code is skipped, and a value that it may have changed is *partial*, which means wholly or partly unknown.
 
 use super::constants::constant;
 use super::datum::{ArrayDatum, Datum};
@@ -10,7 +20,7 @@ use crate::error::ParseError;
 use crate::scanner::shortened;
 
 impl<'a> Parser<'a> {
-    /// Parses the arguments of `define()`.
+    /// Parses the `('NAME', value)` after `define`, and declares the constant. `start` is the statement's offset.
     pub(super) fn define(&mut self, start: usize) -> Result<(), ParseError> {
         self.expect("(")?;
         let name = match self.expression()? {
@@ -23,6 +33,7 @@ impl<'a> Parser<'a> {
         };
         self.expect(",")?;
         let value = self.expression()?;
+        // PHP allows a trailing comma.
         self.eat(",")?;
         self.expect(")")?;
         self.has_define = true;
@@ -35,6 +46,8 @@ impl<'a> Parser<'a> {
             self.scanner
                 .error_at(start, format!("the constant {} {problem}", shortened(&key)))
         };
+        // A skipped `define('A', f())` has left `A` with an unknown value. A skipped `require` may have defined any
+        // name.
         let earlier = self.constants.get(&key);
         let skipped_code_may_define_it = match earlier {
             Some(earlier) => earlier.value.is_partial(),
@@ -43,10 +56,12 @@ impl<'a> Parser<'a> {
         if skipped_code_may_define_it {
             return Err(refusal("may already be defined by skipped code"));
         }
-        if earlier.is_some() || constant(&key).is_some() || is_one_of(&key, "true false null") {
+        let is_built_into_php = || constant(&key).is_some() || is_one_of(&key, "true false null");
+        if earlier.is_some() || is_built_into_php() {
             return Err(refusal("is already defined"));
         }
 
+        // The name counts against the budget that limits the file's memory.
         self.spend(key.len())?;
         let position = self.constants.len();
         self.constants.insert(key, DeclaredConstant { position, value });
@@ -95,26 +110,30 @@ impl<'a> Parser<'a> {
             }
             by_name.is_partial |= value.is_partial();
             let depth = value.depth();
-            *self.located(start, by_name.place(Some(name), depth))? = value;
+            let slot = by_name.slot_for(Some(name), depth);
+            *self.or_error_at(start, slot)? = value;
         }
         Ok(Datum::Array(by_name))
     }
 
-    /// If the file only builds one variable, such as `$config`, this returns its value. Scalar variables that went into
-    /// another value do not count.
+    /// Takes the value of the file's main variable, such as `$config`. A variable is the main one if all others are
+    /// helpers: scalars from which another value was built. Returns `None` if there is no such variable, or if the file
+    /// calls `define()`.
     fn take_main_variable(&mut self) -> Option<Datum> {
         if self.has_define {
             return None;
         }
 
         let is_alone = self.variables.len() == 1;
+        let is_helper = |variable: &Variable| variable.is_read && !is_certainly_array(&variable.value);
         let mut candidates = self
             .variables
             .values_mut()
-            .filter(|variable| is_alone || !variable.is_read || is_certainly_array(&variable.value));
+            .filter(|variable| is_alone || !is_helper(variable));
         let (Some(only), None) = (candidates.next(), candidates.next()) else {
             return None;
         };
+        // In a file with skipped code, only an array can be the main variable. A lone `$debug = true;` keeps its name.
         if self.skipping.is_on() && !is_certainly_array(&only.value) {
             return None;
         }
@@ -136,6 +155,7 @@ impl<'a> Parser<'a> {
             value: variable.value,
         });
 
+        // Constants sort first, because their `start` is 0, and `position` orders them among themselves.
         let mut settings = Vec::from_iter(constants.chain(variables));
         settings.sort_by_key(|setting| (setting.start, setting.position));
         settings

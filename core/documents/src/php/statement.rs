@@ -1,5 +1,6 @@
 //! Parses the statements of a PHP settings file, and carries out the few that need no execution: `return`, assignments,
-//! `define()`, `const`, `namespace`, `use`, `declare`, and a guard against a direct request for the file.
+//! `define()`, `const`, `namespace`, `use`, `declare`, and a guard against a direct request for the file. The guard is
+//! a line such as `defined('APP') or exit;`.
 //!
 //! `self.skipping` is on when a file is imported despite its code (see `partial.rs`). A refused statement is then
 //! skipped, and the values that it may change become *partial*, or unknown.
@@ -79,7 +80,8 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// A class is the file's value only if no other setting precedes it.
+    /// Returns whether a class comes next whose properties are the file's value. That requires that no other setting
+    /// precedes it, and that no code is being skipped.
     fn is_at_class_of_settings(&self) -> bool {
         !self.skipping.is_on()
             && self.variables.is_empty()
@@ -91,6 +93,7 @@ impl<'a> Parser<'a> {
     fn class_of_settings(&mut self, start: usize) -> Result<Datum, ParseError> {
         let properties = self.class()?;
         self.skip()?;
+        // Only `?>`, `;` or the `}` of a namespace may follow.
         if self.scanner.peek().is_some_and(|c| !"?;}".contains(c)) {
             return Err(self.needs_execution(start, "`class`"));
         }
@@ -168,7 +171,7 @@ impl<'a> Parser<'a> {
     /// Parses the value after `return`.
     fn returned(&mut self) -> Result<Datum, ParseError> {
         self.skip()?;
-        // A variable that is returned as a whole needs no copy, and so nothing of the budget.
+        // For `return $config;`, the variable is moved and not copied, so it costs nothing of the memory budget.
         if let Some(after_dollar) = self.scanner.rest().strip_prefix('$')
             && let Some((name, _)) = after_dollar.split_once(';')
             && let Some(variable) = self.variables.remove(name)
@@ -202,7 +205,7 @@ impl<'a> Parser<'a> {
 
         let variable = self.variable_to_assign(name, start);
         let result = assign(&mut variable.value, keys, token, right);
-        self.located(start, result)
+        self.or_error_at(start, result)
     }
 
     /// Consumes a declared name that may have a namespace, such as `App\Config`.
@@ -251,7 +254,8 @@ impl<'a> Parser<'a> {
             let key = constant_key(&self.names.in_namespace(name));
             self.expect("=")?;
             let value = self.expression()?;
-            // Skipping cannot take a constant back, so its value must be complete.
+            // The statement must not fail after the constant is declared, because skipping it would not undo that. In
+            // `const A = 1 instanceof B;`, the expression has stopped early, and `A` must not become 1.
             if ![",", ";", "?>"].iter().any(|end| self.is_at(end)) {
                 return Err(self.unexpected(";"));
             }
@@ -370,18 +374,19 @@ impl<'a> Parser<'a> {
 /// Applies an operator such as `=` or `.=` to the item at `keys` in a variable's value. As in PHP, missing arrays on
 /// the way are created, and a key of `None` appends.
 fn assign(
-    mut place: &mut Datum,
+    mut target: &mut Datum,
     keys: Vec<Option<String>>,
     token: &str,
     right: Datum,
 ) -> Result<(), Refusal> {
+    // In each round, `depth` is the depth of the value that the next slot will hold, for the limit on nesting.
     let mut depth = keys.len() + right.depth();
     for key in keys {
-        if matches!(place, Datum::Null) {
-            *place = Datum::Array(Box::default());
+        if matches!(target, Datum::Null) {
+            *target = Datum::Array(Box::default());
         }
         depth -= 1;
-        place = match place {
+        target = match target {
             Datum::Array(nested) if !nested.is_object => {
                 // Skipped code may have set this item, so a missing one is unknown, and not null.
                 if nested.is_partial {
@@ -391,14 +396,14 @@ fn assign(
                     nested.array.entry(key, Datum::unknown);
                 }
                 nested.is_partial |= right.is_partial();
-                nested.place(key, depth)?
+                nested.slot_for(key, depth)?
             }
             _ => return Err("this assigns an item of a value that is not an array"),
         };
     }
 
     // For a compound assignment, the token's first character is the operator. `++` and `--` have 1 as `right`.
-    *place = match (token, std::mem::take(place)) {
+    *target = match (token, std::mem::take(target)) {
         ("=", _) => right,
         (_, left) if left.is_partial() || right.is_partial() => return Err(UNCERTAIN),
         (_, Datum::Null) => {

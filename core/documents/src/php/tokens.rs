@@ -49,7 +49,8 @@ impl Token<'_> {
     }
 }
 
-/// Returns the token at a distance from `at`, or an empty one.
+/// Returns the token at a distance from `at`, or an empty one. For example, `near(tokens, at, -1)` is the previous
+/// token.
 pub(super) fn near<'a>(tokens: &[Token<'a>], at: usize, distance: isize) -> Token<'a> {
     tokens
         .get(at.wrapping_add_signed(distance))
@@ -101,6 +102,7 @@ pub(super) fn tokens(text: &str) -> Result<Vec<Token<'_>>, ParseError> {
             span: 0,
             is_in_function: awaits_body || open_brackets.last().is_some_and(|&at| tokens[at].is_in_function),
         };
+        // Two operands in a row, as in `$a = 1 $b = 2;`, show that a semicolon is missing.
         let follows_operand = matches!(last.kind, TokenKind::Literal | TokenKind::Variable);
         if follows_operand && kind != TokenKind::Symbol && !token.is(WORD_OPERATORS) {
             return Err(scanner.error_at(start, "expected ; or an operator"));
@@ -188,6 +190,7 @@ fn skip_string_element(scanner: &mut Scanner) -> Result<(), ParseError> {
     let start = scanner.offset();
     if scanner.eat("{$") || scanner.eat("${") {
         let code = scanner.take_while(|c| is_word(c) || "$[]'\"->.".contains(c));
+        // Simple lookups such as `{$a['b']}` and `{$a->b()}` pass. A `--` could decrement a variable.
         let is_closed = ['\'', '"']
             .iter()
             .all(|&quote| code.matches(quote).count().is_multiple_of(2));
