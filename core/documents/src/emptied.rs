@@ -1,7 +1,8 @@
 //! Warns when the settings of a file, or of a section, have all been removed or commented out.
 //!
-//! Documents are merged in layers, and the author probably expects the lower layer to apply again. But what remains is
-//! `null` in YAML and `[]` in PHP, and both override the lower layer. Only an empty object leaves it alone.
+//! Documents are merged in layers, such as defaults below the settings of production. An author who comments out all
+//! lines below `cache:` probably expects the defaults of `cache` to apply again. But the remaining value is `null` in
+//! YAML and `[]` in PHP, and both override the lower layer. Only an empty object leaves that layer alone.
 
 use crate::format::Format;
 use crate::value::Value;
@@ -104,7 +105,7 @@ fn yaml_code(line: &str) -> &str {
 /// Returns whether the line `code` is a name without a value, and the line `next` is not nested below it.
 fn is_empty_in_yaml(code: &str, next: &str) -> bool {
     let indent = |line: &str| line.len() - line.trim_start().len();
-    // A list may be as far left as its name.
+    // The items of a list need no indentation: `- a` directly below `hosts:` is still the value of `hosts`.
     let is_item = indent(next) == indent(code) && next.trim_start().starts_with('-') && next != "---";
     code.ends_with(':') && indent(next) <= indent(code) && !is_item
 }

@@ -15,7 +15,8 @@ use crate::error::ParseError;
 
 /// PHP's default `precision`.
 const MAX_FLOAT_DIGITS: usize = 14;
-/// The reader's regular expression needs stack for each escape, and PHP's runs out after a few thousand.
+/// The most backslashes in a quoted value that is written. CakePHP parses quotes with a regular expression that needs
+/// stack for each escape, and PHP runs out of that stack after a few thousand.
 const MAX_ESCAPES: usize = 2000;
 
 /// The names that earlier lines have assigned, and for each whether CakePHP takes its value for a boolean.
@@ -85,6 +86,7 @@ fn is_name(name: &str) -> bool {
 /// Parses the value, which is the text after the `=`.
 fn value(written: &str, earlier: &EarlierNames) -> Result<TypedValue, &'static str> {
     if let Some(quote @ ('\'' | '"')) = written.chars().next() {
+        // The closure says which characters a backslash may escape. Here it may escape any.
         let inner = until_quote(&written[1..], quote, |_| true).ok_or(UNCLOSED)?;
         let text = inner
             .replace("\\n", "\n")
@@ -116,7 +118,8 @@ fn value(written: &str, earlier: &EarlierNames) -> Result<TypedValue, &'static s
     }
 }
 
-/// Returns the text that PHP prints for a number, which has lost its needless zeros, or `None` for any other value.
+/// Returns the text that PHP prints for a number, such as `1.5` for `1.50` and `7` for `007`, or `None` if the value is
+/// no number. Fails if PHP might round the number or print it with an exponent.
 fn number(text: &str) -> Result<Option<String>, &'static str> {
     if !text.chars().all(|c| c.is_ascii_digit() || "+-.eE".contains(c)) {
         return Ok(None);
@@ -163,7 +166,8 @@ fn with_checked_references(
     {
         return Err("only a name may stand between ${ and }; write the value itself, in single quotes");
     }
-    // Only an unquoted reference that is the whole value may name a boolean. The result is then a boolean too.
+    // Only an unquoted reference that is the whole value may name a boolean. The result is then a boolean too. After
+    // `A=true`, the line `B=${A}` is accepted, and `B="${A}"` and `B=x${A}` are refused.
     let is_one_bare_reference = is_bare && pieces.len() == 1;
     if has_boolean && !is_one_bare_reference {
         return Err(

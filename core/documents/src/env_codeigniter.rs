@@ -10,7 +10,8 @@ use crate::env_lines::{
 };
 use crate::error::ParseError;
 
-/// CodeIgniter's regular expression needs stack for each byte in quotes, and PHP's runs out soon after this.
+/// The longest value that is written in quotes. CodeIgniter parses quotes with a regular expression that needs stack
+/// for each byte, and PHP runs out of that stack soon after this length.
 const MAX_QUOTED_BYTES: usize = 6000;
 
 /// Reads all assignments. `bytes` is the file as it was saved, and `text` is the decoded file.
@@ -70,7 +71,8 @@ fn unquoted(value: &str) -> Result<String, &'static str> {
     match value.chars().next() {
         Some(quote @ ('\'' | '"')) if !value[1..].contains(quote) => Err(UNCLOSED),
         Some(quote @ ('\'' | '"')) => {
-            // With any other backslash, as in 'App\Handler', the quotes stay. Configuration classes trim them later.
+            // CodeIgniter knows two escapes: of the quote, and of the backslash. A value with any other backslash, such
+            // as `'App\Handler'`, keeps its quotes, which CodeIgniter's configuration classes trim later.
             let inner = until_quote(&value[1..], quote, |c| c == quote || c == '\\').unwrap_or(value);
             Ok(inner
                 .replace(&format!("\\{quote}"), &value[..1])

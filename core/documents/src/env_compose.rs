@@ -55,6 +55,7 @@ pub(crate) fn entries(bytes: &[u8], text: &str) -> Result<Vec<PlacedAssignment>,
 
 /// Refuses a CR without LF, which ends a line in the decoded text, but not for Compose.
 fn check_line_ends(bytes: &[u8]) -> Result<(), ParseError> {
+    // The check looks at raw bytes, so it is left out for other encodings, such as UTF-16 with its zero bytes.
     let is_utf8 = str::from_utf8(bytes).is_ok() && !bytes.contains(&0);
     let mut lines = bytes.split(|byte| *byte == b'\n');
     if is_utf8 && let Some(index) = lines.position(|line| line.trim_ascii().contains(&b'\r')) {
@@ -66,7 +67,7 @@ fn check_line_ends(bytes: &[u8]) -> Result<(), ParseError> {
     Ok(())
 }
 
-/// Counts the line breaks in `text` before `rest`, which is its end.
+/// Counts the line breaks that were consumed between `text` and `rest`, which is a suffix of `text`.
 fn breaks_between(text: &str, rest: &str) -> usize {
     text[..text.len() - rest.len()].matches('\n').count()
 }
@@ -121,7 +122,8 @@ fn value(text: &str) -> Result<(Vec<ValuePiece>, &str), &'static str> {
     Ok((pieces, rest))
 }
 
-/// Returns the text before the closing quote without its escapes, and the text after it. `\$` becomes `$$`.
+/// Returns the text before the closing quote without its escapes, and the text after it. In double quotes, `\$` becomes
+/// `$$`, which [`with_references`] then reads as a dollar sign.
 fn unquoted(text: &str, quote: char) -> Result<(String, &str), &'static str> {
     let mut inner = String::new();
     let mut characters = text.chars();
@@ -149,7 +151,8 @@ fn unquoted(text: &str, quote: char) -> Result<(String, &str), &'static str> {
     }
 }
 
-/// Splits a value into texts and references. `$$` is a dollar sign.
+/// Splits a value into texts and references. `$$` is a dollar sign. For example, `a${B}$$` gives the text `a`, a
+/// reference to `B`, and the text `$`.
 fn with_references(mut rest: &str) -> Result<Vec<ValuePiece>, &'static str> {
     let mut pieces = Vec::new();
     let mut text = String::new();

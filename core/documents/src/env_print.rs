@@ -48,6 +48,7 @@ fn line(name: &str, value: &Value) -> Result<String, String> {
 
     // The line is read back, because the parser knows the escapes on which the readers disagree.
     if let Err(error) = env::parse(&line, &mut Budget::default()) {
+        // The parser's messages have the form "cause; remedy", and only the cause fits here.
         let cause = error.message.split("; ").next().unwrap_or_default();
         return Err(format!("{needs_double} {cause}"));
     }
@@ -87,8 +88,8 @@ fn escaped(text: &str) -> String {
         .replace('$', "\\$")
 }
 
-/// Ends a line. If phpdotenv would think that a double quote is still open, and drop the next lines, a comment closes
-/// it.
+/// Appends the line end. phpdotenv takes any `="` without a second quote for the start of a value of several lines,
+/// even in `A='x="'`, and would drop the lines that follow. Such a line gets a comment with a closing quote.
 fn with_line_end(line: String) -> String {
     match unclosed_for_phpdotenv(&line, 0, None) {
         Some(_) => line + " # phpdotenv needs this \"\n",
@@ -107,7 +108,8 @@ pub fn env_line(name: &str, pieces: &[ValuePiece], dialect: Dialect) -> Option<S
         Dialect::Cakephp => env_cakephp::spellings(name, &join_pieces(pieces, str::to_owned)),
     };
 
-    // Each candidate is read back. CakePHP and Compose accept a reference only after a line that defines its target.
+    // The first candidate that parses back to the same pieces wins. CakePHP and Compose accept `${A}` only after a line
+    // that defines `A`, so the trial file begins with such a line for each reference.
     let target_lines = Vec::from_iter(pieces.iter().filter_map(|piece| match piece {
         ValuePiece::Reference(name, _) if matches!(dialect, Dialect::Cakephp | Dialect::Compose) => {
             Some(format!("export {name}=\n"))
@@ -150,7 +152,7 @@ fn spellings(name: &str, pieces: &[ValuePiece], dialect: Dialect) -> Vec<String>
         Dialect::Symfony => Some(join_pieces(pieces, |text| {
             format!("'{}'", text.replace('\'', r#"'"'"'"#).replace('\r', r#"'"\r"'"#))
         })),
-        // A last backslash would escape a single quote.
+        // In `'a\'`, the backslash would escape the closing quote, so such a value needs double quotes.
         Dialect::Compose => Some(in_double_quotes),
         _ => None,
     };

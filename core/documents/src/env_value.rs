@@ -32,8 +32,8 @@ const INNER_QUOTE: &str = "Symfony removes this quote inside a value, but phpdot
 pub(crate) struct ValueReader<'r, 'a> {
     scanner: &'r mut Scanner<'a>,
     dialect: Dialect,
-    /// The variables of earlier lines, and the budget for copying their values. With `None`, references are kept as
-    /// pieces, and not resolved.
+    /// The variables of earlier lines, and the memory budget to which copies of their values are charged. With `None`,
+    /// references are kept as pieces, and not resolved.
     earlier: Option<(&'r IndexMap<&'a str, String>, &'r mut Budget)>,
     pieces: Vec<ValuePiece>,
     /// The text after the last piece.
@@ -90,7 +90,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
                     self.unquoted(after_quote)?;
                 }
             }
-            // Only for Symfony does an unquoted part end at a quote.
+            // The loop repeats only for Symfony, where a quoted part may follow an unquoted one, as in `abc"d e"`.
             self.scanner.take_while(is_blank);
             if !self.scanner.rest().starts_with(['\'', '"']) {
                 return Ok(self);
@@ -148,6 +148,8 @@ impl<'r, 'a> ValueReader<'r, 'a> {
     /// Returns the unquoted part that comes next, without consuming it.
     fn peek_unquoted(&self) -> &'a str {
         let rest = self.scanner.rest();
+        // For phpdotenv, any `#` begins a comment. For the other dialects, it needs a blank before it: `a #b`, not
+        // `a#b`.
         let stop = rest.char_indices().find(|&(at, c)| match c {
             '#' => self.dialect == Phpdotenv || rest[..at].ends_with(is_blank),
             '\'' | '"' => self.dialect == Symfony && !rest[..at].ends_with('\\'),
@@ -183,7 +185,8 @@ impl<'r, 'a> ValueReader<'r, 'a> {
                         .extend(if escapes { self.scanner.next() } else { Some(c) });
                     continue;
                 }
-                // For a known reader, these are text. But phpdotenv does not join text to a quoted part.
+                // These characters are text if the dialect names one reader. The exception is phpdotenv after a quoted
+                // part, as in `'a'#b`, because phpdotenv does not join text to such a part.
                 '#' | '\'' | '"' | '\\'
                     if self.dialect == Symfony || self.dialect == Phpdotenv && !after_quote =>
                 {
@@ -223,6 +226,8 @@ impl<'r, 'a> ValueReader<'r, 'a> {
                 .error_at(open, "this \" is not closed; add the second \""));
         };
 
+        // The loop runs up to the closing quote. It notes the offset of the first `\n` or `\r`, and whether any
+        // backslash began no escape.
         let mut first_escaped_break = None;
         let mut has_plain_backslash = false;
         while self.scanner.offset() <= open + length {
@@ -324,6 +329,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
                 "$(command) is not run, because its result would depend on the machine; \
                  write the result, or put the value in single quotes to keep the text"
             }
+            // This is `$NAME`, or one of the forms without a name that Symfony also reads: `$}`, `$:-` and `$:=`.
             None if !symfony_name(after).is_empty()
                 || name.is_empty() && (has_default || tail.starts_with('}')) =>
             {
@@ -356,6 +362,8 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         let is_command = after.starts_with('(')
             && self.scanner.rest().chars().find(|c| matches!(c, ')' | '\n')) == Some(')');
 
+        // The four cases are a `$(command)`, a `$` that is only text (`5$`), a malformed reference (`${A`), and a valid
+        // one (`$A`, `${A}` or `${A:-text}`).
         if is_command {
             self.end_text(Some(ValuePiece::Command));
         } else if name.is_empty() && !has_default && !rest.starts_with('}') {
@@ -403,7 +411,9 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         }
         budget.spend(self.scanner.line(), value.len())?;
 
-        // After substituting, Symfony halves pairs of backslashes, and phpdotenv looks at a preceding $ again.
+        // The readers go on to process the substituted text, each in its own way, so such cases are refused. Symfony
+        // turns each `\\` in it into `\`. phpdotenv looks at a preceding `$` again, so `$${A}` may form a new
+        // reference.
         let has_backslash_pair = value.contains("\\\\");
         let escapes_next_character = value.ends_with('\\') && after.starts_with(['\\', '$']);
         let may_form_reference = self.value.ends_with('$') && (value.is_empty() || value.starts_with('{'));
@@ -439,8 +449,9 @@ fn closing_double_quote(text: &str) -> Option<usize> {
     })
 }
 
-/// If the dialect settles a [`disputed_escape`], this returns how many bytes after the backslash belong to the escape,
-/// and the text that it stands for.
+/// Returns the meaning of a [`disputed_escape`] if the dialect names a reader: how many bytes after the backslash
+/// belong to the escape, and the text that it stands for. `\t` gives `(1, "\t")` for phpdotenv. For Symfony it gives
+/// `(0, "\\")`: the backslash is text, and the `t` is read next.
 fn settled_escape(dialect: Dialect, after: &str) -> Option<(usize, &'static str)> {
     Some(match (dialect, after.as_bytes()) {
         (Phpdotenv, [b't', ..]) => (1, "\t"),
@@ -490,7 +501,8 @@ pub fn is_symfony_name(name: &str) -> bool {
     symfony_name(name) == name
 }
 
-/// Returns the start of the text that Symfony takes for the name of a variable.
+/// Returns the start of the text that Symfony takes for the name of a variable. That is `DB_HOST` for `DB_HOST/x`, and
+/// empty for `1A`.
 fn symfony_name(text: &str) -> &str {
     let after_underscore = text.strip_prefix('_').unwrap_or(text);
     if !after_underscore.starts_with(|c: char| c.is_ascii_alphabetic()) {

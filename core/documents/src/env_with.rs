@@ -18,6 +18,8 @@ const EXPORT: &str = "export ";
 /// names follow at the end, in their order. But if an assignment that stays refers to a name that is not written yet,
 /// all remaining new lines are put before it. Comments for which `is_outdated` holds are removed.
 ///
+/// For example, a new `HOST=db` goes above an existing `URL=${HOST}/app`, which could not see it at the end.
+///
 /// Fails if the other assignments would then be read differently.
 pub fn env_with(
     bytes: &[u8],
@@ -44,6 +46,7 @@ pub fn env_with(
     // Copy the file line by line, and replace the assignments that have a new line.
     let saved = SavedEnvFile::of(bytes);
     let mut file = saved.byte_order_marks.to_vec();
+    // These are the names whose new lines are in `file` already.
     let mut written = BTreeSet::new();
     for ((line, saved_line), number) in lines.iter().zip(&saved.lines).zip(1..) {
         let Some(assignment) = assignment_by_line.get(&number) else {
@@ -75,8 +78,8 @@ pub fn env_with(
 
     // Append the lines that have found no place yet.
     for (_, new_line) in assignments.iter().filter(|(name, _)| !written.contains(name)) {
-        let has_open_line = file.len() > saved.byte_order_marks.len() && !saved.has_line_end(&file);
-        if has_open_line {
+        let lacks_last_line_end = file.len() > saved.byte_order_marks.len() && !saved.has_line_end(&file);
+        if lacks_last_line_end {
             file.extend(&saved.usual_line_end);
         }
         file.extend(in_style_of(&saved, new_line, are_all_exported));

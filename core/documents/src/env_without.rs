@@ -13,10 +13,12 @@ use crate::format::decoded;
 /// The sequences that count as one line end when a file is decoded, the longest first.
 const LINE_ENDS: [&str; 4] = ["\r\r\n", "\r\n", "\r", "\n"];
 
-/// Returns the file without any assignment of the chosen names, and with `# {comment}` as its first line unless it
-/// has that line. Where the removal joins runs of blank lines, the first run stays.
+/// Returns the file without the assignments whose names `is_removed` selects. The line `# {comment}` is put first,
+/// unless the file already has it somewhere. If removed lines stood between blank lines, only the blank lines above
+/// them stay.
 ///
-/// Fails if the other assignments would then be read differently. The caller must keep the names that they refer to.
+/// Fails if the other assignments would then be read differently. The caller must not remove a name to which a
+/// remaining value refers.
 pub fn env_without(
     bytes: &[u8],
     dialect: Dialect,

@@ -76,6 +76,7 @@ impl ParseError {
                 .unwrap_or(line.len() - line.trim_ascii_start().len()),
         };
         let line_start = line.as_ptr().addr() - text.as_ptr().addr();
+        // For a file of well-formed PHP, this says of each byte of the line whether it is code. Otherwise it is `None`.
         let is_php_code = code_in(&text, line_start..line_start + line.len());
         let (shown, column) = masked(line, marked, is_php_code.as_deref());
 
@@ -107,6 +108,7 @@ fn name_of_confusable(character: char) -> Option<&'static str> {
 /// For PHP, `is_code` says of each byte whether it may be shown. In other formats, the value is all that follows the
 /// name, apart from the punctuation at its ends.
 fn masked(line: &str, marked: usize, is_code: Option<&[bool]>) -> (String, usize) {
+    // Find the bytes to hide. In `  "password": "abc",` they are `abc`: the name and the quotes around the value stay.
     let is_edge = |c: &char| "\"'{}[](),;- ".contains(*c);
     let indent = line.len() - line.trim_ascii_start().len();
     let value_start = indent + name_bytes(&line[indent..]);
@@ -166,7 +168,8 @@ fn name_bytes(line: &str) -> usize {
     let after_quote = after_name.strip_prefix(['"', '\'']);
     let rest = after_quote.unwrap_or(after_name).trim_start_matches(' ');
 
-    // Skip the separator, if it really looks like one.
+    // Skip the separator, if it really looks like one. A colon needs a quoted name or a space after it, which rules out
+    // `user:password`. An `=` needs a letter or digit somewhere after it, which rules out `YWJj==`.
     let value = if inside_define.is_some() {
         rest.strip_prefix(',')
     } else if let Some(value) = rest.strip_prefix(':') {

@@ -26,6 +26,7 @@ impl Bracket {
     }
 }
 
+/// Returns the error "not JSON: …" at an offset of the file.
 fn at(scanner: &Scanner, offset: usize, cause: &str) -> ParseError {
     scanner.error_at(offset, format!("not JSON: {cause}"))
 }
@@ -139,6 +140,7 @@ pub(crate) fn no_value(scanner: &Scanner, word: &str) -> ParseError {
             "a word such as True, NULL or None; write true, false or null, in lower case"
         }
         "nan" | "inf" | "infinity" => "NaN and Infinity are not numbers here; write null or a string",
+        // A word that has the syntax of JSON, such as `1e999`, can only have failed by its size.
         _ if is_json(word) => "a number beyond the range of a 64-bit float; write it as a string",
         _ if matches!(unsigned.as_bytes(), [b'0', b'0'..=b'9', ..]) => {
             "a number with a leading zero, such as 010; leave out the zero, or put it in double quotes"
@@ -155,6 +157,7 @@ pub(crate) fn no_value(scanner: &Scanner, word: &str) -> ParseError {
 /// closing quote or the end of the file.
 pub(crate) fn bad_string(scanner: &Scanner, quoted: &str) -> ParseError {
     let bytes = quoted.as_bytes();
+    // The scan begins after the opening quote.
     let mut offset = 1;
     let cause = loop {
         // Each arm either names a mistake, or gives the length of a valid character or escape.
@@ -169,7 +172,7 @@ pub(crate) fn bad_string(scanner: &Scanner, quoted: &str) -> ParseError {
                 let cause = format!("the control character U+{byte:04X} in a string; write \\u{byte:04x}");
                 return at(scanner, scanner.offset() + offset, &cause);
             }
-            // These are both halves of a surrogate pair.
+            // A surrogate pair, such as `\ud83d\ude00`, is two escapes of six bytes each.
             (_, Some(0xd800..0xdc00)) if matches!(escaped_unit(quoted, offset + 6), Some(0xdc00..0xe000)) => {
                 12
             }

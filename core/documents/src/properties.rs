@@ -17,8 +17,9 @@ use crate::value::{Value, join_path};
 pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
     let mut scanner = Scanner::new(text);
     let mut members = IndexMap::new();
-    // Spring Boot begins another document at a line `#---`. This many members stand before the last such line.
-    let mut earlier_count = 0;
+    // Spring Boot begins another document at a line `#---`. This counts the members before the last such line, whose
+    // names must not occur again.
+    let mut members_of_earlier_documents = 0;
     loop {
         skip_blanks(&mut scanner);
         let start = scanner.offset();
@@ -26,7 +27,7 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
             None => return Ok(Value::Object(members.into_iter().collect())),
             Some('\n' | '#' | '!') => {
                 if matches!(scanner.take_while(|c| c != '\n').trim_end(), "#---" | "!---") {
-                    earlier_count = members.len();
+                    members_of_earlier_documents = members.len();
                 }
                 scanner.next();
                 continue;
@@ -38,7 +39,7 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
         let name = string(&mut scanner, |c| is_blank(c) || matches!(c, '=' | ':' | '\n'))?;
         if members
             .get_index_of(&name)
-            .is_some_and(|index| index < earlier_count)
+            .is_some_and(|index| index < members_of_earlier_documents)
         {
             let message = format!(
                 "the name {:?} occurs again after #---, where Spring Boot begins the document of another profile; \
@@ -85,7 +86,8 @@ fn skip_blanks(scanner: &mut Scanner) {
     skip_continuations(scanner);
 }
 
-/// Skips each backslash that ends a line, with the indentation of the next line.
+/// Skips each backslash that ends a line, with the indentation of the next line. A backslash at the very end of the
+/// file is skipped too.
 fn skip_continuations(scanner: &mut Scanner) {
     while scanner.eat("\\\n") || scanner.rest() == "\\" && scanner.eat("\\") {
         scanner.take_while(is_blank);
@@ -143,7 +145,8 @@ fn code_unit(scanner: &mut Scanner) -> Result<u16, &'static str> {
     Ok(unit)
 }
 
-/// Writes only ASCII, so Java reads the file alike as Latin-1 and as UTF-8.
+/// Prints an object of strings as `name=value` lines. The output is ASCII, so Java reads it alike as Latin-1 and as
+/// UTF-8.
 pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
     let Value::Object(members) = value else {
         return Err(PrintError::new(

@@ -1,8 +1,8 @@
 //! Reads TOML 1.1. Dates and times become strings, as they are written.
 //!
 //! `toml_parser` checks the syntax and decodes names and scalars, and this module builds the tables. The `toml` crate
-//! would build them too, but it moves a table whose header follows those of its children, in time that is quadratic for
-//! many such tables, and dotted names in inline tables let it nest thousands of levels deep.
+//! would build them too, but has two problems. It takes quadratic time if many headers such as `[a]` follow those of
+//! their children (`[a.b]`). And dotted names in inline tables let it nest thousands of levels deep.
 //!
 //! The parser yields a flat list of events. Without white space and separators, `a.b = [1]` is: key, key, `=`, array
 //! open, scalar, array close.
@@ -56,7 +56,7 @@ struct Table<'a> {
 }
 
 /// How a table was defined, which TOML allows only once. A table that only the header of a child has mentioned is not
-/// yet defined.
+/// yet defined. `[a.b]` defines `b` by a header and leaves `a` undefined, while `a.b = 1` defines `a` by a dotted name.
 #[derive(Clone, Copy, PartialEq)]
 enum Definition {
     Header,
@@ -123,7 +123,9 @@ impl<'a> TableBuilder<'a> {
                 _ => return Err(self.already_defined(last)),
             };
             table.defined_by = Some(Definition::Header);
-            self.pairs(table, self.deeper(depth + usize::from(is_array), last)?)?;
+            // `[[name]]` adds two levels: the array, and the table in it.
+            let inner_depth = self.deeper(depth + usize::from(is_array), last)?;
+            self.pairs(table, inner_depth)?;
         }
         Ok(root.into_value())
     }
@@ -143,7 +145,7 @@ impl<'a> TableBuilder<'a> {
 
     /// Reads a dotted name and the `=` or `]` after it. Returns the table that holds its last part, and that part.
     /// Missing tables on the way are created, and `depth` grows with each level. `within` says whether the name stands
-    /// in a header.
+    /// in a header. For `a.b.c = 1`, the result is the table `a.b` and the event of `c`.
     fn path<'t>(
         &mut self,
         mut table: &'t mut Table<'a>,
@@ -179,6 +181,7 @@ impl<'a> TableBuilder<'a> {
             *depth = self.deeper(*depth, part)?;
             part = self.next()?;
         }
+        // This is the `=` or the closing bracket of the header.
         self.next()?;
         Ok((table, part))
     }
@@ -234,7 +237,10 @@ impl<'a> TableBuilder<'a> {
                 // A decimal integer keeps its digits, except -0, which PHP would read from JSON as a float.
                 let number = match radix.value() {
                     10 if text != "-0" => Number::of_decimal(&text),
-                    base => Number::of_digits(false, &text, base),
+                    base => {
+                        let is_negative = false;
+                        Number::of_digits(is_negative, &text, base)
+                    }
                 };
                 let problem = "not a valid 64-bit integer; put text in quotes";
                 number

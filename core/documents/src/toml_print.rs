@@ -9,7 +9,8 @@ use crate::error::PrintError;
 use crate::toml::MAX_BRACKETS;
 use crate::value::{Value, join_path};
 
-/// A header repeats the names of all its parents, so tables below a longer one are written inline.
+/// The longest header, such as `[a.b.c]`. Each header repeats the names of all its parents, which could blow up the
+/// output, so a table that would need a longer header is written inline.
 const MAX_HEADER_BYTES: usize = 200;
 
 pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
@@ -73,7 +74,8 @@ fn problem_of(value: &Value, depth: usize) -> Option<String> {
 
 /// Writes the members of a table. `prefix` is its header and a dot, or empty for the root.
 fn table(prefix: &str, members: &[(String, Value)], out: &mut String) {
-    // A pair after a header would belong to that header, so only the tables at the end get headers.
+    // A `name = value` pair after a header would belong to that header's table. To keep the order, only the tables at
+    // the end get headers, and earlier ones are written inline, as `a = { b = 1 }`.
     let is_pair = |(name, value): &(String, Value)| {
         prefix.len() + name.len() > MAX_HEADER_BYTES || !may_have_header(value)
     };

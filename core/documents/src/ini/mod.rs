@@ -2,9 +2,11 @@
 //!
 //! Where PHP would silently drop or change what was written, or where its versions disagree, the file is refused.
 //!
-//! That covers `${NAME}`, repeated names and sections, a name without `=`, a `#` line with `=` (which PHP reads as a
-//! setting), `#` after a quoted value, curly quotes or no-break spaces around a value, and numbers that PHP rewrites,
-//! such as `0660`. Other `#` lines are comments.
+//! The refused forms are `${NAME}`, repeated names and sections, a name without `=`, a `#` line with `=` (which PHP
+//! reads as a setting), `#` after a quoted value, curly quotes or no-break spaces around a value, and numbers that PHP
+//! rewrites, such as `0660`. Other `#` lines are comments.
+//!
+//! For example, the three lines `[db]`, `port = 5432` and `hosts[] = a` give `{"db": {"port": 5432, "hosts": ["a"]}}`.
 
 mod print;
 #[cfg(test)]
@@ -62,7 +64,10 @@ fn into_value(members: Array<Member>) -> Value {
     let is_empty = members.items().is_empty();
     members.into_value(is_empty, |member| match member {
         Member::Value(value) => value,
-        Member::Items(items) => items.into_value(false, |item| item),
+        Member::Items(items) => {
+            let is_object = false;
+            items.into_value(is_object, |item| item)
+        }
     })
 }
 
@@ -75,8 +80,8 @@ fn entries(scanner: &mut Scanner) -> Result<Array<Member>, ParseError> {
         match scanner.peek() {
             None | Some('[') => return Ok(members),
             Some(mark @ (';' | '#')) => {
-                // PHP has no # comments. It skips such a line only as a name without a value, so a line with `=`, or
-                // with a tab before `[`, would be read as a setting or a section.
+                // Only `;` begins a comment for PHP. It reads `# text` as a name without a value, which it drops, so
+                // that line is harmless. But `# a = 1` would be a setting, and a tab before `[` would begin a section.
                 let line = scanner
                     .take_while(|c| c != '\n')
                     .split(';')

@@ -57,7 +57,8 @@ fn check_not_list(path: &str, members: &[(String, Value)]) -> Result<(), PrintEr
 
 fn print_members(path: &str, members: &[(String, Value)], out: &mut String) -> Result<(), PrintError> {
     for (name, value) in members {
-        // A path is built only to fail, because a long section name would be copied for each member.
+        // The full path is built only for an error. Building it for each member would copy a long section name each
+        // time.
         print_member(name, value, out).map_err(|error| {
             let separator = if error.path.is_empty() { "" } else { "." };
             PrintError::new(
@@ -150,6 +151,7 @@ fn quoted(path: &str, text: &str) -> Result<String, PrintError> {
         .replace('\\', "\\\\")
         .replace('"', "\\\"")
         .replace('$', "\\$");
-    // At the end of a line, \" would close the text, so a new part begins between the two.
+    // At the end of a line, PHP takes `\"` for a backslash and the closing quote, as in `"C:\temp\"`. So `""` is put
+    // between that quote and the line break. It closes the text and opens another, and PHP joins the two.
     Ok(format!("\"{}\"", escaped.replace("\"\n", "\"\"\"\n")))
 }

@@ -58,7 +58,8 @@ fn ends_value(rest: &str) -> bool {
 pub(super) fn value(scanner: &mut Scanner) -> Result<Value, ParseError> {
     scanner.take_while(is_blank);
 
-    // An empty value and a keyword have their meaning only if they stand alone.
+    // An empty value and a keyword have their meaning only if they stand alone. So `a = yes ; note` is true, while
+    // `a = yes please` goes on to the parser of expressions, which refuses it.
     let rest = scanner.rest();
     let after = rest
         .strip_prefix("''")
@@ -89,7 +90,8 @@ fn unexpected(scanner: &Scanner) -> ParseError {
     ))
 }
 
-/// Parses operands with `|`, `&` and `^` between them, which all have the same precedence.
+/// Parses operands with `|`, `&` and `^` between them, which all have the same precedence. As in PHP, the result is a
+/// string: `1 | 2` gives `"3"`.
 fn expression(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
     let mut left = operand(scanner, depth)?;
     while let Some(operator @ ('|' | '&' | '^')) = scanner.peek() {
@@ -155,7 +157,8 @@ fn integer(scanner: &Scanner, operator: usize, operand: &Value) -> Result<i32, P
     })
 }
 
-/// Parses adjacent words, blanks and quoted parts. Only a number that stands alone is a number.
+/// Parses adjacent words, blanks and quoted parts, and joins them. The result is a number only if a number stands
+/// alone: `80` is one, while `80 px` and `"80"` are strings.
 fn joined(scanner: &mut Scanner) -> Result<Value, ParseError> {
     let start = scanner.offset();
     let mut text = String::new();
@@ -166,7 +169,8 @@ fn joined(scanner: &mut Scanner) -> Result<Value, ParseError> {
     let mut parts = 0;
     loop {
         let blanks = scanner.take_while(is_blank);
-        // PHP keeps the blanks at the end of a file without a last line end.
+        // Blanks belong to the value, except before a double quote, a line end or a comment. So PHP keeps them even at
+        // the very end of a file that has no last line end.
         if !blanks.is_empty() && !scanner.rest().starts_with(['"', '\n', ';']) {
             text.push_str(blanks);
             parts += 1;
