@@ -1,8 +1,11 @@
 //! Changes one field of a JSON document, given a name such as `database.port`.
 //!
-//! The client reads the document, changes its text, and writes it back unless somebody else has written it meanwhile.
-//! So schemas and history see an ordinary put, a sealed (encrypted) value is decrypted only in the client, and etcd
-//! works too.
+//! A name consists of a store key and a path inside that key's value. If the key `database` holds `{"port": 1}`, then
+//! writing `2` to `database.port` makes it `{"port": 2}`.
+//!
+//! The client reads the document, edits its text, and writes it back in a transaction that fails if somebody else has
+//! written it meanwhile. It then retries. Because the server sees only an ordinary put, schemas and history work as
+//! usual, a sealed (encrypted) value is decrypted only in the client, and the server may also be etcd.
 
 use std::time::Duration;
 
@@ -20,6 +23,7 @@ use crate::data::txn::{Txn, checked_revision};
 use crate::error::{Error, ErrorKind, Result, RevisionConflict};
 use crate::transport::connection::jittered;
 
+/// The pause before the first retry after a conflict. It doubles with each retry, up to `LONGEST_PAUSE`.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(50);
 
@@ -34,8 +38,8 @@ pub struct PathOptions {
 
 /// The key and the path to which a name refers. `a.b.c` may be a key, the path `c` in `a.b`, or the path `b.c` in `a`.
 struct ResolvedName<'a> {
-    /// The longest existing key at the start of the name, and the path in it, or `None` if there is no such key. The
-    /// path is `None` if the key is the whole name.
+    /// The longest existing key at the start of the name, and the path inside its value, or `None` if there is no such
+    /// key. The path is `None` if the key is the whole name.
     found: Option<(KeyValue, Option<&'a [u8]>)>,
     /// A transaction without writes, whose conditions hold while the key is unchanged and no longer key has appeared.
     unchanged: Txn,
@@ -45,7 +49,8 @@ impl Client {
     /// Writes JSON text at a path, such as `database.port`, or with `None` removes what is there. Returns the new
     /// revision. A name that is a key, or has no dot, is written or deleted whole. The key keeps its lease.
     ///
-    /// `name` is resolved among the keys that start with `prefix`, whose dots separate nothing.
+    /// `prefix` is put before `name`, and always belongs to the key, even if it has dots. With the prefix `app.v2/` and
+    /// the name `db.port`, the key is `app.v2/db.port` or `app.v2/db`, and never `app`.
     pub async fn write_path(
         &self,
         prefix: &[u8],
@@ -53,22 +58,22 @@ impl Client {
         json: Option<&[u8]>,
         options: &PathOptions,
     ) -> Result<i64> {
-        let what = if json.is_some() { "set" } else { "remove" };
-        let whole = [prefix, name].concat();
+        let operation = if json.is_some() { "set" } else { "remove" };
+        let full_name = [prefix, name].concat();
         let deadline = self.deadline();
         let mut pause = FIRST_PAUSE;
 
         // A conflict means that another client has changed the document since it was read.
         loop {
             let txn = self.path_txn(prefix, name, json, options).await?;
-            match self.commit(what, &whole, txn).await {
+            match self.commit(operation, &full_name, txn).await {
                 Err(error) if error.kind == ErrorKind::Conflict => {}
                 outcome => return Ok(outcome?.revision),
             }
             if Instant::now() + pause >= deadline {
                 let message = format!(
-                    "{what} of {}: other clients kept changing the document until the timeout; try again",
-                    printable(&whole)
+                    "{operation} of {}: other clients kept changing the document until the timeout; try again",
+                    printable(&full_name)
                 );
                 return Err(Error::new(ErrorKind::Timeout, message).contended());
             }
@@ -77,8 +82,8 @@ impl Client {
         }
     }
 
-    /// Reads the document, and returns the transaction for one attempt of [`Client::write_path`], or for
-    /// [`Client::propose`].
+    /// Reads the document, and returns the transaction that would change it, without committing it.
+    /// [`Client::write_path`] commits such a transaction, and [`Client::propose`] submits one for review.
     pub async fn path_txn(
         &self,
         prefix: &[u8],
@@ -93,6 +98,7 @@ impl Client {
         let name = &[prefix, name].concat()[..];
         let ResolvedName { found, unchanged } = self.resolve(name, prefix.len()).await?;
 
+        // Check the caller's `if_revision` against the key that was found. A missing key has the revision 0.
         let (key, current) = match &found {
             Some((kv, _)) => (&kv.key[..], kv.mod_revision),
             None => (name, 0),
@@ -107,7 +113,8 @@ impl Client {
         let unchanged = unchanged.comment(&options.comment);
         match (found, json) {
             (Some((kv, path)), _) => with_change(unchanged, kv, path, json),
-            // Only a name without a dot creates a key.
+            // No key exists. A name without a dot creates one. A name such as `db.port` fails, because its document is
+            // missing.
             (None, Some(json)) if path::parent(&name[prefix.len()..]).is_none() => {
                 Ok(unchanged.put(name, json.to_vec()))
             }
@@ -115,15 +122,20 @@ impl Client {
         }
     }
 
-    /// Finds the longest key at the start of `name` that exists. As for reads, a key that the caller may not read is
-    /// passed over, unless the caller may read none of the candidates.
+    /// Finds the longest existing key at the start of `name`. For `a.b.c`, it tries the keys `a.b.c`, `a.b` and `a`.
+    /// The first `prefix_length` bytes are never split.
+    ///
+    /// A candidate that the caller may not read is skipped, as it is when reading by path. If all candidates are
+    /// denied, the denial is returned.
     async fn resolve<'a>(&self, name: &'a [u8], prefix_length: usize) -> Result<ResolvedName<'a>> {
         let mut unchanged = Txn::new();
         let mut denial = None;
         let documents = path::documents(&name[prefix_length..])
             .map(|(key, path)| (&name[..prefix_length + key.len()], Some(path)));
         for (key, path) in std::iter::once((name, None)).chain(documents) {
-            match self.get_for_change(key, path.is_some()).await {
+            // A key that is replaced or deleted whole is read without its value.
+            let needs_value = path.is_some();
+            match self.get_for_change(key, needs_value).await {
                 Ok(Some(kv)) => {
                     unchanged = unchanged.if_revision(key, kv.mod_revision);
                     let found = Some((kv, path));
@@ -145,7 +157,8 @@ impl Client {
         }
     }
 
-    /// Reads a key. A sealed document is refused unless this client can open it and would seal it again.
+    /// Reads a key, or returns `None` if it does not exist. With `needs_value`, a sealed document is refused unless
+    /// this client can decrypt it, and would encrypt it again when writing it back.
     async fn get_for_change(&self, key: &[u8], needs_value: bool) -> Result<Option<KeyValue>> {
         let keyspace = self.keyspace();
         let full_key = keyspace.key(key)?;
@@ -161,11 +174,14 @@ impl Client {
             return Ok(Some(KeyValue::without_value(stored, keyspace)));
         }
 
+        // A managed secret is a secret variable of an environment, which no client's keyring can decrypt.
         if cfgstore_seal::is_managed(&stored.value) {
             return Err(Error::managed_secret(&full_key));
         }
-        // Sealing an empty value shows whether this client's keyring covers the key.
-        if is_envelope(&stored.value) && !is_envelope(&keyspace.seal(&full_key, Bytes::new())?) {
+        // The keyring encrypts only the store keys that match its patterns. If this key is not among them, the edited
+        // document would be written back as plain text. Sealing an empty value is a trial that finds out.
+        let is_sealed = is_envelope(&stored.value);
+        if is_sealed && !is_envelope(&keyspace.seal(&full_key, Bytes::new())?) {
             let message = format!(
                 "key {} is sealed; change it with a keyring whose patterns cover it",
                 printable(key)
@@ -173,6 +189,7 @@ impl Client {
             return Err(Error::new(ErrorKind::Sealed, message));
         }
 
+        // `from_wire` decrypts the value, and reports a failure in `unopened`.
         match KeyValue::from_wire(stored, keyspace) {
             KeyValue {
                 unopened: Some(error),
@@ -191,7 +208,7 @@ fn no_document(name: &[u8]) -> Error {
     Error::new(ErrorKind::NotFound, message)
 }
 
-/// Adds the write that sets the key or its path to `json`, or removes it.
+/// Adds the write to `txn`. A `path` of `None` means the whole key, and a `json` of `None` means removal.
 fn with_change(txn: Txn, kv: KeyValue, path: Option<&[u8]>, json: Option<&[u8]>) -> Result<Txn> {
     let value = match (path, json) {
         (None, None) => return Ok(txn.delete(&kv.key)),

@@ -54,6 +54,7 @@ fn differences(before: Vec<KeyAt>, after: Vec<KeyAt>) -> Vec<KeyDifference> {
     }
 
     let all = keys.into_iter().map(|(key, BothStates { before, after })| {
+        // `unopened` is the error of a value that could not be decrypted. The first such error is kept.
         let unopened = |state: &Option<KeyAt>| state.as_ref()?.unopened.clone();
         KeyDifference {
             key,

@@ -103,7 +103,8 @@ impl Client {
         Ok(response)
     }
 
-    /// Returns the warnings about the variables of an open change set, including its secrets. None quotes a value.
+    /// Returns the warnings about the variables of an open change set (a proposal under review), including its secrets.
+    /// No warning quotes a value.
     pub async fn examine_variables(&self, change_set: i64) -> Result<Vec<String>> {
         let call = Call::read("examining the proposed variables", b"");
         let request = pb::ExamineRequest { change_set };
@@ -124,7 +125,7 @@ impl Client {
             .first()
             .is_some_and(|(key, value)| *key == folder && Declaration::is_entry(key, value));
         if !is_declared {
-            // If the environment does not exist now either, this call has the better error.
+            // If the environment does not exist now either, this fails with an error that suggests a similar name.
             self.environment(environment).await?;
             return Err(Error::new(
                 ErrorKind::NotFound,
@@ -180,8 +181,7 @@ impl Client {
             }
         }
 
-        // A whole environment in base64 may exceed the limit of a request, so a large one is sent a few secrets at a
-        // time.
+        // All secrets together may exceed the size limit of a request. So from 1 MiB on, they are sent four at a time.
         let total_bytes: usize = secrets.iter().map(|secret| secret.stored.len()).sum();
         let secrets_per_call = if total_bytes < 1 << 20 { usize::MAX } else { 4 };
         for part in secrets.chunks(secrets_per_call) {

@@ -1,8 +1,8 @@
 //! Writes keys that expire, such as a framework's cached values and locks.
 //!
-//! Each write of such a key grants a lease for that key alone, which nobody renews. A member of a cfgstore cluster
-//! grants it together with the write. At etcd and older servers, the client grants the leases first, and revokes them
-//! if the write fails.
+//! Each write of such a key grants a lease for that key alone, which nobody renews. When the lease ends, the store
+//! deletes the key. A member (server) of a cfgstore cluster grants the lease together with the write. At etcd and older
+//! servers, the client grants the leases first, and revokes them if the write fails.
 
 use std::time::Duration;
 
@@ -58,7 +58,8 @@ impl Client {
                 lease if lease == ended_lease => return Ok(Some(Duration::ZERO)),
                 lease => lease,
             };
-            match self.lease_time(lease, false).await? {
+            let with_keys = false;
+            match self.lease_time(lease, with_keys).await? {
                 Some(time) => return Ok(Some(time.remaining)),
                 // The key has expired, or was written again.
                 None => ended_lease = lease,
@@ -85,7 +86,8 @@ impl Client {
             if_key: self.keyspace().key(if_key)?,
             if_revision: checked_revision(if_revision)?,
         };
-        // The server cannot add to a value that this client would seal.
+        // The server cannot add to an encrypted value. Sealing a trial value shows whether this client encrypts the
+        // key.
         if self.keyspace().seal(&request.key, Bytes::from("1"))? != "1" {
             return Ok(None);
         }
@@ -139,9 +141,9 @@ impl Client {
         request: TxnRequest,
         comment: &Comment,
     ) -> Result<TxnResponse> {
-        // The conditions are first checked by a read, without the values. If the key is a lock that somebody holds,
-        // this avoids a commit. The read also waits for the end of an election, and fails cleanly in an outage, where a
-        // write would leave it unknown whether the lock is taken.
+        // The conditions are first checked by a read, without the values. That has two benefits if the key is a lock.
+        // While somebody else holds the lock, the attempt costs no commit. And during an election or an outage, the
+        // read waits or fails cleanly, while a failed write would leave it unknown whether the lock was taken.
         let read = Call::read(call.name, call.about);
         let mut without_values = request.clone();
         for op in &mut without_values.success {
@@ -210,6 +212,7 @@ impl Client {
     /// they expire.
     async fn settle_leases(&self, leases: &[i64], outcome: Result<TxnResponse>) -> Result<TxnResponse> {
         match &outcome {
+            // The keys have been written, or may have been, and revoking their leases would delete them.
             Ok(response) if response.succeeded => {}
             Err(error) if error.maybe_committed => {}
             // A store that does not respond would hold the caller for a second timeout.

@@ -1,7 +1,7 @@
 //! Calls any method of the server by its name, with a request and a response in JSON.
 //!
 //! The server offers every gRPC method through a JSON gateway too. With this one call, the bindings for PHP, C and
-//! Python need no code for each method.
+//! Python need no code for each method. For example, the method `kv/range` is an HTTP POST to `/v3/kv/range`.
 
 use bytes::Bytes;
 use cfgstore_paths::json;
@@ -21,7 +21,8 @@ use crate::transport::http::{MAX_BODY_BYTES, fetch, json_status};
 
 const MAX_NAME_BYTES: usize = 128;
 
-/// The methods whose streams only the caller ends. They are refused, because this call returns only at the end.
+/// The streaming methods that go on until the caller hangs up. They are refused, because [`Client::call_json`] collects
+/// the whole response before it returns.
 const ENDLESS: [&str; 5] = [
     "watch",
     "election/observe",
@@ -31,8 +32,10 @@ const ENDLESS: [&str; 5] = [
 ];
 
 impl Client {
-    /// Calls the gateway's path `/v3/<method>` with a JSON object, for which empty text also stands. Returns an
-    /// object, or for a stream the list of its messages. Neither the prefix nor the keyring applies.
+    /// Posts `request`, a JSON object, to the gateway's path `/v3/<method>`. An empty request counts as `{}`. Returns
+    /// the response object, or for a streaming method a JSON list of its messages.
+    ///
+    /// Keys and values are sent as they are: the client adds no key prefix, and encrypts and decrypts nothing.
     ///
     /// A method that this version does not know is sent too, and counts as a write.
     pub async fn call_json(&self, method: &[u8], request: Bytes) -> Result<Bytes> {
@@ -42,9 +45,12 @@ impl Client {
 
         let path = format!("/v3/{name}");
         let known = RPCS.iter().find(|rpc| rpc.json_paths().contains(&path));
-        // A method counts as a write unless the table marks it as safe to retry. The exception is a snapshot: it only
-        // reads, and lacks that mark because a host's agent does not repeat its stream.
-        let writes = name != "maintenance/snapshot" && known.is_none_or(|rpc| !rpc.retryable);
+        // `writes` decides whether a failed attempt may be repeated. A method counts as a write unless `RPCS`, the
+        // table of all methods, marks it as retryable. A snapshot is the exception. It only reads, but lacks that mark,
+        // because the agent (the proxy on each host) does not repeat its stream.
+        let only_reads = name == "maintenance/snapshot" || known.is_some_and(|rpc| rpc.retryable);
+        let writes = !only_reads;
+        // This explanation goes into the error if the server does not have the path.
         let why_missing = match known {
             Some(_) => "it lacks this JSON path, as do older members and agents, and etcd without TLS",
             None => "there is no such method; check its name",
@@ -54,14 +60,17 @@ impl Client {
             let mut post = Request::post(format!("{}v3/{name}", connection.origin()))
                 .header(header::CONTENT_TYPE, "application/json")
                 .header(NATIVE_HEADER, "true");
-            // The gateways of etcd and of older members ignore the header that gRPC uses.
+            // The token goes into `Authorization`, because the gateways of etcd and of older cfgstore servers ignore
+            // the header in which gRPC calls carry it.
             if let Some(token) = connection.token() {
                 post = post.header(header::AUTHORIZATION, token);
             }
             let body = Body::new(Full::new(request.clone()));
             async move {
-                let response = fetch(connection, post, body, why_missing).await?;
-                response.map(as_one_value).transpose().map(Response::new)
+                // `fetch` gives `None` for a body that is too large.
+                let response_body = fetch(connection, post, body, why_missing).await?;
+                let json = response_body.map(as_one_value).transpose();
+                json.map(Response::new)
             }
         };
         let call = Call {
@@ -84,7 +93,8 @@ fn response_too_large(name: &str, writes: bool) -> Error {
     }
 }
 
-/// Returns the name in lower case. It becomes a part of a URL, and must not lead to another page.
+/// Validates a method's name, and returns it in lower case. The name becomes a part of a URL, so characters such as `.`
+/// and `?` are refused: `../metrics` must not reach another page.
 fn checked_name(method: &[u8]) -> Result<String> {
     let is_part = |part: &[u8]| {
         !part.is_empty()
@@ -104,7 +114,8 @@ fn checked_name(method: &[u8]) -> Result<String> {
 /// Refuses an endless stream, and a request that is not exactly one JSON object. The server would ignore text after the
 /// first object, or take it for a second request.
 fn check_request(name: &str, request: &[u8]) -> Result<()> {
-    // The request is never decoded into a tree, because a deep one would overflow a small stack.
+    // The request is only scanned, and never decoded into a tree, because deep nesting would overflow a small stack.
+    // The method `history/changes` is endless only with `"follow": true`.
     let follows = || matches!(json::find(request, b"follow"), Some(b"true"));
     let problem = match serde_json::from_slice::<&RawValue>(request) {
         Err(error) => format!("the request is not JSON: {error}"),
@@ -117,11 +128,15 @@ fn check_request(name: &str, request: &[u8]) -> Result<()> {
     Err(Error::invalid(format!("cannot call {name}: {problem}")))
 }
 
-/// Returns a single response as it is, and the messages of a stream as a list. Only a stream has lines: one for each
-/// message, and a last one if it fails.
+/// Converts the body of a response to one JSON value.
+///
+/// A single response has no line end, and is returned as it is. A stream has a line `{"result": …}` for each message,
+/// and becomes the list of these results. If the stream has failed, its last line is `{"error": …}`, and that error is
+/// returned.
 fn as_one_value(body: Bytes) -> std::result::Result<Bytes, Status> {
     let invalid = || Status::unknown("the response is not the JSON of a gateway");
-    if body.last().is_some_and(|last| *last != b'\n') {
+    let is_single_response = body.last().is_some_and(|last| *last != b'\n');
+    if is_single_response {
         let is_object = json::parse(&body).is_some_and(|text| text.starts_with('{'));
         return if is_object { Ok(body) } else { Err(invalid()) };
     }

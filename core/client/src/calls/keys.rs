@@ -51,16 +51,17 @@ impl Client {
         if hidden > 0 && response.more {
             // Reserved keys used up part of the limit. Fetch the missing keys, which all sort after them.
             let shown = response.kvs.len() as i64;
-            let behind = pb::RangeRequest {
+            let after_reserved_keys = pb::RangeRequest {
                 key: after_reserved(),
                 limit: request.limit - shown,
+                // Both reads must see one revision. 0 stands for the newest.
                 revision: match request.revision {
                     0 => revision(response.header),
                     past => past,
                 },
                 ..request
             };
-            let rest = self.read_range(call, behind).await?;
+            let rest = self.read_range(call, after_reserved_keys).await?;
             response.kvs.extend(rest.kvs);
             response.count = shown + rest.count;
             response.more = rest.more;

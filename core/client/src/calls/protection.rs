@@ -45,7 +45,8 @@ impl Client {
         if names_kill_switch(rule) && !self.list_protection().await?.has_kill_switches {
             return Err(no_kill_switch("nothing was changed"));
         }
-        // This only tests whether the server has releases. No release has the id 0, so any other error means nothing.
+        // Asking for the release 0, which never exists, probes whether the server has releases at all. Only the error
+        // `Unsupported` matters.
         if rule.require_release
             && let Err(error) = self.release_status(0).await
             && error.kind == ErrorKind::Unsupported
@@ -97,7 +98,8 @@ impl Client {
         Ok(self.list_protection().await?.rules)
     }
 
-    /// Fails if the member would ignore `compare_responses`. The next call may reach another one, so check its result too.
+    /// Fails if the server would ignore `compare_responses`. The next call may reach another member of the cluster, so
+    /// the caller must check that call's result too.
     pub(crate) async fn check_can_compare(&self) -> Result<()> {
         if !self.list_protection().await?.can_compare_responses {
             return Err(cannot_compare("nothing was changed"));

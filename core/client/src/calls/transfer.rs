@@ -30,7 +30,8 @@ const MAX_TXN_OPS: usize = 128;
 /// A large transfer nests its writes in transactions of this length. Three levels of them stay within [`MAX_TXN_OPS`].
 const GROUP: usize = 40;
 const MAX_KEYS: usize = GROUP.pow(3);
-/// The number of entries that every release of the server accepts in one call of [`Client::apply`].
+/// The number of entries that every version of the server accepts in one call of [`Client::apply`], which
+/// `check_schemas` uses.
 const MAX_APPLIED: usize = 10_000;
 
 /// A request for [`Client::transfer`].
@@ -112,10 +113,12 @@ impl Client {
             return Ok(Transferred { revision, keys });
         }
 
-        // A dry run sends the real transaction with a condition that fails, because no key has a negative revision. The
-        // server still checks its size and the permissions.
+        // The transaction demands that no key on either side was written after the revision `newest`. A dry run sends
+        // the real transaction with -1, which makes that condition fail. Nothing is then written, but the server still
+        // checks the size and the permissions.
         let newest = if transfer.dry_run { -1 } else { read_at.min(since) };
-        let mut request = transaction(&sources, &puts, [&from, &to].map(|span| not_after(span, newest)));
+        let unchanged = [&from, &to].map(|span| not_after(span, newest));
+        let mut request = transaction(&sources, &puts, unchanged);
         if transfer.moves {
             let delete = Request::RequestDeleteRange(pb::DeleteRangeRequest {
                 key: from.key,
@@ -283,7 +286,8 @@ impl Client {
             return Err(*error);
         }
         let value = self.keyspace().seal(target, plain)?;
-        // A secret must not be stored as plain text, or under a seal that only fits its old name.
+        // Refuse two cases. Without a keyring, the value was not decrypted, and its seal fits only the old name. With a
+        // keyring that does not cover the target, the secret would be stored as plain text.
         if is_envelope(&source.value) && (self.options().keyring.is_none() || !is_envelope(&value)) {
             let message = format!(
                 "nothing is written: key {} is sealed for its name; use a keyring that decrypts it and whose patterns \
@@ -358,9 +362,12 @@ fn explain_size_limits(error: Error, puts: &[pb::PutRequest]) -> Error {
 
 /// Returns the transaction that writes `puts`.
 ///
-/// The conditions `unchanged` say that neither side has a newer key. They cannot notice a deletion, so each source
-/// needs a condition too. If there are too many for one list, each of them guards only its own put, in a nested
-/// transaction. A deleted key then still does not come back.
+/// The conditions `unchanged` say that neither side has a newer key. They cannot notice a deletion, so each source key
+/// needs a condition of its own. If all conditions fit in one list, the transaction is flat, and a deletion makes it
+/// fail.
+///
+/// Otherwise each put is wrapped in a transaction with the condition of its source, and these are bundled in groups of
+/// [`GROUP`], level by level. A source that was deleted meanwhile then only skips its own put.
 fn transaction(
     sources: &[mvccpb::KeyValue],
     puts: &[pb::PutRequest],

@@ -30,12 +30,13 @@ pub(super) async fn list(
     let newest_revision = 0;
     let mut reader = RangeReader::new(client, newest_revision, with_sizes);
     'page: for span in spans(client, &request.prefix, &request.cursor).await? {
-        let mut rest = Some(span);
-        while let Some(span) = rest {
+        let mut unread = Some(span);
+        while let Some(span) = unread {
             let range = reader.read(&span).await?;
-            rest = rest_of(&span, &range);
+            unread = rest_of(&span, &range);
 
-            // Each round adds one key, or one folder with all its keys.
+            // Each round adds one key, or one folder with all its keys. Below the prefix `a/`, the keys `a/b/1` and
+            // `a/b/2` become the one entry `a/b/`. `inside` is the span of that folder, and `after` the rest behind it.
             let mut unlisted = &range.kvs[..];
             while let Some(kv) = unlisted.first() {
                 let listed_keys = match listing.add(&span, &kv.key, kv.value.len(), kv.mod_revision) {
@@ -49,8 +50,9 @@ pub(super) async fn list(
                         } else {
                             // The server counts the keys of a large folder, and the next range begins after it.
                             listing.count(reader.count(&inside).await?);
-                            rest = after;
-                            // Most of a large range would be skipped if the next folder is large too.
+                            unread = after;
+                            // The next folder may be large too. Most keys of a long range would then be read in vain,
+                            // so ask for fewer.
                             reader.limit = (reader.limit / 4).max(FIRST_RANGE_KEYS);
                         }
                         keys_in_folder
@@ -72,10 +74,10 @@ pub(super) async fn search(client: &Client, request: &SearchKeysRequest) -> Resu
     let mut search = Search::new(request)?;
     let mut reader = RangeReader::new(client, request.revision, request.scope() != Scope::Names);
     'page: for span in spans(client, &request.prefix, &request.cursor).await? {
-        let mut rest = Some(span);
-        while let Some(span) = rest {
+        let mut unread = Some(span);
+        while let Some(span) = unread {
             let range = reader.read(&span).await?;
-            rest = rest_of(&span, &range);
+            unread = rest_of(&span, &range);
             for kv in range.kvs {
                 if search.visit(&kv.key, &kv.value, kv.mod_revision).is_break() {
                     break 'page;
@@ -97,8 +99,9 @@ async fn spans(client: &Client, prefix: &Bytes, cursor: &Bytes) -> Result<Spans>
             .into_iter()
             .map(|range| (range.key, range.range_end))
             .collect(),
-        // A host's agent in front of etcd does not tell which keys its user may read. So this assumes the whole key
-        // space, and leaves any refusal to the range requests.
+        // An agent (the host's local proxy) in front of etcd does not tell which keys its user may read. So this
+        // assumes the whole key space, which etcd writes as the range from the empty key to `\0`, and leaves any
+        // refusal to the range requests.
         Err(error) if error.kind == ErrorKind::Denied => vec![(Bytes::new(), Bytes::from_static(b"\0"))],
         Err(error) => return Err(error),
     };

@@ -1,5 +1,6 @@
 //! Describes where a search has found its text in a value: with a short excerpt, and in JSON with the path of the
-//! field.
+//! field. A search for `exam` in `{"db": {"host": "example.org"}}` gives the path `db.host` and the excerpt
+//! `example.org`.
 
 use std::ops::Range;
 
@@ -11,8 +12,8 @@ const CONTEXT_BYTES: usize = 40;
 /// A longer or deeper path is omitted.
 const MAX_PATH_BYTES: usize = 256;
 
-/// Describes the match at the bytes `found`. The excerpt stays within the line, or in a JSON document within the name
-/// or the scalar, because their neighbours may be secrets.
+/// Describes the match at the bytes `found`. In a JSON document, the excerpt stays within the one name or scalar (the
+/// *token*) that has the match, because neighbouring fields may be secrets. In other text, it stays within the line.
 pub(super) fn of(value: &[u8], found: Range<usize>) -> ValueMatch {
     // In a value that is not JSON, the path is empty, and the line takes the place of the token.
     let (path, token) = locate(value, found.start).unwrap_or_else(|| (String::new(), line(value, &found)));
@@ -22,6 +23,7 @@ pub(super) fn of(value: &[u8], found: Range<usize>) -> ValueMatch {
     // Take some bytes on each side, and cut no UTF-8 character in half.
     let mut from = found.start.saturating_sub(CONTEXT_BYTES).max(start);
     let mut to = (found.end + CONTEXT_BYTES).min(end);
+    // A byte of the form 10xxxxxx continues a character.
     let is_inside_character = |at: usize| value.get(at).is_some_and(|byte| byte & 0xc0 == 0x80);
     while from < found.start && is_inside_character(from) {
         from += 1;

@@ -30,6 +30,7 @@ pub struct Search {
     in_values: Option<Regex>,
     max_matches: usize,
     searched_bytes: usize,
+    /// The size of the matches so far, which limits the size of the response.
     found_bytes: usize,
     /// The result so far, without a header and a revision.
     pub page: SearchKeysResponse,
@@ -117,8 +118,8 @@ impl Search {
     }
 }
 
-/// Returns a pattern for a character and its JSON escapes. No usual encoder escapes ASCII letters and digits, and
-/// the search is much faster without alternatives for them.
+/// Returns a regex that matches a character or any of its JSON escapes: for `/`, also `\/` and `\u002f`. ASCII letters
+/// and digits get no alternatives, because no usual encoder escapes them, and the search is then much faster.
 fn pattern_with_json_escapes(character: char, ignores_case: bool) -> String {
     if character.is_ascii_alphanumeric() {
         return character.to_string();
@@ -131,7 +132,8 @@ fn pattern_with_json_escapes(character: char, ignores_case: bool) -> String {
         patterns.push(regex::escape(&format!("\\{letter}")));
     }
 
-    // Any character may be written as `\uXXXX`. The regex cannot ignore its case there, so each case is listed.
+    // Any character may be written as `\uXXXX`. A case-insensitive regex does not know that `\u00e4` (ä) and `\u00c4`
+    // (Ä) are one letter, so the escape of each case is listed.
     let mut cases = BTreeSet::from([character]);
     if ignores_case {
         let upper = only(character.to_uppercase()).unwrap_or(character);

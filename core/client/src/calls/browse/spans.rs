@@ -39,12 +39,13 @@ impl Span {
         self.within(start, &ZERO)
     }
 
-    /// Returns the keys after `key`, if there are any.
+    /// Returns the keys after `key`, if there are any. The next possible key is `key` with a zero byte appended.
     pub(super) fn after(&self, key: &[u8]) -> Option<Span> {
         self.starting_at(&[key, b"\0"].concat().into())
     }
 
-    /// Returns the keys in a folder that has a key of this span, and the keys after that folder.
+    /// Splits off a folder, such as `a/b/`. Returns the part of this span inside the folder, which must not be empty,
+    /// and the part after the folder, if there is one.
     pub(super) fn split_at_folder(&self, folder: &Bytes) -> (Span, Option<Span>) {
         let end = end_of_prefix(folder);
         let inside = self.within(folder, &end);

@@ -55,7 +55,8 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
         None
     }
 
-    /// Corrects the parts of `name` from left to right, beginning at `root`, which is a slash or nothing.
+    /// Corrects the parts of `name` from left to right, beginning at `root`, which is a slash or nothing. For
+    /// `shpo/prod/databse`, it finds the folder `shop/`, keeps `prod/`, and then finds the key `database`.
     async fn below(&mut self, root: &str, name: &str) -> Option<String> {
         let mut parts = name.split('/').filter(|part| !part.is_empty());
         let last = parts.next_back()?;
@@ -91,7 +92,8 @@ impl<List: AsyncFnMut(&str, u32) -> Option<Vec<String>>> Suggestions<List> {
     /// Returns the keys and folders in `parent`. If they exceed one page, it returns the first page, and further pages
     /// of the names that begin like `near`.
     async fn children(&mut self, parent: &str, near: &str) -> Option<Vec<String>> {
-        // Each listing shares a longer start with `near`, until one is complete.
+        // The listings narrow down until one fits in a page. For `database`, they ask for all names, and then for those
+        // that begin with `data`, `databa` and `database`.
         let length = near.chars().count();
         let mut shared_lengths = vec![0, length.div_ceil(2), length.saturating_sub(2), length];
         shared_lengths.sort_unstable();
@@ -132,7 +134,8 @@ fn closest_key_or_path(name: &str, children: &[String]) -> (Option<String>, bool
             .filter(|child| !child.ends_with('/'))
     };
 
-    // These are all ways to read the name as a key and a path, the longest key first.
+    // These are all ways to read the name as a key and a path, the longest key first. For `db.host`, they are
+    // `("db.host", "")` and `("db", ".host")`.
     let mut readings = vec![(name, "")];
     for (key, _) in path::documents(name.as_bytes()) {
         readings.push(name.split_at(key.len()));

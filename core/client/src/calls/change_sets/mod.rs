@@ -43,8 +43,8 @@ fn listing(states: &[ChangeSetState], scheduled: bool) -> pb::ListChangeSetsRequ
 }
 
 impl Client {
-    /// Proposes the writes of a transaction, with values sealed as for a put. Its conditions are checked now. The
-    /// publication checks only that the keys which it writes are still as they are now.
+    /// Proposes the writes of a transaction, with values sealed (encrypted) as for a put. The transaction's conditions
+    /// are checked only now. The later publication checks only that the keys which it writes have not changed since.
     ///
     /// Fails with [`InvalidArgument`](crate::ErrorKind::InvalidArgument) if nothing would change, or if the transaction has a lease, a
     /// time to live, or a condition that names no revision.
@@ -120,8 +120,9 @@ impl Client {
         Ok(found)
     }
 
-    /// Like [`Client::change_sets`], for those that have a key in a range. With `running_at`, it lists the temporary ones
-    /// that were in effect at that revision instead, of which an older member knows only those that still are.
+    /// Like [`Client::change_sets`], for those that have a key in a range. With `running_at`, it lists the temporary
+    /// change sets that were in effect at that revision instead. An older member lists only those that are still in
+    /// effect.
     pub async fn change_sets_of(
         &self,
         range: &Range,
@@ -129,16 +130,18 @@ impl Client {
         running_at: Option<i64>,
     ) -> Result<Vec<ChangeSet>> {
         let span = range.span(self.keyspace())?;
+        let only_scheduled = running_at.is_some();
         let request = pb::ListChangeSetsRequest {
             key: span.key.clone(),
             range_end: span.range_end.clone(),
             running_at_revision: running_at.unwrap_or(0),
-            ..listing(states, running_at.is_some())
+            ..listing(states, only_scheduled)
         };
         let mut found = self.list_change_sets(request, NO_LIMIT).await?;
 
-        // An older member ignores both filters, so they are applied again. Of a change set's keys, a listing has only
-        // the common prefix.
+        // An older member ignores the range and `running_at`, so both filters are applied again here. A listing has
+        // only the common prefix of a change set's keys. So a set with several keys below `app/` is kept for the range
+        // `app/db/`, which it may touch.
         let is_unbounded = span.range_end[..] == [0];
         let is_in_range = |key: &[u8]| {
             key == span.key || (key > &span.key[..] && (is_unbounded || key < &span.range_end[..]))
@@ -207,11 +210,13 @@ impl Client {
 
     /// Rejects a change set, which closes it.
     pub async fn reject(&self, id: i64, comment: &str) -> Result<ChangeSet> {
-        self.review("rejection", id, Verdict::Reject, (None, ""), comment)
+        let nothing_seen = (None, "");
+        self.review("rejection", id, Verdict::Reject, nothing_seen, comment)
             .await
     }
 
-    /// Sends an approval or a rejection. `period` and `digest` are what the reviewer has seen.
+    /// Sends an approval or a rejection. An approval names the `period` and the `digest` of the timelines that the
+    /// reviewer has seen. A timeline is the sequence of values that a key will have over time.
     async fn review(
         &self,
         name: &str,
@@ -261,6 +266,7 @@ impl Client {
     /// Fails at once if the publication or the start would fail now. If the step fails later, the change set stays
     /// open, and its last review is [`Missed`](crate::NotificationKind::Missed).
     pub async fn schedule(&self, id: i64, schedule: Schedule) -> Result<ChangeSet> {
+        // A release can demand that the responses under the old and the new values are compared.
         let compares = |schedule: &Schedule| {
             schedule
                 .release
@@ -288,8 +294,10 @@ impl Client {
     }
 
     /// Schedules one's own change set with a period, also before it is approved. A new period voids earlier approvals.
+    /// See [`Schedule`] for `grace_ms`.
     pub async fn set_period(&self, id: i64, period: Period, grace_ms: u64) -> Result<ChangeSet> {
-        self.set_period_from(id, period, grace_ms, false).await
+        let from_permanent = false;
+        self.set_period_from(id, period, grace_ms, from_permanent).await
     }
 
     /// Like [`Client::set_period`]. With `from_permanent`, the change set also sets the fields that had their proposed
@@ -302,7 +310,8 @@ impl Client {
         from_permanent: bool,
     ) -> Result<ChangeSet> {
         if from_permanent {
-            // An older member would ignore the option. It also lacks timelines, so asking for them makes it fail first.
+            // An older member would silently ignore `from_permanent`. Such a member also lacks the call for timelines,
+            // so that call serves as a probe: its result is unused, but its error stops the request.
             let prefix = self.change_set(id).await?.prefix;
             self.scheduled_keys_below(prefix).await?;
         }

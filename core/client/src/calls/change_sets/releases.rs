@@ -22,8 +22,9 @@ use crate::transport::call::{Call, send};
 pub use cfgstore_proto::cfgstore::v1::release_progress::Verdict as ReleaseVerdict;
 pub use cfgstore_proto::cfgstore::v1::{ReleasePlan, ReleaseProgress, ReleaseStep, RequestCounts};
 
-/// Returns whether a release must compare the responses under the old and the new values. A plan that names an expected
-/// difference waives that. An older member of the cluster would ignore the demand.
+/// Returns whether a release must compare the application's responses under the old and the new values. A plan that
+/// describes an expected difference waives the comparison. Callers check this because an older member (a server of the
+/// cluster) would silently run the release without comparing.
 pub(super) fn compares_responses(plan: &ReleasePlan) -> bool {
     plan.compare_responses && plan.expected_difference.trim().is_empty()
 }

@@ -33,8 +33,9 @@ impl Client {
         self.timelines_of(writes, is_written).await
     }
 
-    /// Like [`Client::timelines`], but for the keys' present values, without a further write. Use it after a write: the
-    /// server would take a preview of the same write for the use of a kill switch.
+    /// Like [`Client::timelines`], but for the keys' present values. Use it after a write has been made. A preview of
+    /// the same write could mislead, because the server takes a write of a feature flag that is off for the use of its
+    /// kill switch.
     pub async fn pending_steps(&self, keys: impl Iterator<Item = Bytes>) -> Result<Vec<Timeline>> {
         let without_values = Vec::from_iter(keys.map(|key| (key, None)));
         let is_written = true;
@@ -56,6 +57,7 @@ impl Client {
         };
 
         // The first call sends no values. It asks which keys below the common prefix have a pending step.
+        // The keys are sorted, so the first and the last have the common prefix of all.
         let shared_bytes = first
             .iter()
             .zip(last)
@@ -91,6 +93,7 @@ impl Client {
         if sealed_keys.binary_search(key).is_ok() {
             return SECRET.into();
         }
+        // Sealing leaves a value unchanged if the keyring does not cover its key. An error hides the value too.
         match self.keyspace().seal(key, value.clone()) {
             Ok(stored) if stored == *value => stored,
             _ => SECRET.into(),

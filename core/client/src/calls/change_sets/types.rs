@@ -56,15 +56,18 @@ pub struct ChangeSet {
     pub schedule: Option<Schedule>,
     /// Whether the caller may start a release, or control the running one.
     pub may_release: bool,
-    /// The start and end that approvals cover. With it, the change set is merged field by field.
+    /// The start and the optional end of its effect, which reviewers approve with the values. A change set with a
+    /// period is merged into the current documents field by field.
     pub period: Option<Period>,
     /// Whether it is published, and its end is still to come.
     pub awaits_end: bool,
     /// Sentences about collisions with scheduled change sets. Empty in a listing.
     pub warnings: Vec<String>,
-    /// The values over time of each key for which they do not follow from `differences` and `period`. Never decrypted.
+    /// The future values of each key whose course is not evident from `differences` and `period` alone. They are never
+    /// decrypted.
     pub timelines: Vec<Timeline>,
-    /// Identifies those values for an approval. Empty in a listing, and from an older member.
+    /// A digest of the timelines, with which an approval names what the reviewer has seen. Empty in a listing, and from
+    /// an older server.
     pub timelines_digest: String,
     /// The change as it was proposed, for each key whose published change differs from that because it was merged.
     pub as_proposed: Vec<ProposedChange>,
@@ -167,7 +170,8 @@ impl ProposedChange {
     /// Decrypts the values. The first failure to do so is kept in `unopened`.
     fn from_wire(keyspace: &Keyspace, wire: pb::Difference) -> ProposedChange {
         let opened = KeyDifference::opened(keyspace, wire.key.clone(), wire.base, wire.proposed);
-        let (current, unopened) = wire.current.map(|value| keyspace.open(&wire.key, value)).unzip();
+        // `open` returns the value, and the error if it could not be decrypted.
+        let (current, current_error) = wire.current.map(|value| keyspace.open(&wire.key, value)).unzip();
         ProposedChange {
             conflict: wire.conflict,
             current: if wire.conflict {
@@ -177,7 +181,7 @@ impl ProposedChange {
             },
             change: KeyDifference {
                 key: wire.key,
-                unopened: opened.unopened.or(unopened.flatten()),
+                unopened: opened.unopened.or(current_error.flatten()),
                 ..opened
             },
         }

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 /// The keys of all instances begin with this. A client's prefix does not apply.
 pub const PREFIX: &str = "/services/";
 
-/// The characters that are percent-encoded in the parts of a key. The others can neither separate those parts nor be
-/// refused by ZooKeeper's clients.
+/// The characters that are percent-encoded in the parts of a key: all but letters, digits and `-_.:`. So a part cannot
+/// contain the separators `/` and `@`, or a character that ZooKeeper's clients refuse in a path.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
@@ -138,8 +138,11 @@ pub struct Instance {
 }
 
 impl Instance {
-    /// Reads a stored instance. Returns `None` for any other key below [`PREFIX`], which applications may have used
-    /// for their own data. The value must fit the key, because permissions cover keys.
+    /// Parses a stored instance. Returns `None` for any other key below [`PREFIX`], which applications may have used
+    /// for their own data.
+    ///
+    /// The record must name the service, id and host of its key. Permissions apply to keys, so without that check,
+    /// somebody who may write one service could pose as another.
     pub fn read(key: &[u8], value: &[u8]) -> Option<Instance> {
         let instance: Instance = serde_json::from_slice(value).ok()?;
         (instance.key().as_bytes() == key).then_some(instance)

@@ -31,8 +31,10 @@ pub struct LocalServices {
 impl Client {
     /// Adds an instance to this host, or replaces the one with the same id.
     pub async fn register_service(&self, registration: &Registration) -> Result<ServiceChange> {
+        // This fills in the default ids, and validates the registration.
+        let completed = registration.clone().completed()?;
         let request = pb::RegisterServiceRequest {
-            registration: registration.clone().completed()?.to_json(),
+            registration: completed.to_json(),
         };
         let call = Call::write("registration", registration.name.as_bytes());
         send!(self, call, ServicesClient, register, request).await
@@ -45,7 +47,8 @@ impl Client {
         send!(self, call, ServicesClient, deregister, request).await
     }
 
-    /// Sets the status of one TTL check of an instance, or of all if `check` is empty, and restarts their time.
+    /// Sets the status of one TTL check of an instance, or of all if `check` is empty, and restarts their timers. A TTL
+    /// check turns critical unless it gets such a heartbeat in time.
     pub async fn service_heartbeat(
         &self,
         id: &str,

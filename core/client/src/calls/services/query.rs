@@ -27,7 +27,8 @@ impl Query {
 /// The weights of a list of instances, prepared for many choices.
 #[derive(Clone, Debug, Default)]
 pub struct Choice {
-    /// For each instance, the sum of the weights up to and including its own.
+    /// For each instance, the sum of the weights up to and including its own. The weights 2, 0 and 3 give `[2, 2, 5]`,
+    /// so the points 0 and 1 choose the first instance, and 2 to 4 the third.
     ends: Vec<u64>,
     /// Every weight is 1, which is the default. A choice then needs no search.
     is_even: bool,

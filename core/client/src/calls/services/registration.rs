@@ -95,7 +95,8 @@ pub struct Check {
 impl Registration {
     /// Reads JSON text. The result is not yet [`completed`](Registration::completed).
     pub fn parse(json: &[u8]) -> Result<Registration> {
-        // This only bounds the work of parsing. `completed` applies the exact limit to the compact form.
+        // This generous limit leaves room for white space, and only bounds the work of parsing. `completed` applies the
+        // exact limit to the compact form.
         if json.len() > 4 * MAX_REGISTRATION_BYTES {
             return Err(too_large());
         }
@@ -183,6 +184,7 @@ impl Registration {
                     format!("service:{}:{}", self.id, index + 1)
                 };
             }
+            // The limit is doubled, because a generated id contains the whole id of the instance.
             check_text("the id of a check", &check.id, 2 * MAX_NAME_BYTES)?;
 
             let refuse = |reason| Error::invalid(cause!("check \"{}\"", check.id).because(reason));
