@@ -17,8 +17,9 @@ use crate::error::Result;
 pub(crate) struct WeakLock {
     /// The object that keeps the main lock's lease alive.
     hold: Weak<Hold>,
-    /// The reason why the main lock has ended, or `None` while it is held. `hold` cannot answer that: a hold can
-    /// recover from a stall, and a running call of a dependent lock can keep it alive beyond the release.
+    /// The reason why the main lock has ended, or `None` while it is held. Whether `hold` is alive does not tell that,
+    /// for two reasons. A hold can recover after a stall, while an ended lock must stay ended. And a running call of a
+    /// dependent lock can keep the hold alive after the main lock is released.
     end: watch::Sender<Option<String>>,
 }
 
@@ -40,7 +41,7 @@ pub(crate) trait Part: Send + Sync {
 /// The extra state of a [`Lock`] that is a dependent one.
 pub(super) struct Dependent {
     /// The main lock.
-    on: WeakLock,
+    main: WeakLock,
     /// `None` for a lock that only follows the main lock, and holds nothing of its own.
     pub part: Option<Box<dyn Part>>,
 }
@@ -60,7 +61,7 @@ impl Lock {
     /// Returns the handle of the main lock, if this lock is a main lock or a dependent one.
     pub(super) fn shared(&self) -> Option<&WeakLock> {
         let own = self.anchor.as_ref().map(|anchor| &anchor.0);
-        own.or_else(|| Some(&self.dependent.as_ref()?.on))
+        own.or_else(|| Some(&self.dependent.as_ref()?.main))
     }
 
     /// Passes a loss of the lease on to the locks that share it, and returns the first loss that any of them saw.
@@ -80,7 +81,7 @@ impl WeakLock {
     /// Returns a lock that is held while this one is, and while `part` is not given up. The caller still has to set its
     /// key and its fencing token.
     pub fn dependent(&self, name: String, part: Option<Box<dyn Part>>) -> Lock {
-        let on = self.clone();
+        let main = self.clone();
         Lock {
             name,
             key: Bytes::new(),
@@ -88,7 +89,7 @@ impl WeakLock {
             granted_at: None,
             anchor: None,
             hold: None,
-            dependent: Some(Box::new(Dependent { on, part })),
+            dependent: Some(Box::new(Dependent { main, part })),
             lost: None,
             read_write: None,
         }
@@ -131,9 +132,9 @@ impl Dependent {
     /// Returns the object that keeps the main lock's lease alive, or `None` once that lock has ended or the part is
     /// given up.
     pub fn hold(&self) -> Option<Arc<Hold>> {
-        if self.on.end.borrow().is_some() || self.part.as_ref().is_some_and(|part| part.is_given_up()) {
+        if self.main.end.borrow().is_some() || self.part.as_ref().is_some_and(|part| part.is_given_up()) {
             return None;
         }
-        self.on.hold.upgrade()
+        self.main.hold.upgrade()
     }
 }

@@ -1,12 +1,15 @@
 //! The background task that watches over a lock which the host's agent keeps for this client, through one gRPC stream.
 //!
 //! The agent is the local `cfgstored`. It renews the lock's lease, but an agent that stalls cannot say that it has
-//! stopped doing so. The keeper therefore asks how long the lease is valid, and counts each answer from the time of its
-//! question. When the agent stops, as for a restart, the keeper resumes the lock: it asks the next agent to take the
-//! lease over.
+//! stopped doing so. The keeper therefore keeps asking how long the lease is valid, and counts each answer from the
+//! time of its question. If it asks at 0 s, and hears "10 s" at 3 s, it trusts the lock until 10 s, and not until 13 s.
 //!
-//! In a client without a thread, the task runs only during calls and can be suspended for any time. It therefore never
-//! gives up by itself. It only publishes its [`Knowledge`], and the readers of that decide when the lock is lost.
+//! When the agent stops, as for a restart, it *detaches*: it ends the stream, but leaves the lease alive. The keeper
+//! then *resumes* the lock: it asks the next agent to take the lease over.
+//!
+//! A client may lack a background thread (`always_driven` is false). This task then runs only during the client's
+//! calls, and can be suspended for any time. It therefore never gives up by itself. It only publishes its
+//! [`Knowledge`], and the readers of that decide when the lock is lost.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -69,8 +72,8 @@ impl Link {
         });
     }
 
-    /// Shuts the connection down, which releases the lock or cancels the wait for it. The runtime that would
-    /// close the connection may never run again.
+    /// Shuts the connection down, which releases the lock or cancels the wait for it. Dropping the connection would not
+    /// be enough, because the async runtime that would then close it may never run again.
     pub fn shut_down(&self) {
         if let Some(connection) = self.take_connection() {
             connection.socket().shut_down();
@@ -167,6 +170,7 @@ impl Keeper {
     /// Follows the lock from agent to agent, until it ends.
     pub async fn run(self, mut stream: Stream) {
         let end = loop {
+            // `Ok` means that the agent has detached. With an agent that answers no checks, `renew` runs alongside.
             let followed = tokio::select! {
                 biased;
                 followed = self.follow(&mut stream) => followed,
@@ -191,7 +195,7 @@ impl Keeper {
     }
 
     /// Returns when a quarter of the remaining validity will have passed.
-    fn next_question(&self) -> Instant {
+    fn next_question_at(&self) -> Instant {
         let now = Instant::now();
         let valid_until = self.knowledge.borrow().valid_until;
         if now >= valid_until {
@@ -219,7 +223,7 @@ impl Keeper {
     }
 
     /// Notes an answer about the lease's validity.
-    fn learn(&self, valid_until: Instant) {
+    fn record_validity(&self, valid_until: Instant) {
         self.knowledge.send_modify(|known| {
             known.valid_until = valid_until;
             known.waiting_since = None;
@@ -229,7 +233,7 @@ impl Keeper {
     /// Asks the agent again and again how long the lock is valid. Returns `Ok` when the agent stops and leaves the lock
     /// to this client, and `Err` when the lock ends.
     async fn follow(&self, stream: &mut Stream) -> Result<(), End> {
-        let mut ask_at = self.next_question();
+        let mut ask_at = self.next_question_at();
         // This is when the question was sent that has no answer yet.
         let mut unanswered = None;
         loop {
@@ -259,8 +263,8 @@ impl Keeper {
             match message.response {
                 Some(Response::Valid(validity)) => {
                     stream.asked_at = unanswered.take().unwrap_or(stream.asked_at);
-                    self.learn(stream.valid_until(validity.valid_ms));
-                    ask_at = self.next_question();
+                    self.record_validity(stream.valid_until(validity.valid_ms));
+                    ask_at = self.next_question_at();
                 }
                 Some(Response::Detached(validity)) => {
                     self.detach(stream.valid_until(validity.valid_ms));
@@ -276,10 +280,10 @@ impl Keeper {
     /// For an agent that answers no checks, this learns the validity by renewing the lease, until the lease has ended.
     async fn renew(&self) -> End {
         loop {
-            sleep_until(self.next_question()).await;
+            sleep_until(self.next_question_at()).await;
             let asked_at = self.start_waiting();
             match self.client.lease_renew(self.lock.lease).await {
-                Ok(Some(ttl)) => self.learn(asked_at + ttl.min(LONGEST_WAIT)),
+                Ok(Some(ttl)) => self.record_validity(asked_at + ttl.min(LONGEST_WAIT)),
                 Ok(None) => return End::Lost("its lease ended".to_owned()),
                 Err(_) => sleep(PAUSE).await,
             }

@@ -46,8 +46,9 @@ impl LockRefusal {
     }
 }
 
-/// Reads the value of the holder of the exclusive lock `name`, unless that has the lease `own_lease`. A failure only
-/// leaves the holder unknown, because the caller has its answer already. The result has one value, or none.
+/// Reads the description of the holder of the exclusive lock `name`. The list is empty if the holder is unknown, or is
+/// the caller itself, whose lease is `own_lease`. An error is ignored, because the lock has been refused anyway, and
+/// the holder only improves the message.
 pub(super) async fn read_holder(client: &Client, name: &[u8], own_lease: i64) -> Vec<Bytes> {
     match holding_entry(client, name).await {
         Ok(Some(entry)) if entry.lease != own_lease && entry.value.len() <= MAX_HOLDER_BYTES => {
@@ -78,7 +79,8 @@ async fn holding_entry(client: &Client, name: &[u8]) -> Result<Option<KeyValue>>
         return Ok(oldest);
     }
 
-    // The oldest key belongs to a longer name, such as `orders/42` beside `orders`.
+    // The oldest key below `orders/` belongs to another lock, such as `orders/42`. So search for the oldest key of this
+    // lock itself, and then read its value.
     let Some(entry) = oldest_entry(client, name).await? else {
         return Ok(None);
     };

@@ -1,8 +1,8 @@
 //! Takes a lock with the call `Locks/Take`, which only the members of a cfgstore cluster offer, and etcd does not.
 //!
-//! In one commit, the member grants a lease and adds an entry to the lock's queue. The call is a stream: its first
-//! response says that the lock is acquired, refused or queued for, and a queued caller gets another when its turn
-//! comes. The queue is the keys below the lock's name, and the oldest of them holds the lock.
+//! A lock's queue is the keys below its name, and the oldest of them holds the lock. In one commit, the member (a
+//! server) grants a lease and adds such an entry for the caller. The call is a stream. Its first response says whether
+//! the lock is acquired, refused or queued for, and a queued caller gets a second response when its turn comes.
 
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -44,6 +44,7 @@ pub(super) async fn take(
     holder: &Bytes,
     options: &LockOptions,
 ) -> Result<Answer<Taken>> {
+    // The deadline is set at the first wait, and stays the same if the caller has to join the queue again.
     let mut wait_deadline = None;
     loop {
         let (hold, mut call) = match join_queue(client, name, key, holder, options).await? {
@@ -108,7 +109,8 @@ async fn await_turn(client: &Client, name: &Bytes, hold: &LeaseHold, call: &mut 
     true
 }
 
-/// Takes over a queue entry, so that the call which made it can no longer remove it. Returns `None` if it is gone.
+/// Continues to wait with a new call, after the stream that said `queued` has broken. The new call takes over the queue
+/// entry, so that the old call can no longer remove it. Returns `None` if the entry is gone.
 async fn resume(client: &Client, name: &Bytes, lease: i64, queued: TakeResponse) -> Result<Option<OpenCall>> {
     // This read also waits for the end of an election, which could leave the outcome of the write unknown.
     let (created, read_at) = create_revision(client, &queued.key).await?;
@@ -124,8 +126,8 @@ async fn resume(client: &Client, name: &Bytes, lease: i64, queued: TakeResponse)
         // The entry keeps its value.
         holder: Bytes::new(),
     };
-    // An attempt with an unknown outcome must be the last with this lease. It could take the entry over at any later
-    // time, and then remove it from under its holder.
+    // This is sent as a write, so it is not repeated after an unknown outcome. The lost request could still arrive at
+    // any later time, take the entry over, and remove it while this caller holds the lock.
     let attempt = |connection| OpenCall::open(connection, request.clone());
     client.call(Call::write("lock", b""), attempt).await.map(Some)
 }
@@ -178,7 +180,8 @@ async fn join_queue(
         client,
         lease: AtomicI64::new(NO_LEASE),
     };
-    // Each attempt has a new lease id. The shift keeps the ids below those of expiring keys, even after many attempts.
+    // Each attempt has a new lease id, counted up from a random start. A range of high ids is reserved for the leases
+    // of expiring keys, and the shift keeps these ids below that range, even after many attempts.
     let next_lease = AtomicI64::new((random()? >> 2).cast_signed() + 1);
     let attempt = |connection| {
         let request = TakeRequest {
@@ -191,8 +194,9 @@ async fn join_queue(
         unclaimed.attempt(connection, request)
     };
 
-    // Each attempt undoes the previous one, so the call is repeated like a read.
+    // Each attempt first revokes the lease of the previous one, so the call is safe to repeat, like a read.
     let call = client.call(Call::read("lock", b""), attempt).await?;
+    // A refused caller has no lease to revoke.
     if call.latest.state() == State::Refused {
         unclaimed.lease.store(NO_LEASE, Relaxed);
         return Ok(Err(LockRefusal::reported(call.latest.holders)));

@@ -17,7 +17,7 @@ use crate::sys::{self, ForkLocal};
 pub const MAX_HOLDER_BYTES: usize = 512;
 
 const VERSION: u32 = 1;
-/// The start of the year 10000, which RFC 3339 cannot write.
+/// The start of the year 10000. Later times are refused, because they cannot be printed in RFC 3339.
 const END_OF_TIME_UNIX_MS: i64 = 253_402_300_800_000;
 
 /// A random name of this process. Two containers can have the same host name and process id.
@@ -49,7 +49,8 @@ pub(crate) fn describe_caller(client: &Client) -> Result<Bytes> {
     Ok(json.into())
 }
 
-/// Reads a value, which anybody who may take the lock can have written.
+/// Parses the description of a holder, or returns `None` if it is not valid. The value is untrusted, because anybody
+/// who may take the lock can have written it.
 pub(crate) fn parse_holder(value: &[u8]) -> Option<LockHolder> {
     if value.len() > MAX_HOLDER_BYTES {
         return None;

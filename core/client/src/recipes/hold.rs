@@ -1,10 +1,16 @@
 //! Builds and parses the names of "holds". A hold is the ordinary lock that keeps the lease of a reader, a writer or a
 //! queue's worker alive.
 //!
-//! The name says what the caller wants: `…##rwlock/holds/[try-]<read|write>-<random>` for a reader-writer lock, and
-//! `…##queue/holds/take-<random>` for a queue. A member that reads this adds the caller to the right sets of keys in
-//! the same commit, and needs only a read to refuse a caller that does not want to wait. Older servers and etcd see
-//! only an ordinary lock, and leave both steps to the client.
+//! The name says what the caller wants:
+//!
+//! ```text
+//! NAME##rwlock/holds/[try-]<read|write>-<random>  for a reader-writer lock; try- means that it does not wait
+//! NAME##queue/holds/take-<random>                 for a worker of a queue
+//! ```
+//!
+//! A cfgstore server that sees such a name saves the client two steps. It adds the caller to the right sets of keys in
+//! the same commit. And if the lock is taken, it needs only a read to refuse a caller that does not want to wait. Older
+//! servers and etcd see only an ordinary lock, and leave both steps to the client.
 //!
 //! A set is a folder of keys beside `holds/`, such as `participants/` or `writers/`, with one key for each caller.
 
@@ -24,6 +30,7 @@ pub struct ReadWriteClaim {
 }
 
 /// Splits the name of a hold into the prefix of its lock or queue, which must end with `kind`, and the last part.
+/// `a##rwlock/holds/read-7f` gives `a##rwlock/` and `read-7f`.
 fn split<'a>(name: &'a [u8], kind: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
     let last_slash = name.iter().rposition(|&byte| byte == b'/')?;
     let (set, own) = name.split_at(last_slash + 1);
@@ -40,7 +47,8 @@ pub fn sets_of_hold(name: &[u8]) -> Option<(&'static [&'static str], &[u8])> {
     }
 }
 
-/// Returns whether the holder of one lock can keep out a caller of the other. Any reader may have become a writer.
+/// Returns whether the holder of one lock can keep out a caller of the other. That is so for the same lock, and for any
+/// two holds of one reader-writer lock. Even two readers count, because a reader may have upgraded to a writer.
 pub fn locks_contend(name: &[u8], other: &[u8]) -> bool {
     if name == other {
         return true;

@@ -180,6 +180,7 @@ impl LockKeys {
             waiters: Vec::new(),
         };
         for (index, caller) in self.callers.iter().enumerate() {
+            // The last argument says whether the caller holds the lock. Only a reader-writer lock has a mode.
             match kind {
                 LockKind::Exclusive => lock.add(caller, None, index == 0),
                 LockKind::Semaphore => lock.add(caller, None, holds_permit(caller, &self.writers_or_waiters)),
@@ -208,7 +209,9 @@ impl LockKeys {
         };
         let is_upgraded = !self.callers.iter().any(is_in_the_way);
         if !is_upgraded {
-            lock.add(caller, Some(LockMode::Read), true);
+            // While it waits for the upgrade, it still holds the lock as a reader.
+            let holds_as_reader = true;
+            lock.add(caller, Some(LockMode::Read), holds_as_reader);
         }
         lock.add(caller, Some(LockMode::Write), is_upgraded);
     }
@@ -224,6 +227,7 @@ impl LockKeys {
 }
 
 impl ListedLock {
+    /// Adds a caller to the holders if `holds` is true, and otherwise to the waiters.
     fn add(&mut self, entry: &KeyValue, mode: Option<LockMode>, holds: bool) {
         let caller = LockCaller {
             token: entry.create_revision,

@@ -81,6 +81,7 @@ async fn readable_spans(client: &Client, prefix: &[u8]) -> Result<Vec<Span>> {
     let readable = match client.identity().await {
         Ok(identity) if !identity.root => identity.readable,
         Err(error) if error.kind != ErrorKind::Unsupported => return Err(error),
+        // Root may read everything. A server that cannot tell the permissions is asked for everything too.
         _ => return Ok(vec![whole]),
     };
 

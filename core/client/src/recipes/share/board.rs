@@ -75,6 +75,7 @@ pub(super) struct QueueEntry {
 }
 
 /// The value with which a worker asks the worker of an older entry in the same queue to hand over its role.
+/// `primary 4711 ready` asks the owner, whose entry was created at revision 4711, to hand the part over now.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RoleRequest {
     /// Whether the role is that of the primary, and not that of a standby.

@@ -8,9 +8,9 @@
 //! [`board`] reads the queues, [`rule`] decides which of its keys a worker changes, and [`worker`] turns that into
 //! transactions and results. None of them does I/O, so the simulation runs the same code as this module.
 //!
-//! When a primary ends, its oldest standby owns the part in the same revision, and some such parts then move again for
-//! balance. A worker becomes primary directly only if no standby is left. A part that is still free after a quarter of
-//! the time to live goes to any worker that calls, and moves again later. Standbys are spread about evenly.
+//! When a primary ends, its oldest standby owns the part in the same revision. Some of these parts then move again, to
+//! restore the balance. A part without any standby becomes free, and is left to a worker that has too few parts. If it
+//! is still free after a quarter of the lease's time to live, any worker takes it. Standbys are spread about evenly.
 //!
 //! A call writes only when something moves, in transactions of up to 122 operations. A seeded simulation checks the
 //! guarantees against the store's state machine, with workers that are paused, killed and cut off, and with requests
@@ -175,8 +175,8 @@ impl Share {
         error
     }
 
-    /// Registers the worker, and tries again if another worker was faster. The result is never `None`, which
-    /// [`admitted`] would take for a refusal.
+    /// Registers the worker, and tries again if another worker was faster. The `Option` is there only for [`admitted`],
+    /// which takes `None` for a refusal. This function always returns `Some`.
     async fn enter(&self, client: &Client) -> Result<Option<()>> {
         let me = &self.0.me;
         let mut waiter = Waiter::new(client, me, Duration::ZERO);
@@ -200,8 +200,9 @@ impl Share {
         loop {
             let [state] = waiter.read([board::with_values(&me.keys, STATE)]).await?;
 
-            // Claims for more work can wait for the next call. So they are left out when a full store has just refused
-            // them, and when the worker keeps losing races although its time is over.
+            // A claim is a write that asks for more work, and can wait for a later call. So claims are left out in two
+            // cases: the store is full and has just refused one, or the worker keeps losing races although `wait` is
+            // over.
             let was_refused = take(&mut is_store_full);
             let has_lost_too_often = || backoff >= MAX_BACKOFF && waiter.is_over();
             let may_claim = !was_refused && !has_lost_too_often();
@@ -215,6 +216,8 @@ impl Share {
                     Err(error) => waiter.retry_after(error.without_effect()).await?,
                 },
                 Decision::Settled(roles) => {
+                    // New roles are returned at once. Otherwise `changed` waits for a write to the keys, and is false
+                    // if the time runs out first.
                     let is_new = roles != *self.worker().reported();
                     if is_new || !waiter.changed(me.keys.all(STATE)).await? {
                         return Ok((roles, waiter.revision));
@@ -230,6 +233,7 @@ impl Share {
         let found = me.send(client, step).await?;
         // The step's only read returns a key that was written after the worker's decision, if there is one.
         if found.first(0).is_some_and(|newer| newer.lease != me.lease) {
+            // Pause for a random 0 to 99 % of the backoff.
             sleep(*backoff * (random()? % 100) as u32 / 100).await;
             *backoff = MAX_BACKOFF.min(*backoff * 2);
         }

@@ -47,8 +47,8 @@ pub(super) fn position(queue: &[QueueEntry], worker: i64) -> Option<usize> {
     queue.iter().position(|entry| entry.worker == worker)
 }
 
-/// Returns output number `part` of SplitMix64 with the seed `worker`. The standard library's hash can change with the
-/// compiler, and the seeded tests would change with it.
+/// Returns a pseudo-random number for a part and a worker, computed with SplitMix64. The standard library's hash is not
+/// used, because it can change with the compiler, and the seeded tests would change with it.
 fn hash(part: usize, worker: i64) -> u64 {
     let state = (worker as u64).wrapping_add((part as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
     let mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -102,11 +102,13 @@ impl Board {
     /// Returns the entries with which `me` gets its share of the work. If `is_overdue`, it also fills the vacancies
     /// that are meant for other workers.
     pub fn claims(&self, me: i64, is_overdue: bool) -> Vec<(usize, Move)> {
+        // The candidates are all parts that this worker does not own.
         let mut open: Vec<usize> = (0..self.queues.len())
             .filter(|&part| position(&self.queues[part], me) != Some(0))
             .collect();
-        // Parts without an owner come first, and then those of which the worker is a standby. The hash spreads the
-        // standbys of one worker's parts, which inherit them, over the other workers.
+        // Parts without an owner come first, and then those of which the worker is a standby. The hash gives each
+        // worker its own order of the remaining parts. So the parts of one owner get different standbys, and are spread
+        // over many workers if that owner ends.
         open.sort_by_cached_key(|&part| {
             let queue = &self.queues[part];
             (!queue.is_empty(), position(queue, me).is_none(), hash(part, me))
@@ -184,7 +186,8 @@ impl Board {
             }
         }
 
-        // In a full queue, ask for the role of a standby that has clearly more entries.
+        // In a full queue, ask for the role of a standby that has clearly more entries. That standby must have at least
+        // two more than this worker, or the move would only swap their loads.
         for &part in open {
             let queue = &self.queues[part];
             let mine = entry_counts.of(me);
@@ -253,9 +256,11 @@ impl Board {
         primaries
     }
 
-    /// Returns the request that a queue serves: the most recently written one that has not lapsed. A request lapses
-    /// when the asked entry goes. One for a standby's role also lapses when any other entry goes, because there is room
-    /// then.
+    /// Returns the request that a queue serves, which is the most recently written one that is still valid.
+    ///
+    /// A request is valid only while the asked entry stands before the asking one, and still has the wanted role. A
+    /// request for a standby's role also needs an overfull queue. Otherwise there is room for both entries, and nobody
+    /// has to leave.
     fn handover(&self, queue: &[QueueEntry]) -> Option<Handover> {
         let requests = queue.iter().enumerate().filter_map(|(to, entry)| {
             let request = entry.request?;

@@ -197,7 +197,7 @@ impl Worker {
         Ok(Decision::Write(self.step(STATE, revision, writes.collect())))
     }
 
-    /// Notes whether there is a vacancy, and returns whether the other workers have left it open for too long.
+    /// Starts or stops the timer for vacancies, and returns whether the other workers have left one open for too long.
     fn is_vacancy_overdue(&mut self, board: &Board, now: Instant) -> bool {
         let has_vacancy = board
             .queues
@@ -242,7 +242,8 @@ impl Worker {
             if is_owner && queue[0].written <= self.removal_decided_at[part] {
                 // The worker had decided to remove this entry, and then the deletion of older ones made it the owner.
                 // That removal can still commit, so the entry is not safe to use yet. Writing it again, with an empty
-                // value, makes the condition of that removal fail (see `step`).
+                // value, makes the condition of that removal fail (see `step`). For example, in the queue [A, B], B
+                // sends a request to leave, that request is delayed, and A ends.
                 duty = Some(Move::Write { request: None });
             } else if is_owner {
                 let owned = self.owned.entry(part).or_insert_with(|| OwnedPart {
