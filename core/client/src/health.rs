@@ -95,6 +95,7 @@ pub fn of_warning(code: Option<ErrorCode>, message: String) -> Finding {
         }
         Some(ErrorCode::RecoveryKeyUnsaved) => Topic::Secrets.warning(message, "see docs/env/secrets.md"),
         Some(ErrorCode::BackupProblem) => Topic::Backup.problem(message, "see docs/operate/backup.md"),
+        // Any other warning is reported as one about a server's settings.
         _ => Topic::Exposure.warning(message, "change the settings of that server"),
     }
 }

@@ -1,4 +1,5 @@
-//! The text of an error, kept in two parts: what went wrong, and a hint about what to do next.
+//! The text of an error, kept in two parts: the cause, and a hint about what to do next. In "the key is gone; put it
+//! again", the hint is "put it again".
 //!
 //! `cfgctl` shows the hint on its own, and other callers get one sentence. A server sends the whole sentence, and
 //! repeats the hint in the metadata. For a plain string, the hint is guessed.
@@ -43,7 +44,8 @@ impl Message {
         }
     }
 
-    /// Separates a text from the hint with which it ends. Any other text stays whole.
+    /// Splits `text` into its cause and the known `hint`. If the text does not end with punctuation and that hint, all
+    /// of it is the cause.
     pub fn ending_in(text: &str, hint: &str) -> Message {
         if !hint.is_empty()
             && let Some(before_hint) = text.strip_suffix(hint)
@@ -58,7 +60,8 @@ impl Message {
     }
 
     /// Converts another crate's error, which quotes a `name` that a user has chosen. The hint is guessed only in the
-    /// text after that name, so that no part of the name is taken for one.
+    /// text after that name, so that no part of the name is taken for one. For example, a file named `a; use b` must
+    /// not give the hint "use b".
     pub fn naming(name: &str, text: &str) -> Message {
         let (start, rest) = text.split_at(text.find(name).map_or(0, |at| at + name.len()));
         Message::new(start).followed_by("", rest.into())
@@ -129,7 +132,7 @@ impl Message {
     }
 }
 
-/// Guesses the hint of a plain string. See [`cause!`] for texts that are not all ours.
+/// Guesses the hint of a plain string. For a text that includes a user's input, use [`cause!`], which guesses nothing.
 impl<T: Into<String>> From<T> for Message {
     fn from(text: T) -> Message {
         let text = text.into();

@@ -62,8 +62,9 @@ pub struct Variable {
     rank: Rank,
 }
 
-/// Decides between several values for one name. The lowest rank wins: the first layer, and in it a member of `env`,
-/// because Laravel's `app.name` is meant to repeat `APP_NAME`.
+/// Decides between several values for one name. The lowest rank wins. An earlier layer comes first. Within a layer, a
+/// member of `env` comes before a derived name: `APP_NAME` in `env` beats `name` in the key `app`, which in Laravel
+/// only repeats that variable.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     layer: usize,
@@ -121,7 +122,8 @@ impl Variables {
         let mut origin = format!("{key}.{}", printable(name));
         self.add_leaves(rank, &mut origin, &mut with_underscores(name), member)?;
 
-        // If a member with a dot has just become one variable, that also gets the name as it is written.
+        // A member such as `database.host` has just been added as `database_host`, and is also kept under its name with
+        // the dot. The origin differs if the member was not one leaf, but had nested values.
         if name.contains('.')
             && check_name(name.as_bytes()).is_ok()
             && let Some(candidates) = self.by_name.get(&with_underscores(name))
@@ -214,8 +216,8 @@ impl Variables {
         let mut usable = BTreeMap::new();
         let mut problems = self.problems;
         for (name, mut candidates) in self.by_name {
-            // At the same rank, the member with exactly this name wins. A new `DB.HOST` must not displace the `DB_HOST`
-            // that is in use.
+            // At the same rank, the member with exactly this name wins. If `env` has both `DB_HOST` and `DB.HOST`, the
+            // variable `DB_HOST` gets the value of the first.
             let exact_ending = format!(".{name}");
             candidates.sort_by_key(|variable| (variable.rank, !variable.origin.ends_with(&exact_ending)));
             let variable = candidates.remove(0);
@@ -269,6 +271,7 @@ fn flaws_of<'a>(
     if variable.value.contains(&0) {
         flaws.push(Flaw::ZeroByte);
     }
+    // The two bytes are the `=` and the final zero.
     if name.len() + variable.value.len() + 2 > MAX_VARIABLE_BYTES {
         flaws.push(Flaw::TooLong {
             value_bytes: variable.value.len(),

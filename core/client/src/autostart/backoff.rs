@@ -1,7 +1,8 @@
 //! A client starts the host's server, `cfgstored`, if none runs. This file delays the next start after a failed one, so
 //! that a caller's retry loop does not spawn a process per iteration.
 //!
-//! From the third failure on, the delay also applies to new clients of the same process.
+//! The delay is 1, 2, 4 and then 8 seconds. At first it applies only to a client whose own start has failed. From the
+//! third failure in a row, it applies to all clients of this process that have the same settings.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -23,8 +24,8 @@ const FAILURES_FOR_ALL_CLIENTS: u32 = 3;
 /// A failure that is older than this no longer counts towards a series.
 const FORGET_AFTER: Duration = Duration::from_secs(60);
 
-/// The failures of this process, by the hash of the settings. They outlive a client, because a program may create
-/// one for each attempt.
+/// The failures of this process, by the hash of the settings. They outlive a client, because a program may create one
+/// for each attempt. A forked child begins with an empty map.
 static FAILURES: ForkLocal<Mutex<HashMap<u64, FailedStart>>> = ForkLocal::new();
 
 /// The latest failure to start the server with one set of settings.
@@ -44,7 +45,7 @@ pub(super) struct Backoff {
 }
 
 impl Backoff {
-    /// `settings` must include everything that can make a start fail.
+    /// Creates the backoff for one set of settings, which must include everything that can make a start fail.
     pub fn new(settings: impl Hash) -> Backoff {
         let mut hasher = DefaultHasher::new();
         settings.hash(&mut hasher);

@@ -28,7 +28,7 @@ pub fn pass_members(
         if let Some(file) = file {
             command
                 .arg(flag)
-                .arg(std::path::absolute(file).map_err(fault(flag))?);
+                .arg(std::path::absolute(file).map_err(start_error(flag))?);
         }
     }
     command.args(tls.server_name.iter().map(|name| format!("--server-name={name}")));
@@ -41,7 +41,7 @@ pub fn pass_members(
         if let Some(file) = shareable_file(password) {
             command.arg("--password-file").arg(file);
         } else {
-            let stdin = pipe_with(secret.expose()).map_err(fault("password"))?;
+            let stdin = pipe_with(secret.expose()).map_err(start_error("password"))?;
             command.arg("--password-file=-").stdin(stdin);
         }
     }
@@ -51,13 +51,13 @@ pub fn pass_members(
 /// Makes the server join with this token, which may be wrapped over several lines.
 pub fn pass_token(command: &mut Command, token: &Secret) -> Result<()> {
     let line = String::from_iter(token.expose().split_whitespace());
-    command.stdin(pipe_with(&line).map_err(fault("join token"))?);
+    command.stdin(pipe_with(&line).map_err(start_error("join token"))?);
     command.env(join_token::FILE_VARIABLE, join_token::PIPED);
     Ok(())
 }
 
 /// Returns a function that turns an I/O error about `what` into the error of the start.
-fn fault(what: &str) -> impl Fn(io::Error) -> Error {
+fn start_error(what: &str) -> impl Fn(io::Error) -> Error {
     move |error| {
         Error::new(
             ErrorKind::Unavailable,
@@ -72,6 +72,7 @@ fn shareable_file(password: &Password) -> Option<PathBuf> {
         return None;
     };
     let path = std::path::absolute(path).ok()?;
+    // These paths name this process's own descriptors, and would mean something else in the server.
     let is_descriptor = ["/dev/stdin", "/dev/fd", "/proc"]
         .iter()
         .any(|prefix| path.starts_with(prefix));

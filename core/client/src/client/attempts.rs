@@ -37,6 +37,7 @@ impl Client {
             let began = Instant::now();
             let connection = attempts.connection().await?;
             let deadline = self.attempt_deadline(call, attempts.deadline);
+            // `None` means that the attempt has timed out.
             let status = match timeout_at(deadline, attempt(connection.clone())).await {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) => Some(status),
@@ -49,8 +50,8 @@ impl Client {
         }
     }
 
-    /// Limits a read attempt to half of the remaining time, so that another member can be tried if this one
-    /// hangs.
+    /// Limits a read attempt to half of the remaining time, so that another member can be tried if this one hangs. A
+    /// write, and a call with only one endpoint, get all the remaining time.
     fn attempt_deadline(&self, call: Call<'_>, deadline: Instant) -> Instant {
         let now = Instant::now();
         if call.writes || self.connections().endpoints().len() < 2 {
@@ -118,13 +119,14 @@ impl Attempts<'_> {
         let needs_login = failure.needs_login();
         self.rejected_tokens += usize::from(needs_login);
         // A refusal is final. A request that was certainly not executed can be repeated. After an unknown outcome, only
-        // a read can.
+        // a read can be repeated.
         let may_retry = match failure.effect {
             Effect::Refused => false,
             Effect::NotDone => self.rejected_tokens < MAX_REJECTED_TOKENS,
             Effect::Unknown => !self.call.writes && failure.read_may_succeed_elsewhere(),
         };
         let mut error = self.call.error(connection, &failure);
+        // The keys in schema violations are reported relative to the client's prefix.
         error.violations = self.client.below_prefix(failure.violations);
 
         // A retry gets another connection, unless this one only needs a new login.
@@ -138,6 +140,7 @@ impl Attempts<'_> {
             return Ok(None);
         }
 
+        // Remember the error for later messages. A broken connection is reported with the last error from a server.
         let error = if failure.broken {
             self.last_transport_error = Some(error.clone());
             with_previous(self.last_server_error.as_ref(), error)
@@ -158,8 +161,9 @@ impl Attempts<'_> {
     /// Returns the time of the next attempt, or `None` if too little time is left. The last attempt started at `began`.
     fn next_attempt(&mut self, began: Instant) -> Option<Instant> {
         let next = Instant::now() + jittered(self.backoff);
-        // Do not retry a write that is likely to hit the deadline: a definite failure would become an
-        // unknown outcome. On a busy host, an attempt can take far longer than the previous one.
+        // Do not retry a write that is likely to hit the deadline: a definite failure would become an unknown outcome.
+        // On a busy host, an attempt can take far longer than the previous one. So the estimate is at least a twentieth
+        // of the timeout.
         let expected_duration = if self.call.writes {
             began.elapsed().max(self.client.options().call_timeout / 20)
         } else {

@@ -23,9 +23,11 @@ pub(super) fn split_next_step(message: &str) -> (&str, Option<&str>) {
     // These are the characters that would close the open quotes and parentheses.
     let mut closers = Vec::new();
     // The hint begins at the last semicolon or full stop, even if its instruction comes after a later colon or comma.
+    // In "it failed; the disk is full, retry later", the hint is all that follows the semicolon.
     let mut clause_start = None;
     let mut characters = message.char_indices();
     while let Some((at, character)) = characters.next() {
+        // The first five arms track quotes and parentheses. The sixth looks at punctuation outside them.
         match (character, closers.last().copied()) {
             ('\\', Some('"')) => _ = characters.next(),
             (_, Some(closer)) if character == closer => _ = closers.pop(),

@@ -34,7 +34,8 @@ pub const SHARED_STORE: &str = "shared-store";
 pub const STARTING: &str = "starting";
 /// The variable that names a container's environment.
 pub const ENVIRONMENT_VARIABLE: &str = "CFGSTORE_ENVIRONMENT";
-/// Tells a server that the directory of its socket alone decides who may use it, and that its token is piped.
+/// The variable that tells a `cfgstored` that the entrypoint has started it. The permissions of its socket's directory
+/// then alone decide who may use it, and its join token comes through a pipe.
 pub const STARTED_BY_ENTRYPOINT: &str = "CFGSTORE_STARTED_BY_ENTRYPOINT";
 
 /// Identifies one run of the entrypoint to its agent.
@@ -56,8 +57,9 @@ pub fn dir() -> std::io::Result<PathBuf> {
 
 /// Returns one of the files, if it exists.
 ///
-/// On a host, a directory that an untrusted user could have made is ignored. In a container, ignoring it would start a
-/// private store, so the file is returned, and reading the settings then fails.
+/// Any user can create a directory in `/dev/shm`, so on a host, one with an untrusted owner is ignored. In a container,
+/// ignoring it would make the client start a private store by accident. There the file is returned, and the reader of
+/// the settings refuses it with an error.
 pub fn file(name: &str) -> Option<PathBuf> {
     let dir = dir().ok()?;
     let metadata = dir.symlink_metadata().ok()?;

@@ -49,7 +49,8 @@ pub fn default_data_dir() -> PathBuf {
     )
 }
 
-/// Like [`default_data_dir`], but skips a `/var/lib/cfgstore` whose owner could replace a private agent.
+/// Like [`default_data_dir`], for an agent that serves only this user. `/var/lib/cfgstore` is skipped if another user
+/// controls it, because that user could replace the agent.
 pub(crate) fn default_private_data_dir() -> PathBuf {
     match crate::settings::trust::check_private(Path::new(SYSTEM_DATA_DIR)) {
         Ok(()) => default_data_dir(),
@@ -80,6 +81,7 @@ pub(crate) fn packaged_agents_dir() -> Option<PathBuf> {
 pub fn agent_roots(store: &Path) -> Vec<PathBuf> {
     let mut roots = vec![store.to_owned()];
     if store == Path::new(SYSTEM_DATA_DIR) {
+        // A directory or an entry that cannot be read is skipped.
         let of_users = Path::new(AGENTS_DIR).read_dir().into_iter().flatten().flatten();
         roots.extend(of_users.map(|entry| entry.path()).chain(packaged_agents_dir()));
     }
@@ -160,8 +162,9 @@ pub(crate) fn packaged_agent_advice(user: u32) -> Option<String> {
     })
 }
 
-/// Names the command that gives this user the host's store, if `dir` is in the default data directory only because the
-/// host has none. The user of a web server can rarely write to its home directory.
+/// Returns advice for a failure in `dir`, if that lies in the user's home only because `/var/lib/cfgstore` does not
+/// exist. The advice is the command that creates it for this user. The user of a web server can rarely write to its
+/// home directory.
 pub(crate) fn host_store_advice(dir: &Path) -> Option<String> {
     let is_default = data_dir_variable().is_none() && dir.starts_with(default_data_dir());
     if !is_default || Path::new(SYSTEM_DATA_DIR).exists() || effective_user_id() == 0 {
@@ -200,9 +203,9 @@ impl HostPaths {
             && (Path::new(SERVICE_DIR).is_dir() || self.awaits_service())
     }
 
-    /// Returns whether the service is enabled and owns the directory, as early in a boot. Being enabled is not enough,
-    /// because policy-rc.d can forbid the start. So clients keep starting the store until the service has taken it
-    /// over.
+    /// Returns whether the service is about to start, as early in a boot: it is enabled, and its user owns the
+    /// directory. Being enabled is not enough, because Debian's policy-rc.d can forbid the service's first start. Until
+    /// the service has taken the directory over, clients therefore keep starting the server themselves.
     fn awaits_service(&self) -> bool {
         let is_of_service =
             |owner| cfgstore_os::User::named(SERVICE_USER).is_some_and(|user| user.uid == owner);

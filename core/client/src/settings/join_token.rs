@@ -38,7 +38,8 @@ struct ConfiguredToken {
     file: Option<PathBuf>,
 }
 
-/// Keeps the token for a web server's workers, which lack its environment and may be unable to read the file.
+/// Saves the token in memory. A web server's main process calls this before it forks its workers, which lack its
+/// environment variables and may be unable to read the token's file.
 pub fn capture() {
     CAPTURED.get_or_init(of_environment);
 }
@@ -101,7 +102,7 @@ fn of_environment() -> Option<ConfiguredToken> {
 }
 
 fn read_file(path: &Path) -> Result<Secret> {
-    // The path is not quoted, because it may be a token in the wrong variable.
+    // The message does not show the path, because somebody may have put the token itself into this variable.
     let failed = |why: &str| Error::invalid(format!("cannot read the file in {FILE_VARIABLE}: {why}"));
     let mut bytes = Vec::new();
     // A named pipe must not block the program.
@@ -121,9 +122,10 @@ fn read_file(path: &Path) -> Result<Secret> {
 }
 
 /// Returns this process's token if it is for another cluster than the one that the host has joined, which means that
-/// they share neither a CA nor a member. A person's token never counts. It reads only local files, so it also works
-/// during an outage.
+/// they share neither a CA nor a member. A token of the kind `User`, which logs a person in, is never returned. This
+/// reads only local files, so it also works during an outage.
 pub fn of_other_cluster(paths: &HostPaths) -> Option<Token> {
+    // The file lists the host's cluster by token ids, members' addresses and CA fingerprints, one on each line.
     let known = read_file(&paths.data_dir().join(cfgstore_os::data_dir::KNOWN_CLUSTERS)).ok()?;
     let secret = read()?.ok()?;
     let token = Token::parse(secret.expose().as_bytes()).ok()?;

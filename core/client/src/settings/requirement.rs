@@ -44,7 +44,8 @@ impl RequireEndpoints {
         }
     }
 
-    /// Reads `$CFGSTORE_REQUIRE_ENDPOINTS`. It grants nothing, so it also counts in a setuid program.
+    /// Reads `$CFGSTORE_REQUIRE_ENDPOINTS`. Unlike the client's other variables, it is also read in a setuid program,
+    /// because it grants no access.
     pub fn of_environment() -> RequireEndpoints {
         let text = std::env::var_os("CFGSTORE_REQUIRE_ENDPOINTS").filter(|text| !text.is_empty());
         text.map_or_else(Default::default, |text| RequireEndpoints::parse(text.as_bytes()))

@@ -60,8 +60,8 @@ impl Selection {
             return read(&file);
         }
 
-        // If /etc/cfgstore is closed to this user, the file counts as absent. The folder may hold only the keys of a
-        // member.
+        // If /etc/cfgstore is closed to this user, the file counts as absent. Such a folder may exist only to hold the
+        // private keys of a member.
         if Path::new(DEFAULT_FILE).symlink_metadata().is_err() {
             return Ok(Selection::default());
         }
@@ -74,7 +74,8 @@ impl Selection {
         if !self.endpoints.trim().is_empty() {
             return Ok(self);
         }
-        // The directory that a container's entrypoint was given is not a choice of this program.
+        // A data directory counts as the program's choice of a store, unless it is the one that the container's
+        // entrypoint was given, which all processes of the container inherit.
         let data_dir = self.data_dir.clone().or_else(host::data_dir_variable);
         if data_dir.is_some_and(|dir| !container::is_applied(container::VOLUME, &dir)) {
             return Ok(self);

@@ -139,7 +139,8 @@ impl Token {
         cfgstore_tls::fingerprint(&self.random)
     }
 
-    /// Returns whether one of these lines is its id, one of its members, or the fingerprint of its CA.
+    /// Returns whether any of `lines` is this token's id, the address of one of its members, or the fingerprint of its
+    /// CA. A host keeps such lines about the cluster that it has joined.
     pub(crate) fn is_listed_in(&self, lines: &str) -> bool {
         let own = [self.id(), hex(&self.authority)];
         own.iter()

@@ -62,6 +62,7 @@ impl Drop for Starter {
         let _ = self.0.wait();
 
         // If the daemon has become this process's own child, its group is kept in a free slot, to be reaped later.
+        // The starter has called `setsid`, so its process id is also the id of the daemon's process group.
         let group = self.0.id().cast_signed();
         if has_child_after_reaping(group) {
             for slot in &ADOPTED {
@@ -113,7 +114,7 @@ fn detach(client: libc::pid_t) -> io::Result<()> {
     // SAFETY: the calls take no pointers, and `clone` without flags copies the process as `fork` does.
     let daemon = unsafe {
         check(libc::setsid())?;
-        // The starter could not wait for the daemon if the program's action discarded its status.
+        // If the program ignores SIGCHLD, the kernel discards the daemon's status, so the default action is restored.
         libc::signal(libc::SIGCHLD, libc::SIG_DFL);
         // `fork` would run the program's fork handlers again. One that sets a parent-death signal, as
         // FrankenPHP's does, would make the daemon end with the starter.
@@ -125,7 +126,8 @@ fn detach(client: libc::pid_t) -> io::Result<()> {
         return Ok(());
     }
 
-    // `Command::spawn` and the reader of the daemon's output wait until all copies of their pipes are closed.
+    // The starter closes all its descriptors. `Command::spawn` and the reader of the daemon's output each wait for the
+    // end of a pipe, which would never come while the starter holds a copy.
     inherited::close_descriptors(0, Closing::Now);
     // SAFETY: the calls are async-signal-safe, and the status is not asked for.
     unsafe {

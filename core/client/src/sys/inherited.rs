@@ -70,8 +70,8 @@ fn raise_limits() {
     }
 }
 
-/// The server serves the whole host, so it must not keep the priority of a background job or the core of one
-/// worker.
+/// Resets the scheduling policy, the CPU and I/O priorities, and the CPU affinity. The server serves the whole host, so
+/// it must not keep the priority of a background job or the core of one worker.
 fn reset_scheduling() {
     const IOPRIO_WHO_PROCESS: libc::c_long = 1;
     let this_process: libc::c_long = 0;
@@ -79,7 +79,7 @@ fn reset_scheduling() {
     // SAFETY: both structs consist of integers, and outlive the calls that read them.
     unsafe {
         let parameters: libc::sched_param = std::mem::zeroed();
-        // musl's function of this name always fails.
+        // This is a raw system call, because musl's `sched_setscheduler` always fails.
         let normal = libc::c_long::from(libc::SCHED_OTHER);
         libc::syscall(
             libc::SYS_sched_setscheduler,
@@ -89,7 +89,7 @@ fn reset_scheduling() {
         );
         libc::setpriority(libc::PRIO_PROCESS, 0, 0);
         libc::syscall(libc::SYS_ioprio_set, IOPRIO_WHO_PROCESS, this_process, default);
-        // The kernel limits the set to the cores of the control group.
+        // Allow all cores. The kernel limits the set to those of the control group.
         let mut cores: libc::cpu_set_t = std::mem::zeroed();
         ptr::write_bytes(&raw mut cores, 0xff, 1);
         libc::sched_setaffinity(0, size_of_val(&cores), &cores);

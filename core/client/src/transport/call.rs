@@ -57,7 +57,8 @@ impl Call<'_> {
     /// Converts a failed attempt into an error for the caller.
     pub fn error(&self, connection: &Connection, failure: &Failure) -> Error {
         let maybe_committed = self.writes && failure.effect == Effect::Unknown;
-        // A rejected token says nothing about the password: the next login may succeed.
+        // A rejected login token is reported as a temporary failure. It does not mean that the password is wrong, and
+        // the next login may succeed.
         let kind = if failure.needs_login() {
             ErrorKind::Unavailable
         } else {
@@ -76,7 +77,7 @@ impl Call<'_> {
             Message::ending_in(&failure.text, &failure.hint).hint(if has_advice { "" } else { advice });
 
         // The error has two texts: an exact one that begins with the call, and one for people that begins with the
-        // cause.
+        // cause. For example, "get of KEY failed at ADDRESS: CAUSE", and "CAUSE (get of KEY at ADDRESS)".
         let at = connection.endpoint().to_string();
         let call = format!("{} failed at {at}: ", self.describe());
         let mut for_people = reply.clone();

@@ -33,9 +33,8 @@ const RESERVED: &[&str] = &[
 /// The exception from `PHP_*`. Laravel's standard `.env` has this name, which only PHP's development server reads.
 const HARMLESS: &str = "PHP_CLI_SERVER_WORKERS";
 
-/// Ordinary names that only look like the loader's or PHP's own. A declared environment, which is a set of variables
-/// that `cfgctl env` manages, accepts them. `cfgstore.env` still leaves them out, because that is its released
-/// behaviour.
+/// Harmless names that match the reserved patterns `LD_*` and `PHP_*` by accident. A declared environment, which is a
+/// set of variables that `cfgctl env` manages, accepts them. `cfgstore.env` still leaves them out, for compatibility.
 const USUAL: [&str; 4] = ["LD_CLIENT_ID", "LD_CLIENT_SIDE_ID", "LD_SDK_KEY", "PHP_VERSION"];
 
 /// Returns whether a declared environment refuses a name. `allowed` has the exceptions in its declaration.
@@ -78,7 +77,8 @@ pub fn missing(key: &str) -> Error {
 /// variable's value.
 pub fn problems(key: &str, value: &[u8], allowed: &str) -> Vec<Problem> {
     let mut variables = Variables::default();
-    match variables.add_for_php(0, key, value) {
+    let position = 0;
+    match variables.add_for_php(position, key, value) {
         Ok(()) => variables.choose(|name| refusal(name, allowed)).problems,
         Err(error) => vec![Problem::of_document(error.message)],
     }
@@ -99,6 +99,7 @@ impl Variables {
             );
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
+        // Whatever the key is called, its members are treated like those of `env`, and keep their names.
         self.add(position, key, DOTENV_KEY, value)
     }
 

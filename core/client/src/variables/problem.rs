@@ -33,7 +33,7 @@ pub struct Problem {
     pub name: Option<String>,
     /// The kind of fault.
     pub reason: Reason,
-    /// The same for people, with the key and the member.
+    /// A description for people, which names the key and the member.
     pub message: String,
 }
 

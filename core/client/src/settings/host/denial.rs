@@ -15,8 +15,9 @@ use crate::{shell_word, sys};
 
 const GROUP_BITS: u32 = 0o070;
 
-/// Names the cause and the remedy after the system has denied access to `path`, which is a socket, a mirror's
-/// directory or the link to one. It never advises the server's group, whose members can read every site's secrets.
+/// Names the cause and the remedy after the system has denied access to `path`, which is a socket, a mirror's directory
+/// or the link to one. The remedy is never to join the server's unix group, because that group can read the secrets of
+/// all applications on the host.
 pub fn explain_denial(path: &Path) -> String {
     explain_for_host(path) + cfgstore_os::container::entrypoint_advice()
 }
