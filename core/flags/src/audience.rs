@@ -62,10 +62,13 @@ enum SideEffect {
 }
 
 impl SideEffect {
-    /// Compares two definitions. A custom rule cannot be judged, so it has no side effect.
+    /// Compares two definitions. Returns `None` if the edit has no such effect, or if either definition has a custom
+    /// rule, which cannot be judged.
     fn of_edit(before: &[u8], after: &[u8]) -> Option<SideEffect> {
         let old = Form::read(before)?;
         let new = Form::read(after)?;
+        // Only a flag that is left without conditions can surprise. For example, removing `country = DE` from a flag
+        // without users or a share turns it on for everybody.
         if !new.conditions.is_empty() || old.audience() == new.audience() {
             return None;
         }

@@ -41,6 +41,7 @@ pub(crate) fn hash(value: &Value) -> Option<u32> {
 /// Appends the CBOR of a value. Returns false if the value contains an object.
 fn encode(value: &Value, out: &mut Cbor) -> bool {
     match value {
+        // In CBOR, false, true and null are the single bytes 0xf4, 0xf5 and 0xf6.
         Value::Null => out.push(0xf6),
         Value::Bool(flag) => out.push(0xf4 + u8::from(*flag)),
         Value::Int(number) => integer(out, (*number).into()),
@@ -73,6 +74,7 @@ fn integer(out: &mut Cbor, number: i128) {
 
 /// Appends the start of an item: its major type, and its number or length in as few bytes as possible.
 fn head(out: &mut Cbor, major_type: u8, argument: u64) {
+    // A number below 24 fits in the first byte. The codes 24 to 27 say that 1, 2, 4 or 8 bytes follow.
     let (code, size) = match argument {
         0..24 => (argument as u8, 0),
         24..=0xff => (24, 1),

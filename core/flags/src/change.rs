@@ -52,15 +52,20 @@ impl FlagChange {
         let before = old.as_ref().map(|old| old.audience.clone());
         let after = new.as_ref().map(|new| new.audience.clone());
         let is_edit = old.is_some() && new.is_some();
-        // A flag that is created or deleted takes the place of `new`, and is compared with a blank one, so that only
-        // its own parts are listed.
+        // If the flag is created or deleted, its only value becomes `new`, and is compared with a blank flag. The
+        // details then list only the parts that the flag has of its own.
         let (old, new) = match (old, new) {
             (Some(old), Some(new)) => (old, new),
-            (old, new) => (DescribedFlag::of(Form::NEW, false), old.or(new)?),
+            (old, new) => {
+                let blank_omits_state = false;
+                (DescribedFlag::of(Form::NEW, blank_omits_state), old.or(new)?)
+            }
         };
 
         let details = Details::between(&old, &new, is_edit);
         let says_something = before != after || !details.lines.is_empty();
+        // The words are complete if both audiences are reliable, no custom rule has changed, no value was too long to
+        // quote, and they show some difference at all.
         let complete = old.is_ordinary()
             && new.is_ordinary()
             && old.custom_rule == new.custom_rule
@@ -156,7 +161,7 @@ struct DescribedFlag {
 impl DescribedFlag {
     /// With `omits_state`, the value has no field `state`, and the audience does not say whether the flag is on.
     fn of(value: &[u8], omits_state: bool) -> DescribedFlag {
-        // A definition compiles only with a state.
+        // A definition compiles only with a state, so one is filled in. It does not appear in the result.
         let with_any_state = if omits_state {
             switch(value, true).ok()
         } else {

@@ -88,6 +88,7 @@ impl Condition {
 
         let (items, rest) = operand::read(&self.value, LIST_OPERATORS.contains(&operator))
             .map_err(|cause| invalid(&cause))?;
+        // There must be at least one item, and no text after the last.
         let ([first, ..], "") = (&items[..], rest.trim()) else {
             return Err(invalid(
                 "expected one value or list; add a further condition, or use quotes",
@@ -96,6 +97,7 @@ impl Condition {
 
         let var = json!({ "var": attribute });
         Ok(match operator {
+            // Each equality has a loose and a strict operator in JsonLogic, and `equality` picks one.
             "=" | "==" => equality(["==", "==="], attribute, first),
             "!=" => equality(["!=", "!=="], attribute, first),
             "in" => is_in(var, &items),
@@ -117,13 +119,16 @@ impl Condition {
     }
 
     /// Converts a rule back into a condition, as the inverse of [`Condition::to_rule`]. A rule that somebody wrote by
-    /// hand may only resemble a condition, so the caller must check that the result has the same rule.
+    /// hand may only resemble a condition, so the caller must check that the result has the same rule. The header of
+    /// this file has examples of the shapes that are matched.
     pub(crate) fn guess(rule: &Json) -> Option<Condition> {
         let (name, arguments) = rule.as_object()?.iter().next()?;
         // A rule that compares the attribute as a text wraps it in `cat`.
         let inside_cat = arguments[0].pointer("/cat/0");
         let compares_text = inside_cat.is_some();
         let mut var = &inside_cat.unwrap_or(&arguments[0])["var"];
+        // This writes values with commas. With `may_be_number`, a text such as "18" needs no quotes, because the rule
+        // treats it like the number.
         let list = |items: &mut dyn Iterator<Item = &Json>, may_be_number| {
             let texts = items.filter_map(Json::as_str);
             Vec::from_iter(texts.map(|text| operand::write(text, may_be_number))).join(",")
@@ -168,13 +173,14 @@ impl Condition {
 
     /// Returns a newly typed condition in its canonical spelling, which it would have after being stored and read back.
     pub(crate) fn normalized(mut self) -> Result<Condition, InvalidFlag> {
-        // As numbers, the versions 2.1 and 2.10 are equal. So a new condition quotes such a value, or is refused.
-        // `to_rule` still allows the number, so that stored rules stay editable.
+        // As numbers, the versions 2.1 and 2.10 are equal. So `app_version = 2.10` gets quotes around its value, and
+        // `app_version >= 2.10` is refused. `to_rule` still allows the number, so that stored rules stay editable.
         if self.compares_version_with_decimal() {
             if !ORDER_OPERATORS.contains(&&*self.operator) {
                 self.value = Json::from(self.value.trim()).to_string();
             } else if self.attribute.contains("version") {
-                // Scripts rely on other spellings, such as `appVersion`, so those only get a warning.
+                // Only the lower-case word is refused. A name such as `appVersion` only gets a warning, because
+                // existing scripts rely on it.
                 return Err(refusal(&self.to_string(), EXPECTED_NUMBER));
             }
         }
@@ -216,6 +222,7 @@ impl Condition {
         // The last check is for a decimal number that may be meant as a version.
         let number = value.parse::<f64>().ok()?;
         let (_, decimals) = value.split_once('.')?;
+        // As a number, 2.10 becomes 2.1, which would be another version. The zero of 2.0 does no harm.
         let loses_zero = decimals.ends_with('0') && !decimals.starts_with('0');
         let is_doubtful = match operator {
             "=" | "==" | "!=" => loses_zero && !self.compares_version_with_decimal(),
@@ -230,8 +237,9 @@ impl Condition {
         ))
     }
 
-    /// Returns whether `stored` may be this same `=` or `in`, as an earlier release of cfgstore has stored it. That
-    /// release took a version for a number, and quotes and brackets for parts of a value.
+    /// Returns whether `stored` may be this same `=` or `in` condition, in the form that an earlier version of cfgstore
+    /// has stored. That version stored `2.10` as the number 2.1, and kept the quotes and brackets of `["DE"]` as parts
+    /// of the value.
     pub fn repeats(&self, stored: &Condition) -> bool {
         let [new, old] =
             [self, stored].map(|condition| condition.value.replace(['"', '\'', '[', ']', '(', ')'], ""));
@@ -324,7 +332,8 @@ fn contains(var: &Json, items: &[Literal]) -> Json {
             .filter(|number| number.to_string() == *text);
         std::iter::once(json!(text)).chain(number.map(Json::Number))
     });
-    // `merge` makes a list of a single string, in which `in` would find "admin" inside "nonadmin".
+    // `merge` wraps an attribute that is a single string in a list. Without it, `in` would search for a substring, and
+    // find "admin" inside "nonadmin".
     json!({ "or": Vec::from_iter(spellings.map(|item| json!({ "in": [item, { "merge": [var, []] }] }))) })
 }
 

@@ -29,7 +29,8 @@ pub trait Context<'a>: Sized {
     /// Returns the value itself, or the one that an enum or a UUID stands for.
     fn shape(&self) -> Shape<'a, impl Iterator<Item = Self>>;
 
-    /// Returns whether JSON lacks the type of the value. The size of the value must not affect the cost.
+    /// Returns whether the value has a type that JSON lacks, such as a PHP resource. An implementation must answer in
+    /// constant time, however large the value is.
     fn is_foreign(&self) -> bool {
         matches!(self.shape(), Shape::Other)
     }
@@ -84,10 +85,12 @@ impl AttributeReader {
 
     /// Follows a dotted path through the context, and converts the value at its end.
     fn walk<'a, C: Context<'a>>(&mut self, context: &C, path: &str) -> Result<Value<'a>, Fault> {
+        // This is the value that the path has reached so far. `None` stands for the context itself.
         let mut found: Option<C> = None;
         for name in path.split(['.']) {
             let member = found.as_ref().unwrap_or(context).member(name);
-            // Programs also pass `app.version` as one name. The nested attribute wins, because flagd reads only that.
+            // If the nested lookup fails, try the whole path as one name, as in `{"app.version": 2}`. The nested form
+            // `{"app": {"version": 2}}` wins, because flagd, the flag server whose format we use, reads only that.
             if member.is_none()
                 && name.len() < path.len()
                 && let Some(flat) = context.member(path)
@@ -109,6 +112,7 @@ impl AttributeReader {
                 }
                 // A missing member is null, unless its parent has a type that JSON lacks and so cannot be searched.
                 (None, Some(parent)) if parent.is_foreign() => return Err(foreign()),
+                // The same holds if the whole context has such a type.
                 (None, None) if context.is_foreign() && matches!(context.shape(), Shape::Other) => {
                     return Err(foreign());
                 }

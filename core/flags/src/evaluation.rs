@@ -33,6 +33,7 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
             Rule::Constant(value) => Ok(value.lend()),
             Rule::List(rules) => Ok(Value::List(self.run_all(rules)?.into())),
             Rule::Var(path, default) => {
+                // `default` has at most one rule, whose value replaces a missing attribute.
                 let default = default.first().map(|rule| self.run(rule)).transpose()?;
                 Ok(match (self.attribute(path)?, default) {
                     (Value::Null, Some(default)) => default,
@@ -96,7 +97,7 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
         };
         let result = apply(arguments).ok_or_else(fault)?;
 
-        self.note(|| match &Vec::from_iter(arguments.iter().map(Value::shown))[..] {
+        self.record_step(|| match &Vec::from_iter(arguments.iter().map(Value::shown))[..] {
             [left, right] => format!("{left} {name} {right} gives {}", result.shown()),
             shown => format!("{name}({}) gives {}", shown.join(", "), result.shown()),
         });
@@ -109,7 +110,7 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
 
     /// Records a step. The sentence is built only if somebody wants an explanation.
     #[inline]
-    fn note(&mut self, sentence: impl FnOnce() -> String) {
+    fn record_step(&mut self, sentence: impl FnOnce() -> String) {
         if let Some(notes) = &mut self.notes
             && notes.len() < MAX_NOTES
         {
@@ -124,7 +125,7 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
             "$flagd.timestamp" => Value::Int(((self.now_unix_ms)() / 1_000).cast_signed()),
             _ => self.reader.attribute(&self.context, path)?,
         };
-        self.note(|| match &value {
+        self.record_step(|| match &value {
             Value::Null => format!("{path} is missing"),
             value => format!("{path} is {}", value.shown()),
         });
@@ -156,12 +157,13 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
     /// The arguments are fractions such as `["on", 10]`. Before them may stand the value to hash. Without one, the
     /// flag's name and the user's id are hashed.
     fn fractional(&mut self, arguments: &[Value<'a>]) -> Result<Value<'a>, Fault> {
+        // A list as the first argument is already a fraction, so there is no value to hash.
         let (hash, fractions) = match arguments {
             [] | [Value::Null, ..] => return Ok(Value::Null),
             [Value::List(_), ..] => match self.attribute(TARGETING_KEY)? {
                 Value::Text(user) if !user.is_empty() => (bucket::hash_of_pair(self.name, &user), arguments),
                 _ => {
-                    self.note(|| "without a user, a percentage rollout chooses no variant".to_owned());
+                    self.record_step(|| "without a user, a percentage rollout chooses no variant".to_owned());
                     return Ok(Value::Null);
                 }
             },
@@ -188,7 +190,7 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
         for (variant, weight) in fractions.iter().filter_map(fraction) {
             end += weight;
             if bucket < end {
-                self.note(|| {
+                self.record_step(|| {
                     // The positions are percentages with four decimals.
                     let [from, to] =
                         [end - weight, end].map(|edge| (edge as f64 * 1e6 / total as f64).round() / 1e4);

@@ -185,11 +185,13 @@ fn note_mistakes(members: &Map<String, Json>, compiler: &mut Compiler) {
             format!(
                 "{} is not a field; a flag has {}",
                 quoted(name),
+                // The message leaves out `source` and `selector`.
                 FIELDS[..6].join(", ")
             ),
         );
     }
 
+    // All variants must have the type of the first, except that integers and floats may be mixed.
     let first = &compiler.variants[0];
     for Variant { name, kind, .. } in compiler.variants {
         let place = "variants";
@@ -301,7 +303,8 @@ impl Flag {
         context: impl Context<'c>,
         now_unix_ms: fn() -> u64,
     ) -> FlagOutcome<'_> {
-        let outcome = self.run(wanted, &mut self.begin(context, now_unix_ms, None));
+        let no_explanation = None;
+        let outcome = self.run(wanted, &mut self.begin(context, now_unix_ms, no_explanation));
         outcome.unwrap_or_else(FlagOutcome::from)
     }
 
@@ -314,6 +317,7 @@ impl Flag {
         (outcome, evaluation.notes.unwrap_or_default())
     }
 
+    /// Creates the state for one evaluation. It collects an explanation only if `notes` is `Some`.
     fn begin<C>(
         &self,
         context: C,

@@ -17,11 +17,11 @@ use crate::flag::{Flag, parse, targeting};
 use crate::outcome::InvalidFlag;
 use crate::value::quoted;
 
-/// The users who get the variant `on` instead of `off`: the listed ones, and a percentage, the share, of those who meet
-/// all conditions.
+/// Describes who gets the variant `on` instead of `off`. The listed users always get it. Of the other users who meet
+/// all conditions, a percentage gets it, which is called the share.
 ///
-/// Without a share, that is all who meet them. Without a share and conditions, it is only the users, or everybody if
-/// there are none.
+/// Without a share, all who meet the conditions get `on`. Without a share and without conditions, only the listed users
+/// get it, or everybody if no user is listed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Form {
     /// The ids of the users who always get `on`, as values of the attribute `targetingKey`.
@@ -131,8 +131,8 @@ impl Form {
             json!({ "if": branches })
         };
 
-        // The default applies to anonymous users. Without an id to hash, they are in no percentage, so only 100%
-        // includes them.
+        // The default variant applies to anonymous users. They have no id to hash, so a percentage rollout chooses
+        // nothing for them, and they get `on` only at 100%.
         let default = if self.share == Some(100.0) { "on" } else { "off" };
         Ok((default, Some(rule)))
     }
@@ -220,7 +220,8 @@ pub fn switch(definition: &[u8], is_on: bool) -> Result<Vec<u8>, InvalidFlag> {
     )
 }
 
-/// Returns the value of a key with only its state changed to off, or `None` unless readers take it for a flag.
+/// Returns a stored flag with its state changed to off, and nothing else. Returns `None` unless the key is in a folder
+/// of flags and the value compiles.
 pub fn turned_off(key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
     let mut folders = key.split_inclusive(|byte| *byte == b'/');
     folders.find(|folder| *folder == FOLDER.as_bytes())?;

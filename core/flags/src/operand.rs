@@ -66,7 +66,8 @@ fn starts_further_condition(text: &str) -> bool {
         return false;
     }
 
-    // A quoted attribute cannot hide an operator, so its text does not matter.
+    // An unquoted attribute is searched for an operator below, as in `plan=pro`. A quoted one is not, so it is replaced
+    // by the empty text.
     let (attribute, rest) = match string(rest.trim_start()) {
         Some((_, rest)) => ("", rest),
         None => word(rest),
@@ -81,7 +82,8 @@ fn starts_further_condition(text: &str) -> bool {
     let is_operator = symbol.starts_with(['=', '<', '>', '^', '~'])
         || !value.is_empty() && is_among(&operator, &["in", "contains", "starts_with", "ends_with"]);
 
-    // `plan=pro` is a condition too, which only lacks its spaces.
+    // `plan=pro` is a condition too, which only lacks its spaces. But in `Trinidad and Tobago,Peru`, the comma shows
+    // that the list goes on.
     match attribute.find([',', '=', '<', '>']) {
         Some(at) => at > 0 && !attribute[at..].starts_with(','),
         None => is_operator,
@@ -160,7 +162,8 @@ fn literals(mut text: &str, closer: Option<char>) -> (Vec<Literal>, &str) {
     }
 }
 
-/// Splits off one value. Quotes are syntax only around a whole value.
+/// Splits off one value. Quotes are syntax only around a whole value. So `'a b'` is the text `a b`, while `'a'b` keeps
+/// its quotes.
 fn literal(text: &str, closer: Option<char>) -> (Literal, &str) {
     let is_separator = |letter: char| letter == ',' || Some(letter) == closer;
     if let Some((text, rest)) = string(text)
@@ -236,8 +239,12 @@ pub(crate) fn is_word(text: &str) -> bool {
 /// Writes a string so that [`read`] returns it, alone or in a list. Digits get quotes unless they `may_be_number`.
 pub(crate) fn write(text: &str, may_be_number: bool) -> String {
     let is_same = |item: &Literal| item.text == text && (may_be_number || item.scalar().is_none());
-    match read(text, true) {
-        Ok((items, "")) if is_word(text) && doubtful(&items, true).is_none() && items.iter().all(is_same) => {
+    // The text needs no quotes if it reads back unchanged and without a warning, even by the stricter rules of a list.
+    let is_list = true;
+    match read(text, is_list) {
+        Ok((items, ""))
+            if is_word(text) && doubtful(&items, is_list).is_none() && items.iter().all(is_same) =>
+        {
             text.to_owned()
         }
         _ => Json::from(text).to_string(),

@@ -130,7 +130,7 @@ fn divide<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
     Some(Value::Float(arg(args, 0).float() / divisor))
 }
 
-/// As in Python, the remainder has the sign of the divisor.
+/// Runs `%`. As in Python, the remainder has the sign of the divisor: `-1 % 3` is 2.
 fn remainder<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
     if arg(args, 1).float() == 0.0 {
         return None;
@@ -169,7 +169,8 @@ fn concatenate<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
     Some(Value::owned(texts.concat()))
 }
 
-/// The arguments are a text, a start and perhaps a length, in characters. A negative number counts from the end.
+/// Runs `substr`. The arguments are a text, a start and perhaps a length, in characters. A negative number counts from
+/// the end: `["abcde", 1, -1]` gives `bcd`.
 fn substring<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
     let text = arg(args, 0).text();
     let text = String::from_utf8_lossy(&text);
@@ -192,8 +193,8 @@ fn substring<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
 
 /// Joins lists and single values into one list.
 fn merge<'a>(args: &[Value<'a>]) -> Option<Value<'a>> {
-    // The condition `contains` merges its attribute with `[]`. A PHP array with gaps is a map, and would seem to
-    // contain nothing, so that case fails.
+    // The condition `roles contains admin` is stored as a search in `merge(roles, [])`. If PHP passes an array with
+    // gaps in its keys, `roles` is a map, and the search would silently find nothing. So that case is an error.
     if matches!(args, [Value::Object, Value::List(rest)] if rest.is_empty()) {
         return None;
     }

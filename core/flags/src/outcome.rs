@@ -149,7 +149,8 @@ impl FlagOutcome<'_> {
             "error": self.fault().map(|fault| fault.code.name()),
             "message": self.fault().map(|fault| &fault.message),
         });
-        // The value is inserted as text, so that it stays as it was written.
+        // The value is inserted as text, so that it stays as it was written. It goes in front of the members of `rest`,
+        // whose opening brace is cut off.
         let value = self.variant.map_or(default, |variant| &variant.json);
         format!("{{\"value\":{value},{}", &rest.to_string()[1..])
     }

@@ -30,7 +30,8 @@ pub(crate) enum Rule {
     Missing(Vec<Box<str>>, Vec<Rule>),
     /// `if`, with pairs of a condition and its branch, and perhaps a last branch for all other cases.
     If(Vec<Rule>),
-    /// `and` (with false) or `or` (with true). It ends at the first argument that has this truth.
+    /// `and` or `or`. Evaluation stops at the first argument whose truth equals the boolean, which is false for `and`,
+    /// and true for `or`.
     Until(bool, Vec<Rule>),
     /// `fractional`, which is a percentage rollout, with the list of its arguments.
     Fractional(Box<Rule>),
@@ -40,7 +41,7 @@ pub(crate) enum Rule {
 
 pub(crate) struct Compiler<'a> {
     pub variants: &'a [Variant],
-    /// The first part that readers accept, as flagd does, although its author cannot have meant it.
+    /// The first mistake that was found, such as the name of a variant that does not exist.
     pub mistake: Option<InvalidFlag>,
 }
 
@@ -68,7 +69,9 @@ impl Compiler<'_> {
         );
     }
 
-    /// Compiles one part of a rule. `is_result` says that the value of this part names the chosen variant.
+    /// Compiles one part of a rule. `is_result` says that the value of this part names the chosen variant. In
+    /// `{"if": [CONDITION, "on", "off"]}`, that is true of `"on"` and `"off"`, which are then checked against the
+    /// variants.
     pub fn compile(&mut self, json: &Json, place: &str, is_result: bool) -> Result<Rule, InvalidFlag> {
         let constant = match json {
             Json::Null => Value::Null,
@@ -162,7 +165,10 @@ impl Compiler<'_> {
                 let is_branch = |index: usize| is_result && (index % 2 == 1 || index + 1 == arguments.len());
                 Rule::If(self.compile_all(arguments, place, is_branch)?)
             }
-            ("and" | "or", [only]) => self.compile(only, &format!("{place}.0"), false)?,
+            ("and" | "or", [only]) => {
+                let names_variant = false;
+                self.compile(only, &format!("{place}.0"), names_variant)?
+            }
             ("and" | "or", _) => {
                 Rule::Until(name == "or", self.compile_all(arguments, place, none_is_result)?)
             }
@@ -256,7 +262,8 @@ fn none_is_result(_index: usize) -> bool {
     false
 }
 
-/// Returns the variant and the weight of an argument of `fractional`.
+/// Returns the variant and the weight of an argument of `fractional`. `["on", 10]` has the weight 10, and `["on"]` has
+/// 1. A negative weight counts as 0.
 #[inline]
 pub(crate) fn fraction<'v, 'a>(value: &'v Value<'a>) -> Option<(&'v Value<'a>, i64)> {
     let Value::List(items) = value else { return None };

@@ -115,7 +115,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The operator `===`.
+    /// The operator `===`. Booleans count as numbers here, so `1 === 1.0` and `true === 1` both hold.
     #[inline]
     pub fn is_same(&self, other: &Value) -> bool {
         match (self, other) {
@@ -129,7 +129,8 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The operator `==`.
+    /// The operator `==`. If either value is a number or a boolean, both are converted to numbers, so `"18" == 18`
+    /// holds.
     #[inline]
     pub fn equals(&self, other: &Value) -> bool {
         match (self, other) {
@@ -141,7 +142,8 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Compares for `<` and the like. A text is compared as one, unless the other value is a number. NaN has no order.
+    /// Compares for `<` and the like. Two texts compare as texts, so `"10" < "9"`. With a number on either side, both
+    /// compare as numbers, so `"10" > 9`. Returns `None` if one of them is NaN.
     pub fn order(&self, other: &Value) -> Option<Ordering> {
         let has_text = matches!(self, Value::Text(_)) || matches!(other, Value::Text(_));
         if has_text && !self.is_number() && !other.is_number() {

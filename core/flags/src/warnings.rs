@@ -103,6 +103,7 @@ fn type_warnings(
 }
 
 /// Returns the path of the attribute that an argument reads, also inside the `cat` or `merge` that a condition adds.
+/// For example, `id in 1,2` is stored with `{"cat": [{"var": "id"}]}`.
 fn attribute_of(rule: &Rule) -> Option<&str> {
     match rule {
         Rule::Var(path, _) => Some(path),
