@@ -58,6 +58,7 @@ fn add_subschemas<'a>(
     path: &str,
     waiting: &mut VecDeque<(&'a Value, String)>,
 ) {
+    // This extends the path by one field. `*` stands for any item or member.
     let below = |name: &str| match path {
         "" => clip_to(name, MAX_PATH_BYTES),
         path => clip_to(&format!("{path}.{name}"), MAX_PATH_BYTES),

@@ -81,6 +81,7 @@ fn value_of(holds: Holds, draft: Draft) -> Value {
     let map = |members: Value| json!({ "type": "object", "additionalProperties": members });
     let set = |items: Value, least: u8| json!({ "type": "array", "items": items, "minItems": least, "uniqueItems": true });
     match holds {
+        // A subschema is checked by the meta-schema itself, and each draft has its own way to refer to that.
         Holds::Schema => match draft {
             Draft::V2020 => json!({ "$dynamicRef": "#meta" }),
             Draft::V2019 => json!({ "$recursiveRef": "#" }),
@@ -101,6 +102,7 @@ fn value_of(holds: Holds, draft: Draft) -> Value {
             let name = json!({ "enum": Types::NAMES });
             json!({ "anyOf": [name, set(name.clone(), 1)] })
         }
+        // Only draft 4 forbids an empty list of names.
         Holds::Names => set(schema_of(Holds::Text), u8::from(draft == Draft::V4)),
         Holds::NameLists => map(schema_of(Holds::Names)),
         Holds::Vocabularies => map(schema_of(Holds::Flag)),

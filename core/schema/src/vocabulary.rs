@@ -193,7 +193,8 @@ impl Term {
     }
 }
 
-/// Returns whether nobody expects the keyword to check a value.
+/// Returns whether a keyword is an annotation, which nobody expects to check a value. That includes extensions such as
+/// `x-order`, but not `x-nullable`, whose author does expect it to allow null.
 pub(crate) fn is_annotation(name: &str) -> bool {
     match Term::of_any_draft(name) {
         Some(term) => term.role == Role::Annotation,
@@ -201,7 +202,8 @@ pub(crate) fn is_annotation(name: &str) -> bool {
     }
 }
 
-/// Returns whether the keyword `name` of a subschema is a check that a `$ref` beside it replaces.
+/// Returns whether the keyword `name` of a subschema is a check that a `$ref` beside it replaces. Before draft 2019-09,
+/// `{"$ref": "#/a", "minimum": 1}` ignores its `minimum`.
 pub(crate) fn is_hidden_by_ref(name: &str, subschema: &Map<String, Value>, draft: Draft) -> bool {
     draft.ref_stands_alone()
         && name != "$ref"

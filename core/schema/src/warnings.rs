@@ -95,7 +95,8 @@ fn idle_keywords<'s>(index: &Index<'s>, nodes: &[Node]) -> Vec<IdleKeyword<'s>> 
                 continue;
             };
             let at = format!("{}/{}", node.pointer, escape_token(keyword));
-            // An unknown keyword may serve as a place for definitions.
+            // An unknown keyword is not reported if it holds definitions, as `components` does for
+            // `{"$ref": "#/components/user"}`.
             if cause == Cause::Unknown && holds_target(&at) {
                 continue;
             }
@@ -165,7 +166,8 @@ fn missing_partner(keyword: &str, subschema: &Map<String, Value>, draft: Draft) 
     (!works).then_some(partner)
 }
 
-/// Returns the type of the values that a keyword checks, if it accepts all others.
+/// Returns the only type that a keyword checks, such as `string` for `minLength`. Values of other types always pass it.
+/// Returns `None` for a keyword without such a type.
 fn type_checked_by(keyword: &str) -> Option<&'static str> {
     Some(match keyword {
         "minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum" | "multipleOf" => "number",

@@ -24,7 +24,8 @@ pub(super) fn conditions(source: &str) -> Vec<(String, bool)> {
         rest = &inside[end + 1..];
     }
 
-    // The split is wrong if a quantifier follows the look-ahead, or if the pattern has an alternative without it.
+    // The pattern stays whole if a quantifier follows the look-ahead, as in `^(?!a)?b`, or if it has an alternative to
+    // which the look-ahead does not apply, as in `^(?!a)b|c`.
     let is_repeated = rest
         .first()
         .is_some_and(|token| token.starts_with(['*', '+', '?', '{']));
@@ -51,8 +52,9 @@ fn outside_groups(tokens: &[&str], wanted: &str) -> Option<usize> {
     })
 }
 
-/// Splits `source` into characters, escapes and counted repetitions. As in annex B of ECMA-262, a brace that
-/// starts no repetition and a hyphen beside a class such as `\w` stand for themselves, so they are escaped.
+/// Splits `source` into characters, escapes and counted repetitions such as `{2,3}`. JavaScript takes a brace that
+/// starts no repetition (`a{b`), and a hyphen beside a class (`[\w-.]`), for plain characters. The `regex` crate does
+/// not, so they are escaped here.
 fn tokens(source: &str) -> Vec<&str> {
     let is_shorthand_class = |text: &str| {
         matches!(
