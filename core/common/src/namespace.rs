@@ -75,10 +75,11 @@ pub enum Writers {
 /// Which permissions cover the keys of a namespace.
 #[derive(PartialEq, Eq)]
 pub enum Rights {
-    /// The permissions on the key itself. Once a store has releases, who may read a key may also read its candidate and
-    /// the steps of all releases.
+    /// The permissions on the key itself. Releases add one exception, in a store that has them: whoever may read an
+    /// ordinary key may also read its candidate, and the steps of all releases.
     OfKey,
-    /// Also the permissions on a range that contains the name after the prefix.
+    /// The permissions on the key itself, and also those on a range that contains the name after the prefix. So a
+    /// permission on the prefix `/shop/` covers the keys of the lock `/shop/import`.
     OfName,
 }
 
@@ -115,9 +116,9 @@ impl Namespace {
     pub fn has_history(&self, key: &[u8]) -> bool {
         match self.history {
             Kept => true,
-            Except(mark) => !key[self.prefix.len()..]
-                .windows(mark.len())
-                .any(|part| part == mark),
+            Except(infix) => !key[self.prefix.len()..]
+                .windows(infix.len())
+                .any(|part| part == infix),
             NotKept => false,
         }
     }

@@ -52,8 +52,8 @@ pub enum Encoding {
 }
 
 impl Encoding {
-    /// Tells the encoding from the first four bytes. Text has no zero byte, so one beside an ASCII character
-    /// shows UTF-16 without a mark.
+    /// Detects the encoding from the first four bytes. UTF-16 without a byte order mark is recognised by its zero
+    /// bytes, which other text never has: `ab` is `61 00 62 00` in little-endian.
     pub fn of(bytes: &[u8]) -> Encoding {
         match bytes {
             [0xef, 0xbb, 0xbf, ..] => Encoding::MarkedUtf8,
@@ -105,7 +105,7 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextError> {
     let encoding = Encoding::of(bytes);
     let units = bytes.chunks(encoding.unit_bytes());
     // An incomplete code unit at the end is `None`.
-    let whole = units.map(|unit| (unit.len() == encoding.unit_bytes()).then(|| encoding.unit(unit)));
+    let whole_units = units.map(|unit| (unit.len() == encoding.unit_bytes()).then(|| encoding.unit(unit)));
 
     match encoding {
         Encoding::Plain | Encoding::MarkedUtf8 => {
@@ -117,6 +117,7 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextError> {
                 return Ok(text.trim_start_matches(BYTE_ORDER_MARK).into());
             }
 
+            // This yields each character, and a `None` for each invalid sequence.
             let characters = bytes.utf8_chunks().flat_map(|chunk| {
                 let broken = (!chunk.invalid().is_empty()).then_some(None);
                 chunk.valid().chars().map(Some).chain(broken)
@@ -125,20 +126,20 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, TextError> {
         }
         Encoding::Utf16 { .. } => {
             // Half a unit at the end becomes half a surrogate pair, which is an error too.
-            let units = whole.map(|unit| unit.map_or(0xd800, |unit| unit as u16));
+            let units = whole_units.map(|unit| unit.map_or(0xd800, |unit| unit as u16));
             let characters = char::decode_utf16(units).map(Result::ok);
             // A code unit of UTF-16 takes at most three bytes in UTF-8.
             collect(characters, bytes.len() / 2 * 3, TextCause::BrokenUtf16)
         }
         Encoding::Utf32 { .. } => {
-            let characters = whole.map(|unit| char::from_u32(unit?));
+            let characters = whole_units.map(|unit| char::from_u32(unit?));
             collect(characters, bytes.len(), TextCause::BrokenUtf32)
         }
     }
 }
 
-/// Like [`decode`], for PEM files: their readers skip comments in any encoding, and some also take DER. Bytes
-/// that are no text are returned as they are.
+/// Like [`decode`], but returns bytes that are no text as they are, without a UTF-8 byte order mark. This is for PEM
+/// files, which may have comments in any encoding, or may turn out to be binary DER.
 pub fn decode_or_keep(bytes: &[u8]) -> Vec<u8> {
     match decode(bytes) {
         Ok(text) => text.into_owned().into_bytes(),
@@ -165,7 +166,8 @@ fn collect(
                 text.push('\n');
             }
             Some('\n') if returns > 0 => {
-                // This LF adds nothing, and CR CR LF is only one line end.
+                // The CR before this LF has already ended the line. CR CR LF is only one line end too, so the second
+                // `\n` that was written for it is removed.
                 text.truncate(text.len() - usize::from(returns > 1));
                 returns = 0;
             }
