@@ -1,7 +1,7 @@
 //! The call `/console/check`, with which the page asks for warnings about writes before it makes them.
 //!
-//! The page is the console's JavaScript in the browser. The warnings are those of `cfgctl`. The keys, schemas and
-//! schedules that they depend on are read with the rights of the page's user.
+//! The page is the console's JavaScript in the browser. It gets the same warnings that `cfgctl` prints before a write.
+//! The checks need stored keys, schemas and scheduled changes, which are read with the rights of the page's user.
 
 use std::sync::Arc;
 
@@ -28,7 +28,8 @@ static RUNNING: Semaphore = Semaphore::const_new(4);
 #[derive(Deserialize)]
 struct Question {
     writes: Vec<Entry>,
-    /// Whether the writes will be proposed for review. The server then reports clashes with schedules itself.
+    /// Whether the writes will be proposed for review, as a *change set*. The server then reports clashes with
+    /// scheduled changes itself.
     #[serde(default)]
     is_change_set: bool,
 }

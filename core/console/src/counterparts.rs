@@ -22,6 +22,7 @@ use crate::store::UserStore;
 // These bound the reads for one response.
 const MAX_APPLICATIONS: usize = 32;
 const MAX_ENVIRONMENTS: usize = 32;
+/// The most entries that are listed below one application.
 const MAX_LISTED: u32 = 2000;
 const MAX_READS: usize = 4096;
 const MAX_HISTORIES: usize = 128;
@@ -48,6 +49,7 @@ pub(crate) async fn sealed_in_other_environments(
     let identity = store.identity().await?;
     let listed: Option<pb::ListEnvironmentsResponse> =
         store.optional("/cfgstore.v1.Environments/List", ()).await?;
+    // A *declared* environment is one that the store has registered, with a name such as `shop/prod`.
     let declared = listed.unwrap_or_default().environments;
     let declared_names = BTreeSet::from_iter(declared.iter().map(|environment| environment.name.as_bytes()));
 
@@ -71,7 +73,8 @@ pub(crate) async fn sealed_in_other_environments(
         }
     }
 
-    // Read them, and credit the sealed parts of each to its keys. A missing key has an empty value, and so adds none.
+    // Read the counterparts, and record the sealed parts of each for the keys that it belongs to. A missing counterpart
+    // is treated as an empty value, which has no sealed parts.
     let stored = store
         .get_all(&Vec::from_iter(counterparts.keys().cloned()))
         .await?;
@@ -109,8 +112,11 @@ fn group_by_application<'a>(
     applications
 }
 
-/// Splits `/shop/prod/db` into the application's prefix `/shop/` and the name `db`. The environment between them is
-/// the folder after the longest of the `declared_applications` that fits, and otherwise the key's second folder.
+/// Splits `/shop/prod/db` into the application's prefix `/shop/` and the name `db`, and drops the environment.
+///
+/// By default the application is the key's first folder. A declared application may be longer, and the longest match
+/// wins: with `eu/shop` declared, `/eu/shop/prod/db` gives `/eu/shop/` and `db`. Returns `None` for a key with fewer
+/// than two folders.
 fn split_at_environment<'a>(
     key: &'a [u8],
     declared_applications: &BTreeSet<&[u8]>,
@@ -138,6 +144,7 @@ async fn environment_folders(
     let listed: Option<pb::ListKeysResponse> = store.optional("/cfgstore.v1.Keys/List", request).await?;
 
     let mut folders = listed.unwrap_or_default().entries;
+    // The listing has both keys and folders. Only a folder has keys below it.
     folders.retain(|entry| entry.key_count > 0);
     // An environment is named like its folder, without the slashes around it.
     folders.sort_by_key(|folder| !declared_names.contains(&folder.name[1..folder.name.len() - 1]));

@@ -34,8 +34,8 @@ pub(crate) enum Question {
         patterns: Vec<String>,
         names: Vec<Value>,
     },
-    /// Finds the change that has set each field, as `cfgctl blame` does. Each change has its version and the value
-    /// before it, and the newest comes first.
+    /// Finds the change that has set each field, as `cfgctl blame` does. `changes` has the newest first. Each is the
+    /// key's version after the change, and the value before it, or `None` if that is no longer kept.
     Blame {
         value: String,
         changes: Vec<(i64, Option<String>)>,
@@ -60,6 +60,7 @@ pub(crate) enum Question {
 
 pub(crate) fn answer(question: Question) -> Result<Value, Status> {
     match question {
+        // The answer is null if the versions cannot be merged.
         Question::Merge { key, versions } => Ok(merged(&key, &versions).unwrap_or_default()),
         Question::Infer { value } => match infer(value.as_bytes()) {
             // The schema is sent as text, because JavaScript would reorder the numeric names of an object.
@@ -112,7 +113,8 @@ fn search_labels(schemas: &[String], text: &str, case_sensitive: bool) -> Result
 /// Returns the start and the end of the keys that a pattern covers. The end is empty for a single key.
 fn key_range(pattern: &str) -> Result<Value, Status> {
     let stem = pattern.trim_end_matches('*').as_bytes();
-    // The pattern stands for a prefix if it also matches a key that is longer than its stem.
+    // Find out whether the pattern is a prefix, as `/shop/*` is, by testing it on a key that is one byte longer than
+    // the stem `/shop/`.
     let longer_key = [stem, b"\0"].concat();
     let is_prefix = Pattern::parse(pattern).map_err(invalid)?.matches(&longer_key);
     let end = if is_prefix {
@@ -132,8 +134,8 @@ fn matching(patterns: &[String], names: &[Value]) -> Result<Value, Status> {
         ));
     }
 
-    // Each pattern becomes a schema, so that the validator's own engine matches it, and all of them share the limit on
-    // work that the validation of one write has.
+    // Each pattern is wrapped in a schema, so that it matches exactly as it does in validation. All patterns together
+    // get the budget of steps that one write has.
     let mut steps = Steps::new(Steps::PER_WRITE);
     let indexes_by_pattern = patterns.iter().map(|pattern| {
         let Ok(schema) = Schema::compile(json!({ "pattern": pattern }).to_string().as_bytes()) else {

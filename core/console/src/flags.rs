@@ -28,7 +28,7 @@ struct Question {
     form: Option<Form>,
     /// The JSON text of a context, such as a user's attributes, for which the flag is evaluated.
     context: Option<String>,
-    /// Names and typed values, which are added to the context.
+    /// Attributes to add to the context, each as its path and the text that the user has typed for its value.
     #[serde(default)]
     attributes: Vec<(String, String)>,
     /// The old and the new value of the key `name`. With these, the answer only describes that change.
@@ -52,12 +52,12 @@ pub(crate) fn answer_all(request: Value) -> Result<Value, Status> {
         )));
     }
 
-    Ok(questions.into_iter().map(answer_with_place).collect())
+    Ok(questions.into_iter().map(answer_with_location).collect())
 }
 
 /// Answers one question. An invalid flag gives an answer with a `problem`, and no error. If the question has a whole
 /// key, the answer's `place` has the flag's folder and name.
-fn answer_with_place(question: Question) -> Value {
+fn answer_with_location(question: Question) -> Value {
     let key = &question.name;
     let place = name_of(key).map(|name| json!({ "prefix": key.strip_suffix(name), "name": name }));
     let is_flag = question
@@ -113,7 +113,8 @@ fn answer(question: Question) -> Result<Value, InvalidFlag> {
     }))
 }
 
-/// Evaluates a flag for a context with further attributes, and explains the result. It adds the rule's `warnings`.
+/// Evaluates a flag for a `context` with further `attributes`, and explains the result. The flag's warnings about that
+/// context are appended to `warnings`. An invalid context is reported in the result's `message`.
 fn try_flag(
     flag: &Flag,
     context: &str,

@@ -66,7 +66,8 @@ impl Transport {
             return true;
         }
 
-        // A proxy may add TLS, but none removes it. So an `http` origin fits only a port with plain text.
+        // The origin must have the request's own host. `https` fits either transport, because a proxy may add TLS. No
+        // proxy removes TLS, so `http` fits only a port with plain text.
         let is_plain_text = matches!(self, Transport::Loopback { .. });
         match origin.to_str().unwrap_or_default().split_once("://") {
             Some(("https", authority)) => *host == *authority,
@@ -91,12 +92,13 @@ pub(crate) fn refuse(head: &Parts, transport: &Transport) -> Option<Response<Bod
     let has_header = |name, value| head.headers.get::<&str>(name).is_some_and(|found| found == value);
     // Another page may link to the console, but must not load anything from it.
     let follows_link = head.method == Method::GET && has_header("sec-fetch-dest", "document");
-    // To a browser, another port of this host is the same site, so that is foreign too.
-    let is_foreign = has_header("sec-fetch-site", "cross-site") || has_header("sec-fetch-site", "same-site");
+    // Browsers send `same-site` for a page on another port of this host. That page is foreign too.
+    let is_from_other_page =
+        has_header("sec-fetch-site", "cross-site") || has_header("sec-fetch-site", "same-site");
     let mut origins = head.headers.get_all(ORIGIN).iter();
     let has_foreign_origin = origins.any(|origin| !transport.is_own_origin(origin, &host));
 
-    if has_foreign_origin || (is_foreign && !follows_link) {
+    if has_foreign_origin || (is_from_other_page && !follows_link) {
         let refusal = "the console accepts requests only from its own page\n";
         return Some(text(StatusCode::FORBIDDEN, refusal));
     }

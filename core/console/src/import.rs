@@ -22,7 +22,8 @@ use crate::calls::{from_base64, invalid, off_thread, read_question};
 use crate::store::{Revisions, UserStore};
 use crate::variables::describe;
 
-/// A chain of references takes cubic time, which a member must not spend on a page.
+/// Limits the `${NAME}` references in a file. Resolving a chain of them takes cubic time, and this code may run in a
+/// server of the cluster.
 const MAX_REFERENCES: usize = 256;
 const MAX_CHOSEN_NAMES: usize = 1_000;
 /// The chosen `APP_ENV` must be short, because each line that sets or uses it gets a copy.
@@ -39,9 +40,9 @@ static RUNNING: Semaphore = Semaphore::const_new(2);
 struct Question {
     environment: String,
     file_name: String,
-    /// The file's bytes in base64. Without variables, it only creates the environment.
+    /// The file's bytes in base64. If the file has no variables, the import only creates the environment.
     content: String,
-    /// Whether the content was pasted. It then need not be the file that deployments import.
+    /// Whether the user has pasted the lines. They may then differ from the file that deployments import.
     is_pasted: bool,
     /// The user's options, such as which variables to encrypt or to leave out.
     choices: Choices,
@@ -106,8 +107,8 @@ pub(crate) async fn import(store: UserStore<'_>, body: &mut Body) -> Result<Resp
             variable.base_revision = Some(reviewed.get(&variable.name).copied().unwrap_or(0));
         }
     }
-    // The store compares each import with the last one. If pasted lines counted as that, the next deployment's
-    // unchanged file would look new, and undo them.
+    // Pasted lines are sent as an ordinary write, because the store compares each import with the previous one. If the
+    // paste counted as an import, the next deployment's unchanged file would look like a change, and undo the paste.
     if question.is_pasted && has_variables {
         request.import = false;
         request.left_out.clear();
@@ -166,8 +167,9 @@ fn plan(
     }
 
     let plan = ImportPlan::new(&reading, declared).map_err(invalid)?;
+    let has_production_file = false;
     let mut warnings = reading
-        .surprises(environment, &plan.values, false)
+        .surprises(environment, &plan.values, has_production_file)
         .map_err(invalid)?;
     let comments = Comments::of(&reading, &mut warnings);
     Ok(PlannedImport {
@@ -177,8 +179,9 @@ fn plan(
     })
 }
 
-/// If a new environment's prefix has keys already, programs that are too old for environments may be reading it.
-/// This then refuses the import or returns a warning, depending on the versions of the hosts.
+/// Checks whether it is safe to create an environment at a prefix that has keys already. Programs that are too old for
+/// environments may be reading that prefix. Depending on the versions of the hosts, this fails or returns a warning. It
+/// returns `None` if the prefix is empty.
 async fn check_older_readers(store: &UserStore<'_>, environment: &Name) -> Result<Option<String>, Status> {
     if store.below(environment.prefix(), 1).await?.is_empty() {
         return Ok(None);
@@ -199,7 +202,8 @@ async fn write_warnings(
     results: &[VariableResult],
 ) -> Result<Vec<String>, Status> {
     let writes = PlannedWrite::of_variables(environment, results);
-    let facts = store.facts(&writes, false).await?;
+    let is_change_set = false;
+    let facts = store.facts(&writes, is_change_set).await?;
     let warnings = off_thread(move || cfgstore_write_warnings::check(&writes, &facts, None)).await?;
     Ok(warnings.iter().map(ToString::to_string).collect())
 }
@@ -224,8 +228,8 @@ fn describe_result(result: &VariableResult, choices: &Choices, comments: &Commen
     })
 }
 
-/// Stores the descriptions of the variables. These are written already, so an error says that only this step has
-/// failed.
+/// Stores the descriptions of the variables. The variables themselves have been written already, so the error says that
+/// only the descriptions are missing.
 async fn store_descriptions(store: &UserStore<'_>, descriptions: Vec<pb::Description>) -> Result<(), Status> {
     if descriptions.is_empty() {
         return Ok(());
@@ -264,7 +268,8 @@ async fn write(
 
     let written = store.call("/cfgstore.v1.Environments/Write", request).await;
     written.map_err(|status| match status.message().rsplit_once("; ") {
-        // The server's hint for a conflict names flags of cfgctl, so the page gets another one.
+        // A message has the form `cause; hint`. The hint for a conflict names flags of cfgctl, which the page lacks, so
+        // it is replaced.
         Some((cause, hint))
             if hint.contains("--")
                 && ErrorCode::from_metadata(status.metadata()) == Some(ErrorCode::KeyChanged) =>

@@ -69,7 +69,7 @@ pub(crate) async fn respond(store: UserStore<'_>, body: &mut Body) -> Result<Res
 #[derive(Default)]
 struct PlaintextKeys {
     keys: BTreeSet<Bytes>,
-    /// Those that come from the history, each with the revision of its change.
+    /// The subset of `keys` that comes from a listing of past changes, each with the revision of its change.
     past_revisions: BTreeMap<Bytes, i64>,
 }
 
@@ -81,7 +81,7 @@ fn plaintext_keys(messages: &mut Value) -> PlaintextKeys {
             return;
         }
         let key = Bytes::copy_from_slice(key);
-        // Only a change of the history has its own revision.
+        // A field `revision` beside a value shows that the message is a past change.
         if let Some(Value::String(revision)) = message.get("revision")
             && let Ok(revision) = revision.parse::<i64>()
         {
@@ -109,7 +109,7 @@ fn mask_all(messages: &mut Value, mut sealed: SealedByKey) {
 
 /// Masks the values in one message. `key` is empty if the message belongs to no key.
 fn mask(key: &[u8], message: &mut Message, sealed: &SealedParts) {
-    // The result of writing a variable has a name in place of a key.
+    // The result of writing an environment's variable has no `key`. It has the fields `name` and `stored` instead.
     if let (Some(Value::String(name)), Some(stored)) = (message.get("name"), decoded_field(message, "stored"))
         && Stored::parse(&stored).is_ok_and(|variable| is_exposed_variable(name, &variable))
     {
@@ -119,7 +119,7 @@ fn mask(key: &[u8], message: &mut Message, sealed: &SealedParts) {
         return;
     }
 
-    // The marks in the later versions say whether a secret differs from that in the oldest.
+    // Each later version is compared with the oldest, so that its mark can say whether the secret has changed.
     let versions = Vec::from_iter(versions(message));
     let mut oldest = None;
     for (field, value) in &versions {
@@ -130,8 +130,8 @@ fn mask(key: &[u8], message: &mut Message, sealed: &SealedParts) {
     }
 }
 
-/// Drops all values from a frame of a watch, which is a whole message. The page watches only to learn which keys
-/// change.
+/// Drops all values from one frame of a watch. Each frame is a whole message. The page needs no values there, because
+/// it watches only to learn which keys change.
 fn without_values(frame: Bytes) -> Bytes {
     let mut messages = parse_lines(&frame).unwrap_or_default();
     visit(&mut messages, &[], &mut |_, message| {
@@ -150,8 +150,9 @@ fn to_lines(messages: &Value) -> String {
     messages.map(|message| format!("{message}\n")).collect()
 }
 
-/// Calls `visitor` for each JSON object, however deeply it is nested. The visitor also gets the object's key, or else
-/// that of the nearest object around it, or else an empty one.
+/// Calls `visitor` for each JSON object, however deeply it is nested, with the store key that the object belongs to.
+/// That is its own field `key`, or else the `key` of the nearest object around it, or else `outer_key`. An empty key
+/// means none.
 fn visit(value: &mut Value, outer_key: &[u8], visitor: &mut dyn FnMut(&[u8], &mut Message)) {
     match value {
         Value::Array(items) => {

@@ -25,6 +25,7 @@ struct PageFile {
     gzip: &'static [u8],
 }
 
+// `has_page` is set at build time if `make console` has produced the files.
 macro_rules! embedded {
     ($name:literal, $content_type:literal) => {
         PageFile {

@@ -55,8 +55,8 @@ pub trait Entrance: Sync {
     fn call<'a>(&'a self, head: Parts, body: &'a mut Body) -> BoxFuture<'a, Result<Response<Body>, Status>>;
 }
 
-/// Routes a call that every kind of console offers. The console answers those below `/console/` itself, and passes all
-/// others to the store's JSON gateway. The caller must have checked the token, because the calls are costly.
+/// Routes a call that every kind of console offers. The listed paths are answered here, and all others go to the
+/// store's JSON gateway. The caller must have checked the token, because the calls are costly.
 pub fn respond_to_user<'a>(
     gateway: &'a Gateway,
     head: &'a Parts,
@@ -83,7 +83,7 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// The console as one connection sees it.
+/// Everything that is needed to serve one connection.
 pub struct Console<'a> {
     /// The files, which need no token.
     pub page: &'a Page,
@@ -120,8 +120,8 @@ impl<'a> Console<'a> {
             Some(refusal) => refusal,
             None => self.route(head, &mut body).await,
         };
-        // A browser reads no response until it has sent its whole request. A page that sends a large value with an
-        // expired token must still see the refusal.
+        // Read the rest of the body, because a browser reads no response until it has sent its whole request. Otherwise
+        // a page that sends a large value with an expired token would not see the refusal.
         discard(&mut body).await;
         guard::protect(response.headers_mut());
         Ok(response)

@@ -117,12 +117,13 @@ impl UserStore<'_> {
         Ok(response.kvs)
     }
 
-    /// Reads all variables of an environment. The caller must know that it is declared as one, because only then does
-    /// the server limit its size.
+    /// Reads all variables of an environment. The caller must have checked that the environment exists. The read has no
+    /// limit, and the server bounds the size only of real environments, not of any prefix.
     pub async fn variables(&self, environment: &Name) -> Result<(Variables, Revisions), Status> {
         let mut variables = Variables::new();
         let mut revisions = Revisions::new();
-        for kv in self.below(environment.folder(), 0).await? {
+        let no_limit = 0;
+        for kv in self.below(environment.folder(), no_limit).await? {
             if let Some((_, name)) = Name::of_key(&kv.key)
                 && let Ok(stored) = Stored::parse(&kv.value)
             {
@@ -201,8 +202,8 @@ impl WriterStore for UserStore<'_> {
     type Error = Status;
 
     async fn range(&self, request: RangeRequest) -> Result<Option<RangeResponse>, Status> {
-        // The server must not hold the values of a whole range in memory for a browser. The code of the warnings counts
-        // a range before it reads it. Refusing that count makes it read its keys one by one instead.
+        // Refuse to count, so that no whole range is loaded into the server's memory for a browser. The checks for
+        // warnings count a range before they read it. If the count is refused, they read their keys one by one instead.
         if request.count_only {
             return Ok(None);
         }

@@ -59,7 +59,8 @@ fn cells(row: &[Option<KeyValue>]) -> Vec<Value> {
         sealed.add(value);
     }
 
-    // A group is the index of the first equal value. The iterator has one for each key that exists.
+    // A value's group is the index of the first value that equals it: `a, b, a` gives `0, 1, 0`. Missing keys have no
+    // value, and so no group.
     let mut groups = first_equal(&values).into_iter();
     let mut secret_numbers = HashMap::new();
     let mut cell = |kv: &KeyValue| {
@@ -92,8 +93,9 @@ fn cells(row: &[Option<KeyValue>]) -> Vec<Value> {
         .collect()
 }
 
-/// Turns each `<hidden>` into `<hidden 0>`, `<hidden 1>` and so on. Equal secrets get equal numbers, so that the page
-/// can highlight the fields that differ.
+/// Turns each `<hidden>` in `masked` into `<hidden 0>`, `<hidden 1>` and so on. Equal secrets get equal numbers, so
+/// that the page can highlight the fields that differ. `original` is the document before masking, and `numbers` maps
+/// each secret seen so far to its number.
 fn number_marks(masked: &mut Document, original: &Document, numbers: &mut HashMap<String, usize>) {
     match (masked, original) {
         (Document::Object(masked_members), Document::Object(original_members)) => {

@@ -20,7 +20,7 @@ use crate::calls::{from_base64, invalid};
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Question {
-    /// Describes stored values. One that is no variable gives null.
+    /// Describes stored values. The result is null for a value that is not a valid variable.
     Read(Vec<String>),
     /// Describes the templates of secrets that the server has decrypted.
     Templates(Vec<String>),
@@ -102,8 +102,10 @@ fn parse_all(stored: BTreeMap<String, String>) -> Variables {
     parsed.take(MAX_VARIABLES).collect()
 }
 
-/// Returns the warnings about a typed value, and how the page must escape it to get a template. `escape` is null if the
-/// text is a template already, and otherwise a pair of a string and its replacement.
+/// Returns the `warnings` about a typed value, and in `escape` how the page turns the text into a template.
+///
+/// `escape` is null if the text is a template already. Otherwise it is a pair of `${` and its escaped form, and the
+/// page replaces the first with the second.
 fn examine(Edit { name, text, literal }: &Edit, stored: &Variables) -> Result<Value, Status> {
     let name = check_name(name.as_bytes()).map_err(invalid)?;
     let typed = TypedVariable { name, text, stored };

@@ -25,7 +25,8 @@ fn document(text: &str) -> Option<Document> {
     Some(document)
 }
 
-/// Estimates the size of the paths of a value and all its parts. The value's own path has `own_bytes`.
+/// Estimates the total size of the paths of a value and all its parts. `own_bytes` is the length of the value's own
+/// path. A member adds a dot and its name to that, and an array's item is counted as two more bytes.
 fn path_bytes(value: &Document, own_bytes: usize) -> usize {
     let of_parts: usize = match value {
         Document::Array(items) => items.iter().map(|item| path_bytes(item, own_bytes + 2)).sum(),
@@ -38,7 +39,8 @@ fn path_bytes(value: &Document, own_bytes: usize) -> usize {
     own_bytes + of_parts
 }
 
-/// Returns for each value the index of the first that is equal to it, apart from the order of its fields.
+/// Returns for each value the index of the first equal value: `a, b, a` gives `0, 1, 0`. Documents that differ only in
+/// the order of their fields are equal.
 pub(crate) fn first_equal(values: &[&[u8]]) -> Vec<usize> {
     let mut first_by_bytes = HashMap::new();
     let mut distinct = DistinctDocuments::default();
@@ -84,6 +86,7 @@ pub(crate) fn blame(value: &str, changes: &[(i64, Option<String>)]) -> Option<Va
         return None;
     }
 
+    // The value before a change is `None` if it is no longer kept, and `Some(None)` if `document` refuses it.
     let versions = changes
         .iter()
         .map(|(version, before)| (*version, before.as_deref().map(document)));

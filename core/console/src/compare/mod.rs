@@ -7,7 +7,8 @@
 //! - `/console/compare`, in this file, takes the keys from its request, and reaches no store. The page of 0.3.0 calls
 //!   it, also on a server that was upgraded while the page was open.
 //!
-//! The *outer keys* lie above the target, and may hold lists of the settings that are never promoted to it.
+//! To *promote* a setting is to copy it from the source to the target. The *outer keys* lie above the target's prefix,
+//! and may hold lists of the settings that must never be promoted.
 
 mod stored;
 
@@ -66,7 +67,11 @@ impl<'de> Deserialize<'de> for Base64 {
     }
 }
 
-/// The page asks three times: with the prefixes alone, then with their keys, and last with the selected rows too.
+/// The body of a request. The page makes three requests for one comparison:
+///
+/// - It sends the prefixes alone, and gets [`Answer::Reads`].
+/// - It adds the `stored` keys, and gets [`Answer::Rows`].
+/// - It adds the `selected` rows too, and gets [`Answer::Writes`].
 #[derive(Deserialize)]
 struct Question {
     source: Base64,
@@ -82,7 +87,7 @@ struct Question {
 struct Stored {
     source: Vec<StoredKey>,
     target: Vec<StoredKey>,
-    /// The keys above the target that may list what is not promoted, each with its content if it exists.
+    /// The outer keys, each with its content, or with `None` if it does not exist.
     outer: Vec<(Base64, Option<StoredKey>)>,
 }
 
@@ -99,7 +104,8 @@ enum Answer {
         target: Base64,
         outer: Vec<Base64>,
     },
-    /// The differences, and the keys of the lists that must not change before the proposal.
+    /// The differences. `lists` names the keys with lists of never-promoted settings. The result is valid only while
+    /// those keys stay unchanged.
     Rows {
         rows: Vec<RowJson>,
         lists: Vec<Base64>,
@@ -126,6 +132,7 @@ struct RowJson {
     skipped: Option<&'static str>,
 }
 
+/// Handles `/console/compare`. A comparison that fails is no HTTP error, but an [`Answer::Problem`].
 pub(crate) async fn compare(
     body: &mut Body,
     keyring: Option<Arc<LiveKeyring>>,
@@ -192,8 +199,9 @@ fn new_budget() -> impl Fn(usize) -> Result<(), Error> {
     }
 }
 
-/// Compares the `sides`, which are the prefix and the keys of the source, and then those of the target.
-/// If any keys are `named`, without their prefix, the plan has only those.
+/// Compares the source with the target. `sides` has the prefix and the keys of each, the source first.
+///
+/// `named` limits the result to some keys, which are given without their prefix. If it is empty, all keys count.
 fn plan(
     sides: [(Bytes, Vec<KeyWithValue>); 2],
     outer: &[(Bytes, Option<KeyWithValue>)],

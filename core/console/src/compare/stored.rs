@@ -4,8 +4,8 @@
 //! difference, with unencrypted secrets masked. The page then asks again with the ids of the rows that the user has
 //! selected, and gets the writes that would promote them to the target.
 //!
-//! A key whose value is a document has a row for each field that differs. The *outer keys* lie above the target, and
-//! may hold lists of the settings that are never promoted to it. *Sealed* means encrypted.
+//! A key whose value is a document has a row for each field that differs. The *outer keys* lie above the target's
+//! prefix, and may hold lists of the settings that must never be promoted. *Sealed* means encrypted.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -104,7 +104,8 @@ pub(crate) async fn differences(
     let mut plan = planned.map_err(invalid)?;
     plan.keys.retain(|compared| !compared.rows.is_empty());
 
-    // Masking must know what other environments encrypt, because plaintext at such a place may be the same secret.
+    // If another environment encrypts a field, plaintext in the same field here may be the same secret. So masking
+    // needs to know those fields.
     let must_mask = !question.reveals && question.selected.is_none();
     let sealed = if must_mask {
         let keys = BTreeSet::from_iter(plan.keys.iter().flat_map(|compared| prefixes.both_keys(compared)));
@@ -126,6 +127,7 @@ pub(crate) async fn differences(
 
 /// Reads all keys below a prefix. It fails if the user may not read them all, or if they are too many or too large.
 async fn read_prefix(store: &UserStore<'_>, prefix: &Bytes) -> Result<PrefixContent, Status> {
+    // Refuse a prefix so short that the store's internal keys lie below it.
     if RESERVED_PREFIX.starts_with(prefix) {
         return Err(invalid(
             "a prefix includes cfgstore's own keys; name the prefix of an application",
@@ -156,7 +158,7 @@ async fn read_prefix(store: &UserStore<'_>, prefix: &Bytes) -> Result<PrefixCont
     })
 }
 
-/// Reads the keys above the target that may list what is not promoted, as far as the user may read them.
+/// Reads the outer keys that the user may read. Each comes with its content, or with `None` if it does not exist.
 async fn read_outer_keys(
     store: &UserStore<'_>,
     target: &Bytes,
@@ -200,8 +202,8 @@ impl ComparedPrefixes {
         self.both_keys(compared).map(|key| self.stored.get(&key))
     }
 
-    /// Returns the id by which the page selects a row. It has the key's revision on both sides, so that a selection
-    /// never stands for values that nobody has seen.
+    /// Returns the id by which the page selects a row. The id includes the key's revision on both sides. So any later
+    /// write makes it invalid, and the user cannot promote a value that the page has not shown.
     fn row_id(&self, compared: &ComparedKey, row: &DifferenceRow) -> String {
         let [target_revision, source_revision] = self
             .both_stored(compared)
@@ -239,8 +241,8 @@ impl ComparedPrefixes {
 
             for row in &compared.rows {
                 budget(compared.key.len())?;
-                // Returns one side's part of the row, masked if need be. With `old`, a masked secret says whether it
-                // differs from that.
+                // Returns one side's part of the row, with its secrets masked. If the `old` part is given, the
+                // placeholder of a secret also says whether the secret has changed.
                 let shown = |part: &Option<Bytes>, mask: &Option<Mask<'_>>, old: Option<&[u8]>| {
                     let part = part.as_ref()?;
                     let masked = mask.as_ref().and_then(|mask| mask.apply(&row.path, part, old));
@@ -306,8 +308,10 @@ impl ComparedPrefixes {
     }
 }
 
-/// A comparison skips every encrypted value as "sealed". This returns a more exact reason if either value is the secret
-/// variable of an environment, or `None` if the key is to have no row at all.
+/// Returns the reason that the page shows if a row is skipped for being encrypted, or `None` if the key gets no rows.
+///
+/// The comparison itself always says "sealed". The reason is more exact if either value is *managed*, which means that
+/// it is a secret variable of an environment.
 fn reason_to_skip_secret(in_target: Option<&[u8]>, in_source: Option<&[u8]>) -> Option<&'static str> {
     // For each side, `None` is a missing key, `Some(true)` a secret variable, and `Some(false)` any other value.
     match (in_target.map(is_managed), in_source.map(is_managed)) {
@@ -329,7 +333,8 @@ struct Mask<'a> {
 }
 
 impl<'a> Mask<'a> {
-    /// Returns `None` if there is no value, or nothing to hide in it.
+    /// Masks the whole `value`. `old` is the value that it would replace, if any. Returns `None` if there is no value,
+    /// or nothing to hide in it.
     fn new(key: &'a [u8], value: Option<&[u8]>, old: Option<&[u8]>, sealed: SealedParts) -> Option<Mask<'a>> {
         let masked_document = hide_likely_secrets(key, value?, old, &sealed)?;
         Some(Mask {

@@ -99,6 +99,7 @@ impl Local {
             },
             head_timeout: READ_TIMEOUT,
         };
+        // No graceful stop is ever requested, so the signal for it is a future that stays pending.
         console.serve(Box::new(stream), Box::pin(pending())).await;
     }
 
@@ -113,8 +114,8 @@ impl Local {
         }
     }
 
-    /// Turns on the store's authentication. A member's console has no such call, because it is served only once
-    /// authentication is on.
+    /// Turns on the store's authentication. The console that a server of the cluster serves has no such call, because
+    /// it is available only once authentication is on.
     async fn enable_auth(&self) -> Result<Value, Status> {
         let steps = async {
             let client = Client::new(self.options.clone())?;
@@ -163,6 +164,7 @@ impl Entrance for Local {
             }
             self.check_session(&head)?;
 
+            // `open` decrypts values with the user's keyring, and `seal` encrypts them.
             match (head.uri.path(), &self.options.keyring) {
                 ("/console/open", Some(keyring)) => sealing::apply(LiveKeyring::open, keyring.clone(), body)
                     .await

@@ -22,7 +22,7 @@ use super::MAX_BODY_BYTES;
 use crate::calls::off_thread;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// This exceeds the time after which a member gives up on a call, because the member's error says more than ours.
+/// The shortest time to wait for a response. It exceeds the server's own timeout, whose error says more than ours.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns a gateway that reaches the store with these options.
@@ -33,15 +33,15 @@ pub(super) fn gateway(options: &Options) -> Gateway {
     Gateway::new(channel, Arc::new(OwnProcess), MAX_BODY_BYTES)
 }
 
-/// Sends one call. The forwarder renews its token and tries each member once. If none could be reached, as while a
-/// server restarts, this tries again until `call_timeout` has passed.
+/// Sends one call. The forwarder logs in to the store, and tries each server once. If no server can be reached, as
+/// during a restart, this retries until `call_timeout` has passed.
 async fn relay(
     forwarder: Forwarder,
     call_timeout: Duration,
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
     let (mut head, body) = request.into_parts();
-    // The session's token stays in this process.
+    // The page's token is valid only in this process, and must not reach the store.
     head.headers.remove(AUTHORIZATION);
     head.headers.remove("token");
     let rpc = rpc::properties(head.uri.path());
@@ -70,7 +70,8 @@ async fn relay(
             return Ok(response);
         };
         if began.elapsed() >= call_timeout {
-            // The forwarder is also an agent's, and names that in its errors. There is no agent here.
+            // The forwarder's errors begin with "cfgstore agent: ", because that daemon uses the same code. No agent is
+            // involved here, so the prefix is removed.
             let message = status.message().trim_start_matches("cfgstore agent: ");
             return Err(Status::with_metadata(
                 status.code(),

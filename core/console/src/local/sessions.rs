@@ -11,7 +11,7 @@ use ring::digest::{Digest, SHA256, digest};
 use tokio::time::Instant;
 
 const CODE_LIFETIME: Duration = Duration::from_secs(3_600);
-/// Limits the unused codes, and likewise the tokens. A secret beyond this number replaces the oldest.
+/// The most unused codes that are kept, and also the most tokens. A further one replaces the oldest.
 const MAX_SECRETS: usize = 256;
 
 #[derive(Default)]
