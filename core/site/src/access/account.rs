@@ -20,7 +20,7 @@ use super::thread::thread_with_result;
 
 /// The id of the user `nobody`.
 const NOBODY: u32 = 65_534;
-/// The time for the files that are opened with a user's rights. They may be on a file system that hangs.
+/// The time limit for work with a user's rights. The files may be on a file system that hangs.
 const TIME_LIMIT: Duration = Duration::from_secs(20);
 
 /// Returns the id of the user who owns a file or folder. It follows symbolic links.
@@ -127,6 +127,7 @@ impl Account {
 
     /// Asks the kernel whether this user can reach the entries of a folder.
     pub fn can_enter(&self, folder: &Path) -> Option<bool> {
+        // Looking up `folder/.` needs the right to search the folder, and no right to list it.
         let inside = folder.join(".");
         self.with_rights(move || inside.metadata().is_ok()).ok()
     }

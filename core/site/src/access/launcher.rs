@@ -87,7 +87,7 @@ impl Launch {
 pub struct Launcher {
     /// The time that a program has for its output.
     limit: Duration,
-    /// `None` for the user of the command.
+    /// The user as whom the programs run. With `None`, they keep the user of this process.
     account: Option<Account>,
     /// The users whose programs have timed out. Their further programs fail at once, so that a user with many pools of
     /// php-fpm cannot hold up the command once for each.
@@ -124,14 +124,17 @@ impl Launcher {
     /// Runs an installed program and returns its output. The program finds its settings and code as it would in this
     /// shell, except in places that root must not use.
     pub fn ask(&self, program: &Path, arguments: &[&str]) -> Result<String, LaunchError> {
-        // Any process can claim to be a program, and must not make another user run one of its own.
+        // The path may come from any user's process. That user must not get root, or a third user, to run a program of
+        // their own making.
         if !is_safe_to_use(program) {
             return Err(LaunchError::Untrusted(program.into()));
         }
 
-        // An ordinary user's program inherits all variables. Root's own gets only those that a client reads, and one
-        // that root runs as another user gets none. All of them then get the search paths, without the unsafe
-        // directories.
+        // The program's variables depend on who runs it:
+        // - If this process is not root, the program inherits all variables.
+        // - If the program runs as root, it gets only those that cfgstore's client reads.
+        // - If root runs it as another user, it gets none.
+        // In each case it then gets the search paths, without their unsafe directories.
         let mut launch = Launch::of(program, arguments);
         if effective_user_id() != 0 {
             launch.variables.extend(env::vars_os());
@@ -216,8 +219,8 @@ impl Launcher {
     /// SIGKILL.
     fn kill(&self, child: &mut Child) {
         if self.account.is_some() {
-            // Another user's program leads a process group of its own, whose id stays valid until it has been waited
-            // for.
+            // Another user's program leads its own process group, so its children can be killed with it. The group's id
+            // cannot have been reused, because the program has not been waited for.
             let _ = kill_process_group(Pid::from_child(child), Signal::KILL);
         }
         let _ = child.kill();
@@ -309,7 +312,8 @@ pub fn check_search_path(name: &str) -> Result<(), LaunchError> {
         .try_for_each(|folder| check_search_folder(name, &folder))
 }
 
-/// Fails if root must not use a directory of a search path, or for most variables, any entry in it.
+/// Fails if another user can change a directory of a search path. Except for `HOME` and `PATH`, the entries in the
+/// directory are checked too.
 fn check_search_folder(variable: &str, folder: &Path) -> Result<(), LaunchError> {
     let mut used = vec![folder.to_owned()];
     if !["HOME", "PATH"].contains(&variable) {

@@ -47,6 +47,7 @@ impl Process {
 
     /// Returns the processes with a name that `is_wanted` accepts.
     pub fn all_named(is_wanted: impl Fn(&str) -> bool) -> Vec<Process> {
+        // Errors are skipped, and so are the entries whose names are no process ids.
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let all = entries.filter_map(|entry| Process::find(entry.file_name().to_str()?.parse().ok()?));
         all.filter(|process| is_wanted(&process.name)).collect()
@@ -107,8 +108,8 @@ impl Process {
         identity(&self.entry("root")).is_some_and(|root| Some(root) != identity(Path::new("/")))
     }
 
-    /// Returns the paths of the files in its memory, if this user may see them. That of a replaced file ends in
-    /// ` (deleted)`.
+    /// Returns the paths of the files that it has mapped into memory, if this user may see them. The path of a file
+    /// that has since been replaced ends in ` (deleted)`.
     pub fn mapped_files(&self) -> Option<Vec<String>> {
         let maps = self.read("maps")?;
         let files = maps

@@ -1,8 +1,8 @@
 //! Reads a site's files as root, without letting the site trick root into reading a file that is closed to the site.
 //!
-//! Root reads a regular file that lies in the site and has only one name, whoever owns it. Any other file is one at
-//! which a user has only pointed, with a symbolic link or a hard link. It is opened with the rights of that user, or of
-//! one whom the administrator has named for the site.
+//! Root reads a regular file that lies in the site and has no further hard link, whoever owns it. But a user can point
+//! at any file, as with `.env -> /etc/shadow` or with a hard link. Such a file is opened with the rights of that user,
+//! or of a user whom the administrator has named for the site.
 //!
 //! A *site* is a PHP application on this host, whose files an unprivileged user controls. A plain *link*, as in
 //! [`Link`], is no symbolic link, but a line in this host's file of links. It gives an environment's variables to a
@@ -184,8 +184,8 @@ impl SiteReader {
             return open_regular(&real).map(|file| (real, file));
         }
 
-        // Find the *choosers*: the users whose symbolic links have led here, either out of their site or into a folder
-        // that is closed to them.
+        // Find the *choosers*: the users whose symbolic links have led to this file. A symbolic link counts if it
+        // leaves its user's site (an *exit*), or if the file's folder is closed to that user.
         let folder = real.with_file_name("");
         let mut choosers = Vec::from_iter(route.exits().into_iter().map(|exit| exit.user));
         choosers.extend(
@@ -194,7 +194,8 @@ impl SiteReader {
                 .filter(|user| is_private_to_another(&folder, *user)),
         );
 
-        // Without such a user, root reads the file, unless the folder's user may have made it as a hard link.
+        // Without choosers, root reads the file itself. The exception is a file with several hard links in a folder
+        // that root does not control. The folder's user may have made that hard link, and so becomes the chooser.
         let mut refusal = Refusal::ClosedTarget { target: real.clone() };
         if choosers.is_empty() {
             let file = open_regular(&real)?;
@@ -235,7 +236,8 @@ impl ReadText for SiteReader {
     }
 }
 
-/// Returns whether a user is the one who has typed the command. A pipe of anybody else could hang it.
+/// Returns whether a user is the one who has typed the command, perhaps through `sudo`. Another user's pipe could make
+/// the command hang.
 fn is_caller(user: u32) -> bool {
     user == effective_user_id() || std::env::var("SUDO_UID").is_ok_and(|id| id == user.to_string())
 }
@@ -252,8 +254,9 @@ fn is_private_to_another(folder: &Path, user: u32) -> bool {
         && Account::with_id(user).can_enter(folder) == Some(false)
 }
 
-/// Returns whether the path `real` lies in another site than `own_folder` does. A site is recognised by an
-/// application's files, or by a symbolic link named `current`.
+/// Returns whether the path `real` lies in another site than `own_folder` does. Only those ancestors of `real` are
+/// examined that the two paths do not share. A site is recognised by an application's files, or by a symbolic link
+/// named `current`.
 pub fn is_in_other_site(real: &Path, own_folder: &Path) -> bool {
     let is_site = |folder: &Path| is_application(folder) || folder.join(CURRENT).is_symlink();
     let mut folders = real
@@ -289,7 +292,7 @@ fn is_dotenv_of_other_link(real: &Path, named: &Path) -> bool {
 /// have been anybody, and so this returns `nobody`.
 fn user_of_folder(folder: &Path) -> u32 {
     let mut owners = folder.ancestors().filter_map(|part| part.symlink_metadata().ok());
-    // Find the nearest folder that is not root's alone.
+    // Find the nearest folder that belongs to another user than root, or that its group or all users can write to.
     owners
         .find(|metadata| metadata.uid() != 0 || metadata.mode() & 0o022 != 0)
         .map(|metadata| metadata.uid())

@@ -54,7 +54,8 @@ pub(super) fn assume(credentials: &Credentials) -> io::Result<()> {
 /// Prepares a child so that it starts in `directory`, and is terminated when this process ends. With `credentials`, it
 /// also runs as that user, in a new session without this terminal.
 ///
-/// It enters `directory` only as that user, because root could bring it into a folder that is closed to it.
+/// The child enters `directory` only after it has changed its user. Otherwise root's rights could take it into a folder
+/// that is closed to that user.
 pub(super) fn confine(
     command: &mut Command,
     credentials: Option<Credentials>,

@@ -22,7 +22,8 @@ pub fn replace(old: &SiteFile, content: &[u8]) -> io::Result<()> {
         let present = File::from(rustix::fs::open(path, flags, Mode::empty())?);
         let mut staged = StagedFile::new(path, 0o644)?;
 
-        // The staged file takes over the old one's owner if this process may do that.
+        // The staged file is the temporary file that will replace the old one. It has got the old file's owner only if
+        // this process was allowed to set that.
         let before = present.metadata()?;
         let after = staged.file.metadata()?;
         if (before.uid(), before.gid()) != (after.uid(), after.gid()) {
@@ -46,8 +47,8 @@ pub fn touch(real: &Path) -> io::Result<()> {
     in_folder_of(real, |path| match File::create_new(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         file => {
-            // A deployment may change the modes of all files there, and would fail at one of root's. The file serves
-            // its purpose with any owner, so an error is ignored.
+            // Give the file to the folder's owner, because a deployment that runs `chmod` on the whole folder would
+            // fail at a file of root's. The file serves its purpose with any owner, so an error is ignored.
             let folder = path.with_file_name(".").metadata()?;
             let _ = fchown(file?, Some(folder.uid()), Some(folder.gid()));
             Ok(())
