@@ -42,7 +42,8 @@ pub struct DotenvUse {
 }
 
 impl DotenvUse {
-    /// Reads some Compose `files`, or else those in the project's folder, and the ones that they include or extend.
+    /// Reads Compose `files`, and the files that they include or extend. If `files` is empty, it starts with the
+    /// Compose files in the project's `folder`.
     pub fn of(site: &SiteReader, folder: &Path, files: &[PathBuf]) -> DotenvUse {
         let mut waiting = if files.is_empty() {
             files_in(folder)
@@ -74,8 +75,10 @@ impl DotenvUse {
     }
 }
 
-/// Returns the words of a line that could name a variable from a dotenv file. In `NAME: text`, the line gives the
-/// variable a value of its own, so that name does not count.
+/// Returns the words of a line that could name a variable from a dotenv file.
+///
+/// A name that gets its value on the line does not count: `DB_HOST: ${HOST}` gives only `HOST`. A name without a value,
+/// as in `- DB_HOST` or `DB_HOST: null`, does count, because Compose then looks the value up.
 fn names_in(line: &str) -> impl Iterator<Item = &str> {
     let is_in_name = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
     let line = line

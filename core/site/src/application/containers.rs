@@ -68,10 +68,9 @@ struct Settings {
 pub fn containers(launcher: &Launcher) -> Option<Vec<Container>> {
     let mut found = None;
     for engine in ENGINES.into_iter().filter_map(find_program) {
-        // Inspecting fails if a container has gone since it was listed, so there is one retry.
-        if let Some(descriptions) =
-            list_and_inspect(&engine, launcher).or_else(|| list_and_inspect(&engine, launcher))
-        {
+        // Inspecting fails if a container has been removed since it was listed, so there is one retry.
+        let attempt = || list_and_inspect(&engine, launcher);
+        if let Some(descriptions) = attempt().or_else(attempt) {
             let all: &mut Vec<Container> = found.get_or_insert_default();
             all.extend(descriptions.into_iter().map(Container::of));
         }

@@ -1,9 +1,9 @@
 //! Works out how an application is deployed, from the directory that an administrator has typed.
 //!
 //! Many deployments make a new *copy* of the application for each release, and switch a symbolic link such as `current`
-//! to it. This finds the live copy, and a directory or pattern to *link*, which gives the stored variables to the PHP
-//! scripts there. That link should also cover the later copies, so that PHP need not guess which folders belong to the
-//! site.
+//! to it. This module finds the live copy, and the directory or pattern to *link*. To link a directory is to give the
+//! stored variables to the PHP scripts in it. The link should also cover later copies, so that PHP need not guess which
+//! folders belong to the site.
 //!
 //! For example, with `/srv/shop/current -> releases/7`, the root is `/srv/shop`, the live copy is
 //! `/srv/shop/releases/7`, and the pattern is `/srv/shop/releases/*`.
@@ -42,9 +42,11 @@ pub fn links_of(directories: &[PathBuf]) -> Links {
     Links::new(directories.iter().map(line).collect())
 }
 
-/// Returns the site's top folder. That is the parent of a folder with a name such as `releases`, and otherwise the
-/// folder itself. A parent that belongs to root and is open to all does not count: any user can make `/tmp/releases`,
-/// and must not get all of `/tmp` by that.
+/// Returns the site's top folder, given the folder with its copies. For a name such as `/srv/shop/releases`, that is
+/// the parent `/srv/shop`. For any other name, it is the folder itself.
+///
+/// A parent that belongs to root and is writable for all does not count: any user can make `/tmp/releases`, and must
+/// not get all of `/tmp` by that.
 fn top_of(copies: &Path) -> &Path {
     let is_open_to_all = |folder: &Path| {
         folder
@@ -60,8 +62,10 @@ fn top_of(copies: &Path) -> &Path {
 }
 
 impl Layout {
+    /// Finds the layout of the directory that the administrator has typed.
     pub fn of(typed: &Path) -> Result<Layout, Error> {
         let failed = |error| unusable(typed, "use", &error);
+        // Rebuilding the path from its components removes a trailing slash.
         let named = PathBuf::from_iter(&std::path::absolute(typed).map_err(failed)?);
         let current = named.join(CURRENT);
         let live = if current.is_dir() { current } else { named.clone() };
@@ -107,8 +111,8 @@ impl Layout {
         let folder_of_copies = target.parent().unwrap_or(&target);
         let holds_releases = is_named_for_releases(folder_of_copies);
 
-        // Another symbolic link than `current` gives no pattern. If deployments may switch it, no directory is safe to
-        // link.
+        // A symbolic link with another name than `current` gives no pattern. If deployments may switch it to another
+        // target, no directory is safe to link.
         if !pointer.ends_with(CURRENT) {
             // Switching is likely if its target lies beside it, among releases, or in a folder that PHP takes for a copy.
             let may_be_switched =
@@ -120,7 +124,8 @@ impl Layout {
             });
         }
 
-        // Behind `current`, the pattern has a `*` in the place of the live copy's name.
+        // Behind `current`, the pattern has a `*` in the place of the live copy's name. For example,
+        // `releases/7/backend` becomes `releases/*/backend`.
         let below_copy = application.iter().skip(target.iter().count());
         let pattern = folder_of_copies.join("*").iter().chain(below_copy).collect();
         if holds_releases {

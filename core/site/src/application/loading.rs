@@ -62,8 +62,8 @@ pub fn values_from(
         load_file(site, &mut reading, path, &file.bytes).ok()?;
     }
 
-    // Add the given variables, which include a dump's. A dump also has the values of the lines that an import cannot
-    // resolve. Where a line has the same value, the line's entry stays.
+    // Add the given variables, including those of a dump, which has values even for lines that an import cannot
+    // resolve. A given variable replaces a line's entry only if their values differ.
     let mut values = reading.values().ok()?;
     let is_new = |name: &String, given: &mut SeenVariable| {
         values.get(name).map(SeenVariable::value) != Some(given.value())
@@ -243,8 +243,9 @@ impl DotenvDirectory<'_> {
             return self.load_existing(reading, &[file]);
         }
 
-        // Once the site gets its variables from the store, the stored APP_ENV comes from outside. If `.env` does not
-        // set that same value, the file for the stored one replaces the lines that were just loaded.
+        // A linked site gets the stored APP_ENV from outside, which can change Laravel's choice. Suppose the store has
+        // `staging`, `.env.staging` exists, and `.env` sets another APP_ENV or none. Then `.env.staging` is loaded in
+        // the place of `.env`.
         let files = self.load_existing(reading, &[".env"])?;
         let stored = reading.stored_app_env();
         if given.is_none()
@@ -270,6 +271,7 @@ impl DotenvDirectory<'_> {
             .get(APP_ENV)
             .map(SeenVariable::value)
             .or(reading.stored_app_env());
+        // The dump also fits if it names no APP_ENV, or if none has been chosen.
         let fits = dump
             .get(APP_ENV)
             .zip(chosen)
@@ -283,13 +285,14 @@ impl DotenvDirectory<'_> {
             return self.load_as_symfony(reading);
         };
 
-        // After the first import, a dump may be stale, and has resolved its references without the stored values. So it
-        // counts only for the variables that the store lacks.
+        // Add the dump's values to the given variables, which win where both have one. Stored variables are left out,
+        // because the dump may be stale, and has resolved its references without the stored values.
         dump.retain(|name, _| !reading.stored.contains_key(name));
         dump.append(&mut reading.given);
         reading.given = dump;
 
-        // Symfony ignores the other files now. They only tell where a dumped value came from, and its references.
+        // With a dump, Symfony ignores the other files. They are loaded only to learn which line a dumped value came
+        // from, and which variables that line refers to.
         let files = self.load_as_symfony(reading);
         let is_first_import = reading.stored.is_empty();
         // A first import can do with the dump alone, so files with an error are dropped instead of failing it.
@@ -331,6 +334,7 @@ impl DotenvDirectory<'_> {
     fn load_as_symfony(&self, reading: &mut DotenvFiles<'_>) -> Result<Vec<String>> {
         let mut files = self.load_existing(reading, &[symfony::base_dotenv(|file| self.has(file))])?;
         let first_app_env = seen_app_env(reading)?.map(|seen| seen.value());
+        // Symfony assumes `dev` if the first file sets no APP_ENV.
         if first_app_env.is_none() && !files.is_empty() {
             let (_, default) = SeenVariable::literal(APP_ENV, "dev", "Symfony's default", 0);
             reading.lines.push(default.line);
@@ -339,8 +343,8 @@ impl DotenvDirectory<'_> {
             files.extend(self.load_existing(reading, &[symfony::LOCAL])?);
         }
 
-        // The stored APP_ENV chooses the remaining files. A checkout may lack the file or the pool that set it at the
-        // first import.
+        // The stored APP_ENV chooses the remaining files, unless APP_ENV is given or `.env.local` sets it. At the first
+        // import it may have come from a file or a pool of php-fpm that this checkout lacks.
         if let Some(stored) = reading.stored_app_env()
             && !reading.given.contains_key(APP_ENV)
             && seen_app_env(reading)?.is_none_or(|seen| seen.line.source != symfony::LOCAL)

@@ -1,4 +1,5 @@
-//! Finds the grounds for a warning when one dotenv file is stored as a JSON document, as by `cfgctl apply`.
+//! Finds dotenv files that outrank the one that is being stored as a JSON document, as by `cfgctl apply`. The caller
+//! warns of them.
 //!
 //! The framework may prefer another file beside it, such as `.env.local`. Once stored, however, the variables are real
 //! environment variables, and outrank every file. So the application would silently get other values.
@@ -70,8 +71,8 @@ fn is_preferred(suffix: &str, own_suffix: &str) -> bool {
     {
         return false;
     }
-    // Any other file may outrank a general one. The file for one APP_ENV, such as `.env.prod`, is outranked only by
-    // `.env.prod.local` and by Symfony's compiled `.env.local.php`.
+    // Any other file may outrank the general files `.env`, `.env.local` and `.env.dist`. The file for one APP_ENV, such
+    // as `.env.prod`, is outranked only by `.env.prod.local` and by Symfony's compiled `.env.local.php`.
     ["", ".local", ".dist"].contains(&own_suffix)
         || suffix == ".local.php"
         || suffix == format!("{own_suffix}.local")

@@ -39,8 +39,8 @@ pub struct SiteRecord {
     pub files: Vec<String>,
     /// Whether the framework chooses the files by its `APP_ENV`. Otherwise they are fixed.
     pub has_usual_files: bool,
-    /// The real paths of the files when the site was moved. No other symbolic link may lead a later command out of the
-    /// site.
+    /// The real paths of the dotenv files when the site was moved. Later commands follow a symbolic link out of the
+    /// site only to one of these.
     pub real_files: Vec<PathBuf>,
     /// The users, tools and options that the administrator has left out, spelled as in a link's line. A repeated
     /// `env setup` does not propose them again.
@@ -147,8 +147,9 @@ impl SiteRecord {
         }
     }
 
-    /// Returns the `stored` value of `APP_ENV` if the site is a Laravel that loads `.env.APP_ENV`. That shows that its
-    /// web server sets the variable, even without a link.
+    /// Returns the `stored` value of `APP_ENV` if the web server must be setting that variable itself, even without a
+    /// link. That is known for a Laravel site whose file is, for example, `.env.staging`: Laravel loads such a file
+    /// only if `APP_ENV` comes from outside.
     pub fn app_env_from_outside<'a>(&self, stored: Option<&'a String>) -> Option<&'a String> {
         let has_own_file = |app_env: &&String| self.files.contains(&format!(".env.{app_env}"));
         stored.filter(|app_env| self.framework == Framework::Laravel && has_own_file(app_env))
@@ -174,8 +175,8 @@ impl SiteRecord {
         }))
     }
 
-    /// Creates the empty file by which one copy of a Laravel application asks for the link's `cache-config`, unless it
-    /// exists.
+    /// Creates the *stamp* in one copy of a Laravel application, unless it exists. The link's option `cache-config`
+    /// caches the configuration only of copies that ask for it, which this empty file does.
     pub fn stamp(&self, copy: &Path) -> io::Result<()> {
         let (folder, name) = STAMP.rsplit_once('/').unwrap_or_default();
         writer::touch(&self.route_to(&copy.join(folder))?.real.join(name))
@@ -200,6 +201,7 @@ impl SiteRecord {
                 .iter()
                 .any(|directory| self.directories.contains(directory))
         });
+        // This inserts the record at the front, or nothing for `None`.
         all.splice(..0, new);
 
         let json = serde_json::to_string_pretty(&all).map_err(io::Error::from);

@@ -32,7 +32,8 @@ pub struct Sources {
 }
 
 impl Sources {
-    /// Returns the reader and the files of a framework, as far as an import would not find them itself.
+    /// Returns the reader and the files that a framework implies. The parts that an import detects by itself stay
+    /// empty.
     pub fn of(framework: Framework, site: &SiteReader, application: &Path) -> Sources {
         let dotenv = framework.dotenv(application, None, &|file| site.text_of(file));
         let (reader, files) = match (dotenv.dialect, framework) {
@@ -57,6 +58,8 @@ pub(super) fn installed_readers(site: &SiteReader, application: &Path) -> Vec<Re
     let has_only_phpdotenv = has(application, PHPDOTENV_LIBRARY) && !has(application, SYMFONY_LIBRARY);
     let has_phpdotenv = requires("vlucas/phpdotenv") || requires("laravel/framework") || has_only_phpdotenv;
 
+    // Laravel always uses phpdotenv. Another application uses it if it has that package, and does not require
+    // Symfony's.
     if has(application, laravel::CONSOLE) || (has_phpdotenv && !requires("symfony/dotenv")) {
         vec![Reader::Phpdotenv]
     } else if mentions(site, application, SYMFONY_LIBRARY, "resolveLoadedVars") {

@@ -93,6 +93,7 @@ impl Imported<'_> {
                 warnings.push(ImportWarning::RuntimeOption(option));
             }
         }
+        // For Symfony, the import has loaded the whole chain of files already.
         if Reader::dialect(self.reading.reader) != Dialect::Symfony {
             warnings
                 .extend(self.unread_files(values.get(APP_ENV).map(SeenVariable::value).unwrap_or_default()));
@@ -186,6 +187,7 @@ impl Imported<'_> {
             return Some(ImportWarning::RawEnvFile { file });
         }
 
+        // If Compose cannot read the file at all, the warning has no names.
         let mut names = Vec::new();
         if let Some(mut of_compose) = read(Some(Reader::Compose)) {
             of_compose.retain(|name, seen| of_php.get(name).map(SeenVariable::value) != Some(seen.value()));
