@@ -38,7 +38,7 @@ use crate::php::{Obstacle, jobs};
 /// chance.
 const MIN_SEARCHED_BYTES: usize = 8;
 
-/// Something that still reads a site's files, or keeps its secrets.
+/// A program that still reads a site's files, or a file that keeps its secrets.
 pub enum CleanFinding {
     /// A file that stays has the present values of these secrets.
     Leftover { file: PathBuf, names: Vec<String> },
@@ -132,7 +132,8 @@ impl<'a> Cleaning<'a> {
         let containers = containers(&Launcher::new(timeout));
         let files = site_files.examine(&copies, &known, containers.as_deref().unwrap_or_default());
 
-        // If requests load a cache despite the link, none is known to be unused.
+        // Laravel's cached configuration has the secrets too. If requests still load such a cache despite the link, no
+        // cache is known to be unused, and all of them stay.
         let mut caches = site_files.unused_caches(&copies, link);
         if site
             .links
@@ -161,6 +162,7 @@ impl<'a> Cleaning<'a> {
         })
     }
 
+    /// Returns the caches that will be deleted.
     pub fn caches(&self) -> Vec<&Path> {
         self.caches.keys().map(PathBuf::as_path).collect()
     }
@@ -277,13 +279,15 @@ impl<'a> Cleaning<'a> {
         } = self.site;
         let mut found = Dependants::default();
 
-        // A command that gets its variables from the link leaves a record. One without it may run on the files.
+        // A running command, such as a queue worker, leaves a record of usage if it gets its variables from the link. A
+        // command without a record may depend on the files.
         if let Some(usage) = HostUsage::find(store, &running(all)) {
             let unrecorded = usage.findings(environment, all.lines()).into_iter();
             let unrecorded = unrecorded.filter(|finding| finding.cause == "unrecorded");
             found.obstacles.extend(unrecorded.map(CleanFinding::Process));
         }
         self.add_servers(&mut found);
+        // Warn of a link that covers only the present target of a symbolic link, which a deployment may switch.
         let only_targets = links.iter().filter_map(|link| covers_only_target(link, all));
         found.warnings.extend(only_targets.map(CleanFinding::Link));
         // Try each link as the host's PHP programs. Failures are obstacles only if the link works for none of them.
@@ -301,8 +305,8 @@ impl<'a> Cleaning<'a> {
 
     /// Finds the PHP programs that may run the site without its link.
     fn add_servers(&self, found: &mut Dependants) {
-        // Of the site's links, take the one with the latest request. The extension notes a request only under the
-        // innermost.
+        // Examine the link with the latest request. If links are nested, the extension records a request only for the
+        // innermost one.
         let all = self.site.links.iter().map(|link| self.servers.serving(link));
         let age_of_request = |serving: &Serving<'_>| {
             serving
@@ -314,6 +318,7 @@ impl<'a> Cleaning<'a> {
             return;
         };
 
+        // A PHP that ignores links is an obstacle if it may run this site. If it seems not to, it only gets a warning.
         for obstacle in serving.obstacles.union(&serving.of_other_kinds) {
             found.obstacles.push(CleanFinding::WithoutExtension {
                 directory: self.site.links[0].directory.clone(),
@@ -337,7 +342,8 @@ impl<'a> Cleaning<'a> {
 
         for dotenv in self.contents.keys().map(|position| &self.files[*position]) {
             let file = dotenv.real();
-            // If an existing container's project fills in from this file, the plan has kept those lines already.
+            // If an existing container's project takes `${NAME}` from this file, the plan has kept those lines already,
+            // and no warning is needed.
             if !self.dotenv_of_projects.iter().any(|used| used == file) {
                 found.warnings.extend(self.compose_references(dotenv));
             }
@@ -390,8 +396,9 @@ impl<'a> Cleaning<'a> {
 
         for (cache, copy) in &self.caches {
             let failed = |error| not_cleaned(cache, &error);
-            // The link's `cache-config` applies only to a release that asks for a cache, which this one did by having
-            // the old cache. An empty stamp file takes over that role, also for a rollback to the release.
+            // The link's option `cache-config` caches the configuration only of a release that asks for it. So far, the
+            // old cache file has been that request. An empty stamp file replaces it, so that caching goes on, also
+            // after a rollback to this release.
             if self.site.links[0].caches_config() {
                 self.site.record.stamp(copy).map_err(failed)?;
             }

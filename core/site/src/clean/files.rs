@@ -89,7 +89,8 @@ pub struct DotenvFile {
     dialect: Option<Dialect>,
     /// The name and the parsed value of each assignment.
     lines: Vec<(String, Vec<ValuePiece>)>,
-    /// For the dump: the values of the committed files, which Symfony does not read beside it.
+    /// The values in the committed dotenv files. Only the dump has them: Symfony reads no other file while a dump
+    /// exists, so a cleaned dump must carry these defaults itself.
     pub(super) defaults: BTreeMap<String, String>,
 }
 
@@ -130,8 +131,8 @@ impl SiteFiles<'_> {
                 };
 
                 let needs = ContainerNeeds::of(&real, containers, site, self.reader);
-                // If the site was imported as a Compose project, a container is an obstacle for the whole command
-                // instead.
+                // A file that a container reads is spared. The exception is a site that was imported as a Compose
+                // project, where such a container stops the whole command instead.
                 if file.spared.is_none() && site.reader() != Some(Reader::Compose) {
                     file.spared = needs.reader.clone().map(SparedBecause::ForContainer);
                 }
@@ -206,8 +207,9 @@ impl SiteFiles<'_> {
     }
 
     /// Fills in a file's content and lines. Returns the reason to spare it, or `None` if it may be changed.
-    /// `has_committed_name` says that Symfony projects usually commit such a file, which decides if git cannot be
-    /// asked.
+    ///
+    /// `has_committed_name` says that Symfony projects usually commit a file of this name. Outside a git repository,
+    /// that is enough to spare the file.
     fn read(
         &self,
         file: &mut DotenvFile,
@@ -242,7 +244,8 @@ impl SiteFiles<'_> {
             return !self.is_of_inner_site(real);
         }
 
-        // Outside the site, a file counts if those who have pointed at it could change it themselves.
+        // Outside the site, a file counts if the users whose symbolic links lead to it could change it themselves. A
+        // user for whom the kernel gives no answer is assumed to be able to.
         let can_write = |user: u32| Account::with_id(user).can_write(real) != Some(false);
         if route.exits().iter().all(|exit| can_write(exit.user)) {
             return true;
@@ -419,7 +422,7 @@ impl DotenvFile {
                 None
             };
 
-            // A name may have several lines, which stay or go together.
+            // A name may have several lines, which stay or go together. The first reason to keep one of them wins.
             let kept = self.names.entry(name.clone()).or_default();
             *kept = kept.or(reason);
         }
@@ -459,17 +462,17 @@ impl DotenvFile {
             return Ok(self.cleaned_dump(comment, is_removed).into());
         };
 
-        // A comment lists the removed names that also have a line in a committed file. `cfgctl env status` warns of
-        // lines that differ from the store. It reads this comment, and so does not warn of those defaults.
+        // A removed name may still have a default in a committed file, which differs from the stored value. `cfgctl env
+        // status` warns of such differences, except for the names that a `MOVED` comment lists.
         let moved = Vec::from_iter(defaults.iter().copied().filter(|name| is_removed(name)));
-        let second_comment = if moved.is_empty() {
+        let first_pass_comment = if moved.is_empty() {
             comment.to_owned()
         } else {
             format!("{MOVED} {}", moved.join(" "))
         };
 
         // The first pass removes the lines. The second only adds the general comment.
-        env_without(&self.content.bytes, dialect, is_removed, &second_comment)
+        env_without(&self.content.bytes, dialect, is_removed, &first_pass_comment)
             .and_then(|rest| env_without(&rest, dialect, |_| false, comment))
             .map_err(|error| io::Error::other(error.to_string()))
     }

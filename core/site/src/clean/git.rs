@@ -17,7 +17,8 @@ const PROGRAMS: [&str; 3] = ["/usr/local/bin/git", "/usr/bin/git", "/bin/git"];
 const TIME_LIMIT: Duration = Duration::from_secs(20);
 /// This suffices for a million files.
 const MAX_INDEX_BYTES: usize = 256 << 20;
-/// With `core.splitIndex`, most entries are in such a file. Older ones stay for a while.
+/// The start of the name of a shared index. With `core.splitIndex`, git keeps most entries in such a file. Outdated
+/// ones stay for a while, so only the newest few are copied.
 const SHARED_INDEX: &str = "sharedindex.";
 const MAX_SHARED_INDEXES: usize = 4;
 const SHA256_CONFIG: &str = "[core]\nrepositoryformatversion = 1\n[extensions]\nobjectformat = sha256\n";
@@ -65,8 +66,8 @@ pub(super) fn tracking(site: &SiteReader, real: &Path) -> Tracking {
 struct Repository<'a> {
     site: &'a SiteReader,
     folder: PathBuf,
-    /// In a work tree or a submodule, `.git` is a file that names the folder. This is that file's owner, with whose
-    /// rights the folder is read.
+    /// The owner of `.git` if that is a file that names the real folder, as in a work tree or a submodule. The folder
+    /// is then read with that user's rights. `None` if `.git` is the folder itself.
     named_by: Option<u32>,
 }
 

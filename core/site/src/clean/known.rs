@@ -17,8 +17,8 @@ pub(super) struct KnownValues {
     pub present: BTreeMap<String, String>,
     /// The names of the secrets among the variables.
     pub secrets: BTreeSet<String>,
-    /// The name and the template of every present or earlier value, both with its references and resolved. In a
-    /// template, `${NAME}` is a reference, and a literal `${` is escaped.
+    /// Every present or earlier value, as the variable's name and a template. In a template, `${NAME}` is a reference,
+    /// and a literal `${` is escaped. The present and the oldest values are also here with their references resolved.
     texts: BTreeSet<(String, String)>,
 }
 
@@ -27,7 +27,8 @@ impl KnownValues {
     /// site.
     pub async fn read(client: &Client, environment: &Name, allowed: &[String]) -> Result<KnownValues, Error> {
         // The site's PHP reads this host's copy of the store, so that copy must be up to date before any line goes.
-        let stored = client.variables(environment, 0).await?;
+        let present_revision = 0;
+        let stored = client.variables(environment, present_revision).await?;
         let read = |source: &mut Source| {
             source
                 .basis_of(environment)
@@ -63,9 +64,10 @@ impl KnownValues {
             }
         }
 
+        // The closure says that no variable of this process replaces a stored one.
         let mut present = on_host.resolve(|_, _| None)?;
-        // Add the resolved values, both the present ones and the oldest. Symfony's compiled `.env.local.php` has what
-        // the references gave at the import.
+        // Add the resolved values, both the present ones and the oldest. The oldest are needed for Symfony's compiled
+        // `.env.local.php`, which has the references as they resolved at the import.
         let resolved = resolve(environment, &oldest)
             .unwrap_or_default()
             .into_iter()

@@ -1,8 +1,8 @@
 //! Undoes `env clean`, for `cfgctl env unlink --restore-files`: writes the present values into a site's dotenv files.
 //!
-//! The link still outranks those files, so the site notices nothing yet. After each attempt, the files are read as the
-//! application would read them, until they give every value. Symfony's *dump* is `.env.local.php`, into which the other
-//! files are compiled.
+//! The link still outranks those files, so the site notices nothing yet. There are up to three [`Attempt`]s. After
+//! each, the files are read as the application would read them, to see whether they give every value. Symfony's *dump*
+//! is `.env.local.php`, into which the other files are compiled.
 //!
 //! A *link* gives the stored variables to a site's PHP, and `env clean` has removed their lines from its files. A
 //! *copy* of the application is a folder with its code, such as one release, and the *live* copy serves the requests.
@@ -120,8 +120,8 @@ impl<'a> Restoring<'a> {
         Ok(())
     }
 
-    /// Returns once no pool can still have the cleaned content of Symfony's dump. It fails if that would take too long,
-    /// or would need a reload.
+    /// Waits until no server's opcache can still hold the cleaned version of Symfony's dump. It fails if that would
+    /// take too long, or if only a reload of the server would help.
     pub fn wait_for_opcache(&self) -> Result<(), Error> {
         if !self.restored.keys().any(|file| file.ends_with(DUMP)) {
             return Ok(());
@@ -233,7 +233,8 @@ impl<'a> Restoring<'a> {
 
         let mut names = record.files.clone();
         names.retain(|name| name != DUMP);
-        // In another application, a new file could end up on the web.
+        // Laravel gets a `.env` if it has no recorded file. Other applications get none, because their web server might
+        // serve it to the public.
         if names.is_empty() && record.framework == Framework::Laravel {
             names.push(".env".into());
         }
@@ -266,7 +267,8 @@ impl<'a> Restoring<'a> {
     ) -> Result<(), Error> {
         let mut files = self.changeable_files(copy, names)?;
 
-        // Create a file if none can take the values, or if Symfony needs its last one.
+        // Choose a file to create. Symfony's last attempt needs the file that is loaded last. Otherwise one is created
+        // only if no file may be changed: `.env.local` for Symfony, and the last one for other applications.
         let is_symfony = self.site.record.framework == Framework::Symfony;
         let to_create = if is_symfony && attempt == Attempt::InLastFile {
             names.last()
@@ -284,19 +286,20 @@ impl<'a> Restoring<'a> {
         }
 
         for (position, file) in files.iter().enumerate() {
-            // A differing variable is written wherever it has a line, and into its chosen file. Repeated lines become
-            // one.
+            // A variable is written into this file in three cases: it has several lines here, which become one; it
+            // differs and has a line here; or it differs and this is its target file.
             let belongs_here = |name: &String| {
                 let is_repeated = file.count_lines_of(name) > 1;
                 let is_target = || position == self.target_file_index(name, &files, attempt);
                 is_repeated
                     || (differing_names.contains(name) && (file.count_lines_of(name) > 0 || is_target()))
             };
-            let mut names = targets_first(&self.texts);
-            names.retain(|name| self.variables.values.contains_key(*name) && belongs_here(name));
+            // Each variable is written after those that it refers to.
+            let mut to_write = targets_first(&self.texts);
+            to_write.retain(|name| self.variables.values.contains_key(*name) && belongs_here(name));
 
             let line_of = |name: &String| Ok((name.clone(), self.line_of(name, attempt)?));
-            let assignments = names
+            let assignments = to_write
                 .into_iter()
                 .map(line_of)
                 .collect::<Result<Vec<_>, Error>>()?;
@@ -307,7 +310,7 @@ impl<'a> Restoring<'a> {
         Ok(())
     }
 
-    /// Returns the existing files that belong to this server, and not to git or to a neighbour.
+    /// Returns the existing files that may be changed: those that git does not track, and that belong to this site.
     fn changeable_files(&self, copy: &Path, names: &[String]) -> Result<Vec<DotenvFile>, Error> {
         let reader = self.reader();
         let site_files = self.site_files(&reader);

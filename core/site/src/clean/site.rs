@@ -80,8 +80,8 @@ impl MovedSite {
             place.is_some_and(|place| self.links.contains(&place.link))
         };
 
-        // A link of a symbolic link such as `current` comes first, because a pattern does not know which of its folders
-        // is live.
+        // Start with the links whose directory is a symbolic link such as `current`, because that points at the live
+        // copy. A pattern such as `releases/*` does not say which of its folders is live.
         let mut links = Vec::from_iter(&self.links);
         links.sort_by_key(|link| !link.directory.is_symlink());
         let mut seen = BTreeSet::new();
@@ -90,8 +90,8 @@ impl MovedSite {
             .collect()
     }
 
-    /// Returns whether a copy has the application. The folder around the releases counts as a copy too, and may have
-    /// none.
+    /// Returns whether a copy contains the application. If the folder around the releases is linked, it is listed as a
+    /// copy too, but usually contains none. A site's only copy always counts.
     pub(super) fn has_application_in(&self, copy: &Path) -> bool {
         let has_files = self.record.files.iter().any(|name| copy.join(name).is_file());
         has_files || is_application(copy) || self.copies().len() == 1
