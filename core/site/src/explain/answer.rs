@@ -62,7 +62,8 @@ pub struct Variable {
 #[derive(Serialize)]
 pub struct Source {
     pub source: String,
-    /// Only the store knows which values are secrets, so no other source shows one.
+    /// The value, if it is safe to print. Only the store knows which values are secrets, so this is `None` for every
+    /// other source.
     pub value: Option<String>,
     /// `None` if either value is unknown, and for the store itself.
     pub equals_stored: Option<bool>,
@@ -70,7 +71,7 @@ pub struct Source {
 
 /// The reason for the outcome.
 pub enum Because {
-    /// `cfgstore_links` has decided, and words its own reasons.
+    /// The rules of links in `cfgstore_links` have decided. This is their sentence.
     Decided(String),
     /// It runs under `cfgctl env run`.
     EnvRun,
@@ -92,7 +93,8 @@ impl Default for Because {
 pub enum Remedy {
     /// Advice that `cfgstore_links` has worded.
     Decided(String),
-    /// `name` is `None` for any variable. For a secret, the command prompts.
+    /// Set a variable, in the store or, with `is_override`, for this host alone. `name` is `None` if the user has asked
+    /// about no particular variable. For a secret, the suggested command prompts for the value.
     Set {
         environment: String,
         name: Option<String>,
@@ -203,8 +205,8 @@ impl Answer {
         });
     }
 
-    /// Replaces the reason that `cfgstore_links` has given with one that it cannot know. Its remedy no longer applies
-    /// then.
+    /// Replaces the reason from `cfgstore_links` with one that the rules of links cannot know, such as a missing
+    /// extension. It also clears the remedy, which belonged to the old reason.
     pub(super) fn restate(&mut self, because: Because) {
         self.reason = match because {
             Because::Decided(_) => self.reason,
@@ -218,7 +220,7 @@ impl Answer {
     }
 }
 
-/// The JSON has these as sentences.
+/// Serializes each type as the sentence that its `Display` gives.
 macro_rules! serialize_as_text {
     ($($name:ty),*) => {$(
         impl Serialize for $name {

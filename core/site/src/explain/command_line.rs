@@ -48,7 +48,7 @@ impl Question {
                 cause!("the command names no program").hint("add one, as in `-- php artisan migrate`"),
             ));
         };
-        let path = find_started(program, &variables)?;
+        let path = find_checked_program(program, &variables)?;
         let mut question = Question::of_other_program(&path, &directory, &variables);
 
         // Put a script's interpreter before it, as the kernel would. `/usr/bin/env -S php` counts as `php`.
@@ -63,8 +63,8 @@ impl Question {
                 .chain(arguments.iter().copied()),
         );
 
-        // A host's PHP may have any name, such as cPanel's `ea-php82`, but the parser expects `php`. For a program that
-        // is not PHP, the question is complete.
+        // A host's PHP may have any name, such as cPanel's `ea-php82`, so it is renamed to the `php` that the parser
+        // expects. A program that is neither PHP nor FrankenPHP needs no further examination.
         let php_name = words[0];
         let is_plain_php = has_php_in_name(php_name);
         if is_plain_php {
@@ -84,10 +84,10 @@ impl Question {
             start_of(&php).starts_with("\x7fELF") || find("php", &variables).is_ok_and(|usual| usual == php);
         if is_installed && is_plain_php {
             // The options may come from the first line of a script that another user can change.
-            let are_of_site = !interpreter.is_empty() && !is_safe_to_use(&path);
+            let are_options_untrusted = !interpreter.is_empty() && !is_safe_to_use(&path);
             question.read_php_settings(
                 &php,
-                PhpOptions::choose(&invocation.options, are_of_site, &directory),
+                PhpOptions::choose(&invocation.options, are_options_untrusted, &directory),
                 timeout,
             );
         } else {
@@ -168,7 +168,7 @@ fn strip_variable_prefixes<'a>(mut words: &'a [&'a str], variables: &mut Variabl
 
 /// Finds the program of a command. It fails if that is one of the [`WRAPPERS`], or if the command changes a variable of
 /// [`READ_BY_CFGCTL`].
-fn find_started(program: &str, variables: &Variables) -> Result<PathBuf, Error> {
+fn find_checked_program(program: &str, variables: &Variables) -> Result<PathBuf, Error> {
     let is_new = |name: &&&str| {
         let value = variables.get(OsStr::new(name));
         value.is_some() && value != env::var_os(name).as_ref()
@@ -214,6 +214,8 @@ fn missing(name: &str) -> Error {
     )
 }
 
+/// Returns whether a program is named like a command-line PHP, as `php8.3` and `ea-php82` are. `php-fpm`, `frankenphp`
+/// and `index.php` are not.
 fn has_php_in_name(program: &str) -> bool {
     let name = program.rsplit('/').next().unwrap_or_default();
     let mut words = name.split(|character: char| !character.is_ascii_alphabetic());

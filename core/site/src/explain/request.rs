@@ -38,8 +38,9 @@ impl Question {
                 message.hint("`sudo cfgctl doctor` lists the pools"),
             ));
         }
-        // Of several servers, any may serve the site, and only the user knows which. The question then assumes a PHP
-        // with default settings, and `servers` keeps them all, so that each one that differs gets a note below.
+        // With exactly one server, the question is about that one, and `servers` becomes empty. With several, only the
+        // user knows which serves the site. The question then assumes default settings, and each server that differs
+        // from those gets a note below.
         let php = if servers.len() == 1 {
             servers.remove(0)
         } else {
@@ -54,7 +55,8 @@ impl Question {
         ];
         let set_app_env = of_server.iter().find_map(|(_, variables)| variables.get(APP_ENV));
 
-        // A container's processes share its variables. On a host, this shell's say nothing of the web server's.
+        // In a container, the web server has the same variables as this process. On a host, this shell's variables say
+        // nothing about the web server's.
         let is_container = container::file(container::LINKS).is_some();
         Ok(Question {
             subject: Subject::Request {

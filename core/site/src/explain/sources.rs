@@ -90,12 +90,14 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Returns the nearest folder with dotenv files or Laravel's console. Those of a package do not count.
+    /// Returns the application's folder: the nearest one with dotenv files or Laravel's `artisan`. The folders of
+    /// packages in `vendor/` do not count.
     fn application(&self) -> Option<PathBuf> {
         if matches!(self.question.subject, Subject::OtherProgram(_)) {
             return None;
         }
-        // Under `cfgstore.environment`, all requests share one place, which has no path.
+        // Start from the place that the link has matched. With PHP's setting `cfgstore.environment` in the place of a
+        // link, that has no path, so the script serves instead.
         let path = match &self.decision.place {
             Some(place) if place.path.is_absolute() => &place.path,
             _ => self.question.script(),
@@ -133,7 +135,9 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Returns the `APP_ENV` that chooses the files when no link sets it. Laravel's `.env` cannot choose another file.
+    /// Returns the `APP_ENV` that chooses the dotenv files when no link sets it. A value from the web server, an option
+    /// or the shell comes first. Otherwise the files' own value counts, except in Laravel, whose `.env` cannot choose
+    /// another file.
     fn own_app_env(&self, application: &Path) -> Option<String> {
         let from_outside = match &self.question.subject {
             Subject::Request { app_env, .. } => app_env.clone(),
@@ -179,6 +183,8 @@ impl<'a> Comparison<'a> {
         }
     }
 
+    /// Adds the state of the link's option `cache-config`, which matters only to the web requests of a Laravel
+    /// application.
     fn add_cache_config(&self, answer: &mut Answer, application: &Path) {
         let Some(link) = self.decision.link().filter(|link| link.caches_config()) else {
             return;
@@ -253,7 +259,8 @@ impl<'a> Comparison<'a> {
 
     /// Returns a name's line in each file that has one, from the last file to the first.
     fn lines_of(&self, name: &str, files: &[PathBuf], existing: &Values) -> Vec<DotenvLine> {
-        // Loading only the first `count` files gives the line that wins among those.
+        // Load all files, then all but the last, and so on. Each round gives the line that wins among those files. A
+        // line that wins several rounds is kept once.
         let last_of = |count: usize| dotenv::lines(&self.site, &files[..count], existing).remove(name);
         let mut lines = Vec::from_iter((1..=files.len()).rev().filter_map(last_of));
         lines.dedup_by(|one, other| one.file == other.file);
@@ -279,10 +286,11 @@ impl<'a> Comparison<'a> {
         };
         let mut sources = Vec::from_iter(cache.map(|cache| source(cache.display().to_string(), None)));
 
-        // `names` is empty if the caller cannot read the environment, which may then have any variable.
+        // `stored.names` is empty if the caller cannot read the environment. The store may then have any variable.
         let is_from_store =
             answer.environment.is_some() && (stored.names.contains(&name) || stored.names.is_empty());
         let shell_wins = answer.from_shell.contains(&name);
+        // The shell's value is left out if the stored one replaces it, as under `cfgctl env run`.
         if let Some(value) = self.of_shell(&name)
             && (shell_wins || !is_from_store)
         {

@@ -34,7 +34,7 @@ pub(super) struct StoredEnvironment {
     pub obstacle: Option<ReadFailure>,
 }
 
-/// Why PHP would not get the variables as the caller.
+/// Why the caller could not read the whole environment.
 pub(super) enum ReadFailure {
     /// This host has no copy of the store that the caller can open.
     NoCopy,
@@ -93,7 +93,8 @@ impl StoredEnvironment {
         self.overridden.clone_from(&variables.overridden);
         self.notes = notes_of(environment, basis, &variables);
 
-        // First take what needs no key, which stays if the decryption below fails.
+        // First take the names and the plain values. They need no encryption key, and so stay if the decryption below
+        // fails.
         for (name, stored) in variables.stored.clone() {
             if let environment::Stored::Plain(text) = stored {
                 self.values
@@ -133,6 +134,7 @@ impl StoredEnvironment {
 
     /// Returns false if the environment may have an `APP_ENV` that the caller cannot read.
     pub fn knows_app_env(&self) -> bool {
-        self.app_env().is_some() || !self.names.is_empty() && !self.names.contains(APP_ENV)
+        let is_known_to_be_unset = !self.names.is_empty() && !self.names.contains(APP_ENV);
+        self.app_env().is_some() || is_known_to_be_unset
     }
 }

@@ -116,8 +116,8 @@ impl Question {
         })
     }
 
-    /// Begins the answer with the decision. That holds only where the extension runs, so other programs get another
-    /// reason.
+    /// Begins the answer with the decision. The decision holds only for a PHP with the extension, so any other program
+    /// gets its own reason and outcome.
     fn verdict(&self, decision: &Decision) -> Answer {
         let keeps_cache = decision
             .granted()
@@ -126,6 +126,7 @@ impl Question {
             program: self.title(),
             reason: decision.reason.code(),
             because: Because::Decided(decision.because()),
+            // Laravel uses its own cache if the extension is missing or does nothing, or if the link keeps that cache.
             allows_config_cache: self.php.obstacle.is_some()
                 || decision.outcome() == LinkOutcome::Untouched
                 || keeps_cache,
@@ -134,8 +135,12 @@ impl Question {
         };
 
         let is_php = !matches!(self.subject, Subject::OtherProgram(_));
-        if is_php && self.php.obstacle.is_none() && self.apply_decision(&mut answer, decision) {
-            return answer;
+        let has_extension = is_php && self.php.obstacle.is_none();
+        if has_extension {
+            let is_decided = self.apply_decision(&mut answer, decision);
+            if is_decided {
+                return answer;
+            }
         }
 
         if let Some(run) = &self.process.run {
