@@ -103,19 +103,21 @@ pub fn with_source<T: Send>(mut options: Options, read: impl FnOnce(&mut Source)
         options.address = Address::Agent(members);
     }
 
-    // An agent that has run before may be started, as after a reboot, because it publishes the copy on its disk. A new
-    // one would have nothing.
+    // Only an agent that has run before may be started, as after a reboot. It then publishes the copy that it has saved
+    // on disk. A new agent would have no copy.
     let has_agent = matches!(options.address, Address::Agent(_));
     if has_agent && has_never_run(&options) {
         return None;
     }
     options.autostart &= has_agent;
-    // The packaged agent may be down, and then cannot say where its mirror is.
+    // The agent of `cfgstore-agent.service` may be down, and then cannot say where its mirror is. So use the known
+    // path.
     if matches!(&options.address, Address::Unix(socket) if socket == Path::new(SERVICE_SOCKET)) {
         options.mirror_dir = Some(PathBuf::from(SERVICE_MIRROR)).filter(|link| link.is_symlink());
     }
 
-    // A blocking client refuses to work on a runtime's thread.
+    // The source has a blocking client, which refuses to work on a thread of the async runtime. So it gets its own
+    // thread.
     let open = || Some(read(&mut Source::with_options(options, Mode::NoThread).ok()?));
     std::thread::scope(|scope| scope.spawn(open).join().ok()?)
 }

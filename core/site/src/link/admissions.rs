@@ -50,8 +50,8 @@ struct UserLists {
 impl Admissions {
     /// Prepares to change the list for the environments of `links`. Returns `None` if none of these links has users.
     ///
-    /// An interrupted or older `link` command can leave users in the list that no link names. If this command
-    /// `removes_users`, those count too.
+    /// An interrupted or older `link` command can leave users in the list that no link names. With `removes_users`, an
+    /// environment with such a leftover user is included too, so that the user can be removed.
     pub async fn of(store: &StoreAccess, links: &[Link], removes_users: bool) -> Result<Option<Admissions>> {
         let listed = match store.host_paths() {
             Some(paths) if removes_users => SiteUsers::read(&paths.site_users()).unwrap_or_default(),
@@ -98,8 +98,8 @@ impl Admissions {
         }))
     }
 
-    /// Gives the users of `links` their access. A forced command goes on without the server's answer, and gets a
-    /// warning.
+    /// Gives the users of `links` their access. If that fails and the command `is_forced`, it writes the list without
+    /// waiting for the server, and returns a warning.
     pub async fn admit(&self, links: &[Link], is_forced: bool) -> Result<Option<Finding>> {
         let admitting = async {
             self.enable_site_users(links).await?;
@@ -166,7 +166,8 @@ impl Admissions {
             SiteUsers::read(&self.paths.site_users()).map_err(|error| self.failure("read", &error))?;
         let entries = Vec::from_iter(links.iter().flat_map(|link| self.entries_of(link, &present)));
 
-        // A new user often gets the id of a deleted one, and must not inherit its sites.
+        // A new user often gets the id of a deleted one, and must not inherit its sites. So an old entry is dropped if
+        // a new entry has its id under another name, and the old name no longer has that id.
         let is_of_deleted_user = |old: &SiteUser| {
             entries
                 .iter()
@@ -195,8 +196,8 @@ impl Admissions {
         };
 
         let entry = |(name, writes_variables): (&str, bool)| {
-            // If the name cannot be looked up, the listed id stays. A directory service that is down must not cost a
-            // user its access.
+            // If neither the name nor its listed id can be looked up, keep that id. A directory service such as LDAP
+            // may be down, which must not cost a user its access.
             let is_out_of_reach = |user: &&SiteUser| user.name == name && User::with_id(user.uid).is_none();
             let uid = User::id_of(name).or_else(|| Some(present.iter().find(is_out_of_reach)?.uid))?;
             (uid != 0).then(|| SiteUser {
@@ -209,8 +210,8 @@ impl Admissions {
         link.users().filter_map(entry).collect()
     }
 
-    /// Asks the cluster to enable the users of sites, if `links` add one. Fails if they exceed a limit, or if a member
-    /// is too old to know such a user's role.
+    /// Turns on the cluster's support for the unix users of sites, if `links` add a user. Fails if the users exceed a
+    /// limit, or if a server of the cluster is too old for the feature.
     async fn enable_site_users(&self, links: &[Link]) -> Result<()> {
         let UserLists { present, wanted } = self.read_lists(links)?;
         let has_new = wanted.iter().any(|new| present.iter().all(|old| old != new));
@@ -275,6 +276,7 @@ impl Admissions {
     /// Returns a warning if the store listens on a port without authentication. It then serves every local user,
     /// whatever the list says.
     pub async fn open_port(&self) -> Option<Finding> {
+        // Only a standalone server that listens on a port is examined, and no host of a cluster.
         if !self.paths.is_networked() || self.paths.has_joined() {
             return None;
         }

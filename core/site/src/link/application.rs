@@ -87,8 +87,8 @@ pub(super) fn leftovers(site: &SiteReader, link: &Link, variables: &Resolved) ->
     }
 
     let files = DotenvFiles::of(site, link, variables);
-    // `composer dump-env` compiles Symfony's files into a *dump*. It resolves references without the stored secrets,
-    // and so needs their lines.
+    // `composer dump-env` compiles Symfony's files into a *dump*, and does not see the store. So if an unstored line
+    // refers to `${DB_PASSWORD}`, the line of that secret must stay.
     let needed_by_dump = referred_to(&files.dumped_lines, variables);
     // A command-line tool that the link does not name, such as `wp`, still reads the files.
     let has_unlinked_tools = live.is_some_and(|live| describe_unlisted_tools(&live, link).is_some());
@@ -142,8 +142,8 @@ pub(super) fn leftovers(site: &SiteReader, link: &Link, variables: &Resolved) ->
     findings
 }
 
-/// CodeIgniter prefers a line of `.env` to a stored value that is empty or 0. Returns whether it has a line for a
-/// stored variable.
+/// Returns whether a CodeIgniter application's `.env` has a line for a stored variable. CodeIgniter prefers such a line
+/// whenever the stored value is empty or 0.
 fn codeigniter_prefers_file(site: &SiteReader, application: &Path, variables: &Resolved) -> bool {
     let is_stored = |name: &String| name != codeigniter::APP_ENV && variables.values.contains_key(name);
     codeigniter::is_in_use(application) && assignments(site, &application.join(".env")).keys().any(is_stored)
@@ -236,7 +236,8 @@ impl Credentials {
                 Some(_) if is_secret_variable(name, &Text::literal(value)) => {
                     found.differing.push(name.clone())
                 }
-                // A harmless default may have the name of a stored secret.
+                // The line has another value that does not look like a secret. It is a harmless default, and is not
+                // reported.
                 Some(_) => {}
             }
         }
@@ -253,8 +254,8 @@ fn is_credential(name: &str, value: &str, variables: &Resolved) -> bool {
     is_secret && !refers_to_secret && !["", "null"].contains(&value)
 }
 
-/// Returns the names to which the lines of unstored variables refer, also through other lines. This does not use the
-/// import's parser, which would refuse a malformed file.
+/// Returns the names to which the lines of unstored variables refer, also through other lines. It only scans for
+/// `$NAME` and `${NAME`, because the import's parser would refuse a malformed file.
 fn referred_to(lines: &[(String, String)], variables: &Resolved) -> BTreeSet<String> {
     let mut targets = BTreeSet::new();
     let mut waiting = Vec::from_iter(

@@ -29,7 +29,8 @@ use crate::php::{
     HostPhp, Obstacle, PhpScope, Pool, Server, StoreProgram, is_for_host, knows_new_options, probe,
 };
 
-/// Up to this many pools with equal settings are tried one by one. Of more, the first stands for all.
+/// Up to this many pools with equal settings are probed one by one. If there are more, only the first is probed, and
+/// its result counts for all.
 const MAX_EQUAL_POOLS: usize = 3;
 
 /// How far a check goes.
@@ -212,19 +213,19 @@ impl<'a> LinkCheck<'a> {
         };
         let mut requests = Vec::new();
         let mut positions = Vec::new();
-        for (candidate, own) in links_of {
+        for (candidate, own_links) in links_of {
             if let Some(program) = self.program(candidate) {
-                let trials = own.iter().map(trial).collect();
+                let trials = own_links.iter().map(trial).collect();
                 requests.push(ProbeRequest { program, trials });
-                positions.push(own);
+                positions.push(own_links);
             }
         }
 
         // Hand each result back to its link. A probe that has failed has no results, so all its links get `None`.
         let replies = probe::ask_all::<_, Vec<Option<TriedLink>>>(&requests, timeout);
-        for ((request, own), reply) in requests.iter().zip(positions).zip(replies) {
+        for ((request, own_links), reply) in requests.iter().zip(positions).zip(replies) {
             let mut results = reply.unwrap_or_default().into_iter();
-            for (position, skipped_pools) in own {
+            for (position, skipped_pools) in own_links {
                 let mut program = request.program.clone();
                 if skipped_pools > 0 {
                     program.name += &format!(", like {skipped_pools} more with its settings,");
@@ -234,8 +235,11 @@ impl<'a> LinkCheck<'a> {
         }
     }
 
-    /// Chooses the pools that may serve a link. These are the ones that `--pool` names, if it was given. Otherwise they
-    /// are the ones that the link records, as long as one of them runs, and otherwise all pools of the link's users.
+    /// Chooses the pools that may serve a link. The first of these rules that applies decides:
+    ///
+    /// - If `--pool` was given, the pools that it names count.
+    /// - If the link records pools, and one of them runs as one of its users, those count.
+    /// - Otherwise all pools of the link's users count, and so do servers without pools.
     ///
     /// Without `--pool`, no server counts unless the command uses the host's usual file of links ([`is_for_host`]).
     fn choose_servers(&self, link: &Link) -> ChosenServers<'a> {
@@ -269,7 +273,8 @@ impl<'a> LinkCheck<'a> {
                 pools.retain(|chosen| is_among(&recorded, chosen));
             } else {
                 includes_poolless = is_for_host();
-                // A pool that is confined to other folders serves another site, unless all are.
+                // A pool that `open_basedir` or `chroot` confines to other folders serves another site. If that would
+                // leave no pool, all of them stay.
                 if pools.iter().any(|chosen| chosen.pool.can_reach(&folders)) {
                     pools.retain(|chosen| chosen.pool.can_reach(&folders));
                 }
@@ -290,6 +295,7 @@ impl<'a> LinkCheck<'a> {
                 .map(|position| (Candidate::Program(position), 0)),
         );
 
+        // Group the chosen pools by their settings, so that one pool can stand for a large group.
         let mut equal_pools = BTreeMap::<usize, Vec<usize>>::new();
         for chosen in &choice.pools {
             if let Some(position) = self.program_of_pool(self.servers[chosen.server].server, chosen.name) {
@@ -372,7 +378,8 @@ impl<'a> LinkCheck<'a> {
             }
         }
 
-        // The link names users, but no web server runs as one of them. That is fine for a site without pages.
+        // The link names users, but no web server runs as one of them. That is a failure if a command is about to rely
+        // on the link and the site has an `index.php`. If only one of the two holds, it is a warning.
         let lacks_server_of_users = !is_served && !users.is_empty() && !self.servers.is_empty();
         if lacks_server_of_users && is_for_host() {
             let has_index =
@@ -418,11 +425,12 @@ impl<'a> LinkCheck<'a> {
         } else if running.lacks_new_options && has_users {
             verdict.failing.push(Finding::TooOldForUsers { program: name });
         } else if self.is_strict && !can_probe_all_pools {
-            // Doctor says that once, as something that it has not examined.
+            // `doctor` skips this warning, because it reports an unexamined server once, and not for each link.
             verdict.warnings.push(Finding::ServerNotChecked { server: name });
         }
     }
 
+    /// Adds the findings about the version of the command line's extension.
     fn examine_command_line(&self, link: &Link, verdict: &mut LinkVerdict) {
         let program = "php".to_owned();
         let Some(version) = self.php.version.clone() else {
@@ -444,8 +452,10 @@ impl<'a> LinkCheck<'a> {
         }
     }
 
-    /// Turns the probes' answers into findings. If the store has denied access to a user whom the link does not name,
-    /// that may be just as it should, so this case has rules of its own.
+    /// Turns the probes' answers into findings.
+    ///
+    /// One case is special: the store has denied access to a user whom the link does not name. That user may simply
+    /// belong to another site, so the denial is not always a failure.
     fn add_answers(&self, link: &Link, answers: Vec<ProbeAnswer>, verdict: &mut LinkVerdict) {
         let users = named_users(link);
         let works = |tried: &TriedLink| matches!(tried.outcome, TrialOutcome::Works(_));
@@ -482,8 +492,8 @@ impl<'a> LinkCheck<'a> {
                         .map(|file| (program.name.clone(), file)),
                 );
             }
-            // For `doctor`, the denial is no fault if another pool works: the store keeps the pools of other sites out,
-            // as it should.
+            // `doctor` accepts the denial if another pool works and the user does not own the directory. The store is
+            // then keeping out another site's pool, as it should.
             if self.is_strict || !has_working_pool || is_owner {
                 verdict.is_denied = true;
                 verdict.failing.push(Finding::NoAccess {
@@ -495,6 +505,7 @@ impl<'a> LinkCheck<'a> {
         }
     }
 
+    /// Turns the result of trying the link as one `program` into findings.
     fn add_answer(&self, link: &Link, program: String, tried: TriedLink, verdict: &mut LinkVerdict) {
         verdict.unreadable.extend(
             tried
@@ -518,8 +529,8 @@ impl<'a> LinkCheck<'a> {
                 verdict.failing.push(Finding::NoVariables { program, error })
             }
             TrialOutcome::Works(received) => {
-                // An unreadable dotenv file prevents only a new link with `cache-config`. For any other link it is a
-                // warning, because scripts may rely on `cfgctl env link` succeeding here.
+                // An unreadable dotenv file is a failure only for a new link with `cache-config`. For any other link it
+                // is a warning, because users' scripts may rely on `cfgctl env link` succeeding in this case.
                 let closed = closed_dotenv(link, &program, &tried.unreadable, &received);
                 if self.is_strict && link.caches_config() {
                     verdict.failing.extend(closed);
@@ -613,8 +624,8 @@ fn examine_application(link: &Link, all: &Links, verdict: &mut LinkVerdict) {
 /// Finds the variables that a Laravel application would lose because the program cannot read its dotenv file. Laravel
 /// ignores such a file silently.
 ///
-/// This can go unnoticed until the link is made: while the site ran on Laravel's own cache, which a link replaces, only
-/// the user who deploys had to read the file.
+/// A link can bring this to light. While the site ran on Laravel's own cache, only the user who deploys had to read the
+/// file. A link replaces that cache.
 fn closed_dotenv(
     link: &Link,
     program: &str,

@@ -41,8 +41,9 @@ pub(super) fn with_files(site: &SiteReader, link: &Link, variables: &Resolved, v
     verdict.warnings.extend(refused.map(Finding::NotCompared));
 
     let stored = &variables.values;
-    // Read the files twice, because either they choose APP_ENV themselves, or the web server already sets the stored
-    // one. A variable changes if either reading has another value for it that is no placeholder.
+    // APP_ENV chooses the files, and it is unknown where the site gets it today. So read them twice: once with their
+    // own APP_ENV, and once as if the web server set the stored one. A variable changes if either reading gives it
+    // another value, except for the placeholders "" and "null".
     let readings = [None, stored.get(APP_ENV)].map(|app_env| newest_values(site, link, app_env));
     let is_changed = |name: &&String| {
         let mut own = readings
@@ -124,7 +125,8 @@ pub(super) fn with_other_files(
         &application,
         variables.values.get(APP_ENV).map(String::as_str),
     );
-    // The usual files are left to `with_files`. That reads what an import reads, and so misses Bedrock's `.env.local`.
+    // Skip the usual files, which `with_files` compares. That function reads `.env.local` only for Symfony, so another
+    // application's `.env.local`, such as Bedrock's, is compared here.
     usual.retain(|file| symfony::is_in_use(&application) || !file.ends_with(symfony::LOCAL));
     usual.extend([application.join(".env"), application.join(DUMP)]);
 

@@ -34,7 +34,8 @@ impl CacheAdvice {
         } else if !link.caches_config() {
             Some(CacheAdvice::AddOption)
         } else if Inputs::of(&application, None).versions().is_none() {
-            // There are no versions until somebody has asked for a cache in this copy.
+            // `versions` identifies the inputs of a cache. It is `None` until somebody has asked for a cache in this
+            // copy.
             Some(CacheAdvice::AskForCache(application))
         } else {
             None
@@ -96,6 +97,7 @@ pub fn linked_caches(programs: &[StoreProgram]) -> Vec<LinkedCache> {
 /// Deletes the caches that only the `earlier` links used. No request would use them again, and they hold the secrets.
 pub(super) fn remove_unused(earlier: &Links, present: &Links) {
     // The closure gets the application and environment of a cache, and returns whether to delete it.
+    // `Link::of_everything` only wraps the environment's name for the comparison.
     remove_for_all_users(|application, environment| {
         let is_used_by = |links: &Links| {
             links.covering(application).is_some_and(|place| {

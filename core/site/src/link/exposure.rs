@@ -1,8 +1,9 @@
 //! Finds the unix users that run PHP on this host and can read another site's secrets, and the steps that end this.
 //!
-//! A program reads the store from a *mirror* in shared memory, beside which the server offers the encryption keys. A
-//! user whom a link names has a mirror with only its own sites. But a user may also reach a wider mirror, and then can
-//! read every environment whose keys that has. [`LinkedSite::is_run_by`] says which sites are the user's own.
+//! A program reads the store from a *mirror*, which is a copy in shared memory. With each mirror, the server offers the
+//! encryption keys of some environments. A user whom a link names has a mirror with only its own sites. But the user
+//! may also reach a wider mirror, and can then decrypt every environment whose keys come with that mirror.
+//! [`LinkedSite::is_run_by`] says which sites are the user's own.
 //!
 //! A *link* gives an environment's variables to the PHP scripts in a directory, and may name the site's unix users. A
 //! user reaches a wider mirror in one of three ways: it runs the server, it has the server's group, or one of the
@@ -106,7 +107,8 @@ impl LinkedSite<'_> {
     /// directory.
     ///
     /// A link without users does not say who runs the site. If the directory's owner serves pages, the site is that
-    /// owner's alone. Otherwise every user counts who can read its dotenv files, and so has its secrets anyway.
+    /// owner's alone. Otherwise the site belongs to every user who can read its dotenv files, because such a user has
+    /// its secrets anyway.
     fn is_run_by(&self, uid: u32, users: &PhpUsers) -> bool {
         if self.named.contains(&uid) || self.owner == Some(uid) {
             return true;
@@ -168,6 +170,7 @@ impl HostServer {
             return Vec::new();
         }
 
+        // Examine the users of running PHP processes and of pools, the users that links name, and the sites' owners.
         let mut users = running_php();
         for uid in pool_users {
             users.entry(*uid).or_default().serves_pages = true;
@@ -242,6 +245,7 @@ impl HostServer {
         if main_folder.uid() == uid {
             return Some((Admission::Owner, vec![main]));
         }
+        // If the main mirror is open to the server's group, membership in that group decides.
         if acl::group_may_search(&main) {
             let has_group = user.groups.contains(&main_folder.gid()) || is_member(uid, main_folder.gid());
             return has_group.then(|| (Admission::Group(main_folder.gid()), vec![main]));

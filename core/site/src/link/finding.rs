@@ -12,9 +12,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::php::Obstacle;
 
-/// One fact about a link. `program` and `server` are names for people, and `names` are those of variables. The variants
-/// `Overwriting`, `UnlistedTools`, `Displaced` and `IgnoredLines` have a whole sentence from `cfgstore_links`, which
-/// PHP's log shares.
+/// One fact about a link. In all variants, `program` and `server` are names to show to the user, and `names` are the
+/// names of variables.
+///
+/// `Overwriting`, `UnlistedTools`, `Displaced` and `IgnoredLines` hold a whole sentence. It comes from
+/// `cfgstore_links`, because PHP's log has the same text.
 #[derive(Clone, PartialEq)]
 pub enum Finding {
     // The result of trying the link as one PHP program.
@@ -73,12 +75,15 @@ pub enum Finding {
     IgnoresTools {
         version: String,
     },
+    /// No `php` that loads the extension was found.
     NoCommandLine,
+    /// The link could not be tried as this server.
     ServerNotChecked {
         server: String,
     },
     /// No running web server has one of the link's users.
     NoPoolOfUsers,
+    /// `--pool` names a pool that does not run.
     UnknownPool(String),
 
     // The application's folders. A copy is a folder with its code, such as one release.
@@ -136,6 +141,7 @@ pub enum Finding {
     IgnoredLines(String),
     /// This `.user.ini` or `.htaccess` chooses a store, which may not be the one that was checked.
     ChoosesStore(PathBuf),
+    /// CodeIgniter would prefer a line of `.env` to a stored value that is empty or 0.
     CodeigniterPrefersFile,
     /// A dotenv file still has these credentials.
     StillHolds {
@@ -157,10 +163,12 @@ pub enum Finding {
         place: String,
         names: Vec<String>,
     },
+    /// These stored secrets are empty, and would replace real values in the dotenv files.
     EmptySecrets {
         environment: String,
         names: Vec<String>,
     },
+    /// The dotenv files have other values for these variables.
     OtherValues {
         environment: String,
         names: Vec<String>,
@@ -176,6 +184,7 @@ pub enum Finding {
         new: String,
         names: Vec<String>,
     },
+    /// The `new` environment has other values than the `old` one gave.
     ReplacedValues {
         old: String,
         new: String,
@@ -187,14 +196,18 @@ pub enum Finding {
         file: PathBuf,
         names: Vec<String>,
     },
+    /// The number of further such files, which are not listed.
     OutranksMoreFiles {
         environment: String,
         count: usize,
     },
 
     // The site's users and processes. The first three variants have the text of an error.
+    /// A forced link was written, although the server has not confirmed the users' access.
     UsersMayLackAccess(String),
+    /// Revoking the access of users that no link names has failed.
     UserMayKeepAccess(String),
+    /// `env unlink` could not begin to revoke the users' access.
     UsersKeepAccess(String),
     /// `is_immediate` is false if the server is stopped, and so revokes the access when it starts.
     LostAccess {
@@ -236,11 +249,14 @@ pub enum Finding {
     },
 
     // The checks of `env unlink`, after which the application returns to its dotenv files.
+    /// The link of a surrounding directory would take over, with another environment.
     OuterLinkApplies {
         environment: String,
         directory: PathBuf,
     },
+    /// The files of these releases lack stored variables.
     ReleasesLackValues(Vec<PathBuf>),
+    /// The files of the `copy` give these variables another value or none.
     FilesLackValues {
         copy: PathBuf,
         environment: String,
@@ -248,12 +264,14 @@ pub enum Finding {
         /// The directory to unlink. `None` if the application is not known to load any file.
         directory: Option<PathBuf>,
     },
+    /// These programs cannot read a dotenv file that the application would need.
     CannotReadFile {
         programs: Vec<String>,
         file: String,
     },
     /// Opcache may still have an earlier version of Symfony's compiled `.env.local.php`.
     DumpInOpcache,
+    /// Laravel's own cache in this copy is older than its `.env`.
     OldConfigCache(PathBuf),
 }
 
@@ -274,11 +292,13 @@ pub enum ValueNote {
 #[derive(Clone, Copy, PartialEq)]
 pub enum Deletion {
     Safe,
+    /// The application loads the file only under another `APP_ENV`.
     FileIsForOtherAppEnv,
     /// Command-line tools that the link does not name still read them.
     NeededByTools,
     /// Unstored lines refer to them, and `composer dump-env` resolves those references without the store.
     NeededByDump,
+    /// The store has another value for them.
     OtherValue,
     NotStored,
 }

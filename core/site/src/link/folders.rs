@@ -38,8 +38,8 @@ pub(super) fn real_folders(link: &Link) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Returns the directory in which to look for a link's application. A container's link names none, but its working
-/// directory is usually the application's.
+/// Returns the directory in which to look for a link's application. A *link of everything*, as in a container, covers
+/// all scripts and names no directory. The working directory is then usually the application's.
 pub(super) fn directory_of(link: &Link) -> &Path {
     if link.is_of_everything() {
         Path::new(".")
@@ -61,6 +61,7 @@ pub(super) fn search(roots: impl IntoIterator<Item = PathBuf>, mut visit: impl F
 
     for _ in 0..MAX_SEARCHED_FOLDERS {
         let Some(folder) = waiting.pop_front() else { break };
+        // A symbolic link is visited, but not entered.
         if !visit(&folder) || folder.is_symlink() {
             continue;
         }

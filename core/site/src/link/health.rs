@@ -26,7 +26,8 @@ use crate::php::{HostPhp, StoreProgram, is_for_host};
 
 /// The result of examining one link.
 pub enum LinkHealth {
-    /// The link names other users than the caller. A site's user is meant to fail at its neighbours' links.
+    /// The link names other users than the caller, and did not work for the caller. That is no fault, because a site's
+    /// user must not read its neighbours' variables.
     ForOtherUsers,
     Examined(Box<LinkVerdict>),
 }
@@ -98,9 +99,9 @@ fn users_kept_from_files(link: &Link, php: &HostPhp) -> Vec<Finding> {
     users.filter_map(examine).collect()
 }
 
-/// Sets `needs_no_access` on the pools that the store is meant to refuse, so that `doctor` need not take that for a
-/// fault. Where links name their users, these are the pools of all other users, unless their settings ask for the
-/// store.
+/// Sets `needs_no_access` on the pools that the store is meant to refuse, so that `doctor` does not report the refusal
+/// as a fault. A pool is marked if no link names its user, and its own settings do not ask for the store. If no link
+/// names any user, nothing is marked.
 pub fn mark_other_pools(programs: &mut [StoreProgram]) {
     let named = BTreeSet::from_iter(readable_links().iter().flat_map(named_users));
     if named.is_empty() {
@@ -130,6 +131,7 @@ pub fn stale_users(server: &HostServer, links: &[Link]) -> Vec<ListedUser> {
             .iter()
             .filter(|link| link.environment() == user.environment.as_str());
         let is_named = own.any(|link| link.users().any(|(name, _)| name == user.name));
+        // A missing link proves something only if this command reads the host's usual file of links.
         if !is_named && is_for_host() {
             Some(ListedUser::WithoutLink(user.clone()))
         } else if User::id_of(&user.name) != Some(user.uid) {

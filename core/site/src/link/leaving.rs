@@ -131,11 +131,12 @@ impl Departure<'_> {
         })
     }
 
-    /// Returns whether the application is known to load dotenv files. In any other, a new file would be useless, and
-    /// could end up on the web.
+    /// Returns whether the application is known to load dotenv files. For any other application, a restored file would
+    /// be useless, and its web server might serve it to the public.
     fn loads_files(&self, copy: &Path) -> bool {
         let has_recorded_files = self.record.is_some_and(|record| !record.files.is_empty());
         let has_files = || {
+            // Only an empty result shows that there are no files. An error does not.
             let found = find_files(&self.site, copy, None, &self.sources_of(copy));
             !found.is_ok_and(|found| found.files.is_empty())
         };

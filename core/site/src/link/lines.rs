@@ -69,11 +69,14 @@ impl NewLines {
                 .any(|new| is_same_in_site(&old.directory, &new.path))
         });
 
-        // A link is repeated if it has the same directory and environment. It passes on its options, because a
-        // deployment's script may repeat a `link` command that is older than they are, and must not remove them. The
-        // link in `environment` serves only for that comparison.
-        let environment = Link::of_everything(options.environment.as_str());
-        let repeated = Vec::from_iter(replaced.iter().filter(|old| old.has_environment_of(&environment)));
+        // A replaced link is *repeated* if the new one has the same environment. Its options carry over, because a
+        // deployment's script may run a `link` command that was written before they were added.
+        let stand_in_link = Link::of_everything(options.environment.as_str());
+        let repeated = Vec::from_iter(
+            replaced
+                .iter()
+                .filter(|old| old.has_environment_of(&stand_in_link)),
+        );
         let wants_cache = options.cache_config || repeated.iter().any(|old| old.caches_config());
         let caches_config = wants_cache && !options.no_cache_config && !options.keep_config_cache;
 
@@ -188,8 +191,8 @@ fn tools_of(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeSet<String
     Ok(names.into_iter().map(String::from).collect())
 }
 
-/// Returns the pools of a new line. A new choice replaces the earlier one. If a line cannot hold one of the names, it
-/// gets none, because a part of the choice would mislead.
+/// Returns the pools of a new line. `--pool` replaces the earlier choice. If the file's syntax cannot hold one of the
+/// names, the line gets no pools at all, because a partial list would mislead.
 fn pools_of<'a>(options: &'a LinkOptions, repeated: &[&'a Link]) -> BTreeSet<&'a str> {
     if options.pools.is_empty() {
         repeated.iter().flat_map(|link| link.pools()).collect()
@@ -234,8 +237,8 @@ fn users_of(options: &LinkOptions, repeated: &[&Link]) -> Result<BTreeMap<String
             return Err(invalid(message.hint("give only one of these options")));
         }
 
-        // A user is always written by the same name. The server would take another name for another user, and cut off
-        // the first one's connections.
+        // Write a user by its name in the user database, however it was typed. The server would take a second spelling
+        // for a different user, and close the connections of the first.
         users.retain(|known, _| !is_same_user(known, name));
         users.insert(
             check_name(&User::name_of(uid)).unwrap_or_else(|_| name.clone()),

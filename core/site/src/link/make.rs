@@ -63,7 +63,7 @@ impl<'a> NewLinks<'a> {
         })
     }
 
-    /// Checks and writes the links. `variables` are those of the environment. Without them, nothing is checked.
+    /// Checks and writes the links. `variables` are those of the environment. With `None`, the site is not checked.
     pub async fn make(
         mut self,
         variables: Option<&Resolved>,
@@ -72,9 +72,11 @@ impl<'a> NewLinks<'a> {
         let options = self.options;
         let store = self.store;
         let changed = [&self.lines.new[..], &self.lines.replaced].concat();
-        let admissions = Admissions::of(store, &changed, !options.removed_users.is_empty()).await?;
+        let removes_users = !options.removed_users.is_empty();
+        let is_setup = final_check.is_some();
+        let admissions = Admissions::of(store, &changed, removes_users).await?;
 
-        // Both branches below release the lock of the file, because `settle` takes it again.
+        // Both arms of the `match` below release the lock by consuming `file`, because `settle` takes that lock again.
         let checked = self
             .admit_and_check(admissions.as_ref(), variables, final_check)
             .await;
@@ -119,12 +121,12 @@ impl<'a> NewLinks<'a> {
             lines,
             all,
         };
-        made.tidy_up(store, &earlier, final_check.is_some());
+        made.tidy_up(store, &earlier, is_setup);
         // Look for users who can read the secrets of other sites. A forced link skips that like every other check.
         if !options.force
             && let Some(server) = store.host_server().await
         {
-            let moved = final_check.is_some().then_some(&options.environment);
+            let moved = is_setup.then_some(&options.environment);
             made.exposures = server.find_exposures(made.all.lines(), &verdict.pool_users, moved);
             if let Some(admissions) = &admissions {
                 made.warnings.extend(admissions.open_port().await);
@@ -143,7 +145,8 @@ impl<'a> NewLinks<'a> {
     ) -> Result<LinkVerdict, Refused> {
         let mut verdict = LinkVerdict::default();
         if let Some(admissions) = admissions {
-            // The users of both links have access until running requests follow the new one.
+            // Admit the users of the present links and of the new ones, because requests follow the present links until
+            // the file is written.
             let both = [self.file.links(), self.lines.new.clone()].concat();
             verdict
                 .warnings
@@ -160,9 +163,10 @@ impl<'a> NewLinks<'a> {
             lines: &self.lines,
             depth: Depth::Probes,
         };
-        examination.run(variables, final_check.is_some(), &mut verdict);
+        let is_setup = final_check.is_some();
+        examination.run(variables, is_setup, &mut verdict);
         if !verdict.failing.is_empty() {
-            return Err(refusal(verdict, final_check.is_some()));
+            return Err(refusal(verdict, is_setup));
         }
         if let Some(final_check) = final_check
             && let Some(amended) = final_check(variables)?
@@ -270,7 +274,7 @@ impl WrittenLinks {
         self.warnings.extend(self.lines.inner_without_tools(&self.all));
 
         // A linked command records which values it has started with. Commands that began before the link have no such
-        // record, so they are added to a list for the server. That happens under the lock of the links.
+        // record, so they are added to a list that the server reads. The lock of the links is held for that change.
         let commands = running(&self.all);
         if let Some(options) = &store.options
             && let Some(usage) = HostUsage::find(options, &commands)

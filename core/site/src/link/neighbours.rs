@@ -40,7 +40,7 @@ impl Likeness<'_> {
     /// Compares a folder's dotenv files with the application's values. Returns `Some(true)` for a copy of the
     /// application, `Some(false)` for another site, and `None` if the files have no secret or database by which to
     /// tell.
-    fn agrees(&self, folder: &Path) -> Option<bool> {
+    fn is_same_site(&self, folder: &Path) -> Option<bool> {
         let values = own_values(self.site, folder, None)?;
         // Returns whether one variable has the same value in the folder, or `None` if it says nothing about the site.
         let verdict_on = |(name, stored): (&String, &String)| {
@@ -78,8 +78,9 @@ pub(super) fn examine(
         live: Vec::new(),
     };
 
-    // The pointer is the symbolic link that deployments switch. Either the link's directory goes through it, or it only
-    // points at that directory from nearby. Without a pointer, only a `*` can cover other sites.
+    // The *pointer* is the symbolic link that deployments switch, such as `current`. The link's directory may go
+    // through it, as `shop/current` does. Or it may be the pointer's present target, such as `shop/releases/7`. Without
+    // a pointer, only a `*` can cover other sites.
     let in_directory = LiveSymlink::of(&link.directory);
     let goes_through_pointer = in_directory.is_some();
     let Some(pointer) = in_directory.or_else(|| pointer_to(&link.directory)) else {
@@ -91,7 +92,8 @@ pub(super) fn examine(
         return;
     };
 
-    // The live copy's `.env` alone counts too, because another copy may have only the committed defaults.
+    // Accept two sets of values: those from all files of the live copy, and those from its `.env` alone. Another copy
+    // may have only the committed defaults in that file.
     let live = [&target, &target.join(".env")].map(|path| own_values(site, path, None).unwrap_or_default());
     likeness.live = live.into();
     // `others` are the folders to which a deployment might switch the pointer.
@@ -106,7 +108,7 @@ pub(super) fn examine(
     let is_foreign = |folder: &Path| {
         !is_release(link, &target, folder)
             && covers(link, all, folder)
-            && likeness.agrees(folder) == Some(false)
+            && likeness.is_same_site(folder) == Some(false)
     };
     verdict
         .failing
@@ -116,15 +118,16 @@ pub(super) fn examine(
     let symlink = pointer.symlink.clone();
     if !goes_through_pointer {
         let is_unlinked =
-            |folder: &Path| all.covering(folder).is_none() && likeness.agrees(folder) == Some(true);
+            |folder: &Path| all.covering(folder).is_none() && likeness.is_same_site(folder) == Some(true);
         let unlinked = others_where(&is_unlinked).map(|folders| Finding::UnlinkedCopies { folders, symlink });
         return verdict.failing.extend(unlinked);
     }
 
-    // The link itself must cover each copy. That another copy has its own link does not suffice: after a switch, the
-    // present copy would have none.
+    // This link alone must cover each copy. Suppose that another copy has a link of its own instead: after the pointer
+    // is switched to that copy, the present one would have no link.
     let alone = Links::new(vec![link.clone()]);
-    let is_missed = |folder: &Path| !covers(link, &alone, folder) && likeness.agrees(folder) == Some(true);
+    let is_missed =
+        |folder: &Path| !covers(link, &alone, folder) && likeness.is_same_site(folder) == Some(true);
     if let Some(folders) = others_where(&is_missed) {
         verdict.failing.push(Finding::MissedCopies { folders, symlink });
     } else {
@@ -181,8 +184,8 @@ fn pointer_to(directory: &Path) -> Option<LiveSymlink> {
     })
 }
 
-/// Returns whether a folder is a release by its name. Other values then do not show another site, because old releases
-/// have old values.
+/// Returns whether a folder is a release, judging by its name. A release is not compared by its values, because an old
+/// one may well have old secrets.
 fn is_release(link: &Link, live: &Path, folder: &Path) -> bool {
     // A release has a digit in the name that the link's `*` matches, or the live copy lies in `releases`.
     let matched = link.directory.iter().zip(folder).find(|(part, _)| *part == "*");
@@ -199,13 +202,15 @@ fn foreign_under_pattern(link: &Link, all: &Links, likeness: &Likeness<'_>) -> O
     let covered = copies(&link.directory)
         .into_iter()
         .filter(|copy| covers(link, all, copy) && !is_dated_release(copy, &own));
-    any_of(covered.filter(|copy| likeness.agrees(copy) == Some(false))).map(Finding::PatternCoversForeign)
+    any_of(covered.filter(|copy| likeness.is_same_site(copy) == Some(false)))
+        .map(Finding::PatternCoversForeign)
 }
 
 /// Checks that the directories of one command are copies of one application, and so agree with each other. A shell
 /// expands an unquoted `/var/www/*` to every site of the host.
 pub(super) fn examine_together(site: &SiteReader, lines: &NewLines, variables: &Resolved) -> Option<Finding> {
-    // The directories must all have been linked to the same other environment, or none of them.
+    // The directories must have the same past: either all were linked to one other environment, or none was linked to
+    // any other.
     let first = &lines.new[0];
     let earlier_environment = |link| {
         let earlier = lines
@@ -229,15 +234,18 @@ pub(super) fn examine_together(site: &SiteReader, lines: &NewLines, variables: &
     let own = Vec::from_iter(&lines.new);
     let mut applications = Vec::from_iter(lines.new.iter().filter_map(|link| live(&link.directory)));
     applications.retain(|folder| !is_dated_release(folder, &own));
-    // Take the most similar application as the model. `Some(true)` sorts above `Some(false)`, and that above `None`.
-    let model = applications.iter().max_by_key(|folder| likeness.agrees(folder));
+    // Take the application that is most like the stored values as the model, whose own values are then accepted too.
+    // `Some(true)` sorts above `Some(false)`, and that above `None`.
+    let model = applications
+        .iter()
+        .max_by_key(|folder| likeness.is_same_site(folder));
     likeness
         .live
         .extend(model.and_then(|folder| own_values(site, folder, None)));
 
     let other = applications
         .iter()
-        .find(|folder| likeness.agrees(folder) == Some(false))?;
+        .find(|folder| likeness.is_same_site(folder) == Some(false))?;
     Some(Finding::DifferentSites {
         other: Some(other.clone()),
     })

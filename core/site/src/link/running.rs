@@ -27,8 +27,9 @@ pub struct RunningCommand {
 
 /// Returns the running commands that would get variables if they started now.
 ///
-/// It needs no store, and cannot see a process's php.ini. So it also lists one that asks for another `APP_ENV`, or that
-/// has its variables from a setting.
+/// This reads neither the store nor a process's php.ini. So the list may include a command that in fact gets no
+/// variables from the link: one that asks for another `APP_ENV` than the stored one, or whose php.ini names another
+/// source.
 pub fn running(links: &Links) -> Vec<RunningCommand> {
     let processes = access::Process::all_named(|_| true);
     processes
@@ -97,6 +98,7 @@ fn is_stranger(process: &access::Process, user: u32, link: &Link) -> bool {
         return false;
     }
 
+    // A user whom the link does not name still belongs to the site if it can read the site's values from its files.
     let account = Account {
         further_groups: process.groups(),
         ..Account::with_id(user)

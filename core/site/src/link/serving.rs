@@ -1,8 +1,8 @@
 //! Decides which of this host's PHP programs may run a linked site.
 //!
 //! A PHP without the extension ignores links, and would run the site on its dotenv files. But a host often has such a
-//! PHP for other purposes, which should cause no alarm. So this goes by the users and pools that the administrator has
-//! chosen, and by the *notes* that the extension leaves about the requests that it has served.
+//! PHP for other purposes, which should cause no alarm. Two things tell the cases apart: the users and pools that the
+//! link names, and the *notes* that the extension writes about the requests that it has served.
 //!
 //! A *link* gives an environment's variables to the PHP scripts in a directory. An [`Obstacle`] is the reason why one
 //! PHP ignores links. The notes lie beside the *mirrors*, which are this host's copies of the store in shared memory.
@@ -95,7 +95,8 @@ impl HostServers {
         let has_pool_within_reach =
             (self.programs.iter()).any(|php| php.pool.is_some() && has_user(php) && is_within_reach(php));
 
-        // The last request counts only while its server may still run. Once that has gone, another one has taken over.
+        // The last request is evidence only while a server that could have answered it still runs. Otherwise another
+        // server must have taken over.
         let may_have_answered =
             |php: &Php| php.obstacle.is_none() && has_user(php) && serving.ran_at_last_request(php);
         let is_still_served = self
@@ -130,7 +131,8 @@ impl HostServers {
             }
         }
 
-        // All pools of one master have the same obstacle, which is not repeated if it counts already.
+        // All pools of one master have the same obstacle. If one of them may run the site, the obstacle is not listed
+        // again for the others.
         let counted = serving.obstacles.clone();
         serving.ruled_out.retain(|obstacle| !counted.contains(obstacle));
         serving
@@ -142,7 +144,8 @@ impl HostServers {
     /// Returns the latest request that has got this link's variables, according to the notes.
     fn last_request(&self, link: &Link) -> Option<SeenRequest> {
         let seen = |note: &Note| match &note.event {
-            // Somebody may try a site with `artisan serve`, whatever serves its visitors.
+            // Ignore PHP's built-in server. Somebody may try a site with `artisan serve`, which says nothing about the
+            // server that its visitors reach.
             Event::Served { server, is_built_in } if !is_built_in && note.is_of(link) => Some(SeenRequest {
                 server: server.clone(),
                 age: note.age(),
@@ -156,6 +159,7 @@ impl HostServers {
             .max_by_key(|request| request.boot_ms)
     }
 
+    /// Returns Laravel's own cache if the notes say that requests load it, although the link does not keep it.
     fn own_cache(&self, link: &Link) -> Option<PathBuf> {
         self.notes.iter().find_map(|note| match &note.event {
             Event::OwnCache { file } if note.is_of(link) && !link.keeps_cache_at(file) && file.exists() => {

@@ -12,7 +12,8 @@ use cfgstore_write_warnings::is_recent;
 use super::finding::ValueNote;
 use crate::host_server::with_source;
 
-/// Reads an environment as PHP does. It also demands the encryption key, which the first secret will need.
+/// Reads an environment as PHP does. It fails without the environment's encryption key even if there are no secrets
+/// yet, because the first secret will need that key.
 pub fn read(options: Options, name: &Name) -> Result<Resolved> {
     read_with_notes(options, name).map(|(variables, _notes)| variables)
 }
@@ -35,7 +36,8 @@ fn read_source(source: &mut Source, name: &Name) -> Result<(Resolved, Vec<ValueN
 
     let variables = match source.variables_in(&basis, name) {
         Err(error) if error.kind == ErrorKind::Denied => return Err(not_granted(name)),
-        // Without a key, either the grant is missing, or the members have lost the key and so offer none.
+        // A missing encryption key has two causes. Either the cluster's servers cannot unlock it, or this host has not
+        // been granted the environment.
         Ok(variables) if variables.keyring.is_none() => {
             return Err(locked_secrets_error(source, name)?.unwrap_or_else(|| not_granted(name)));
         }
@@ -48,6 +50,7 @@ fn read_source(source: &mut Source, name: &Name) -> Result<(Resolved, Vec<ValueN
 
 /// Fails if this host's server is running, and is too old for links.
 fn check_version(source: &mut Source) -> Result<()> {
+    // A recent heartbeat shows that the server is running.
     if source.heartbeat().silent_ms < SILENT_MS
         && let Ok(Some(agent)) = source.client(source.options().call_timeout)?.agent_status()
         && !is_recent(&agent.version)

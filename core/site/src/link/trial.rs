@@ -150,6 +150,7 @@ impl Trial {
                 notes,
                 ignored: ignored_lines(link, &variables),
             }),
+            // For an existing link, an outage is not the link's fault.
             Err(error) if !self.is_new && is_outage(&error) => TrialOutcome::NoCopy,
             Err(error) => TrialOutcome::Fails {
                 is_denied: error.kind == ErrorKind::Denied,
@@ -186,7 +187,8 @@ pub fn variables_of(
     environment: &str,
     may_start: bool,
 ) -> Result<(Resolved, Vec<ValueNote>)> {
-    // An embedded store without credentials is never started, because a new one would be empty.
+    // An embedded store is one that the client starts by itself on this host. Without credentials it is never started
+    // here, because a new one would be empty.
     options.autostart &= may_start && (options.address != Address::Embedded || options.credentials.is_some());
     let (mut variables, notes) = read_with_notes(options, &environment.parse()?)?;
 

@@ -34,7 +34,10 @@ pub struct Unlinked {
 }
 
 /// Removes the links of the site in `directory`. Unless it `is_forced`, it first checks that the application's files
-/// have the stored values. If those have just been `restored` from this host's copy, that needs no server.
+/// have the stored values.
+///
+/// `restored` has the values that `--restore-files` has just written into the files. The check then uses those, and
+/// needs no server.
 pub async fn unlink(
     store: &StoreAccess,
     directory: &Path,
@@ -80,8 +83,8 @@ pub async fn unlink(
         Err(error) => warnings.push(Finding::UsersKeepAccess(error.message)),
     }
 
-    // A user that loses its access usually gets the advice to change the secrets. After a restore it has them in the
-    // files anyway.
+    // The warning of lost access advises changing the secrets. That is pointless after a restore, which has put them
+    // into the site's files.
     if is_restored {
         warnings.retain(|warning| !matches!(warning, Finding::LostAccess { .. }));
     }
@@ -112,8 +115,8 @@ pub(crate) fn links_named(directory: &Path, all: &Links) -> Result<(Option<SiteR
     Ok((record, links))
 }
 
-/// Returns the links that the user means. A site can point its `current` at a neighbour, so a link counts by where the
-/// directory leads only if none has the very name.
+/// Returns the links that the user means by a directory. An exact match of the name comes first. Symbolic links are
+/// followed only if there is none, because a site can point its `current` at a neighbour.
 fn links_meant(named: &NamedDirectory, record: Option<&SiteRecord>, all: &[Link]) -> Vec<Link> {
     let has_exact_link = record.is_some() || all.iter().any(|link| named.is_exactly(&link.directory));
     let is_meant = |link: &&Link| {
@@ -201,9 +204,9 @@ async fn server_outage(options: &Options) -> Result<Option<Error>, Error> {
         .filter(is_outage))
 }
 
-/// Finds the processes that keep the values of an environment which has lost its last link. Nothing reports them later,
-/// and Swoole keeps its values even through a reload. Returns `None` if the environment still has a link, or if the
-/// host keeps no records of processes.
+/// Finds the processes that keep the values of an environment which has lost its last link. This is the last chance to
+/// report them, and some, such as Swoole's server, keep their values even through a reload. Returns `None` if the
+/// environment still has a link, or if the host keeps no records of processes.
 fn lasting_holders(store: &StoreAccess, removed: &Link, remaining: &Links) -> Option<Vec<Finding>> {
     if remaining
         .lines()

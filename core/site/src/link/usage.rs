@@ -1,8 +1,8 @@
 //! Finds the processes on this host that have old values of an environment, called *laggards*.
 //!
 //! A linked command keeps a *record* of the values with which it started. The server reads those records for `cfgctl
-//! env status`, and so does this file. Only this file, however, also finds the commands without a record, such as those
-//! that began before their link.
+//! env status`, and so does this module. Some commands have no record, for example because they began before their
+//! link. Only this module finds those, and it can add them to a list for the server.
 //!
 //! A *link* gives an environment's variables to the PHP scripts in a directory. A record identifies the environment by
 //! a [`Tag`], and its values by a [`Fingerprint`].
@@ -38,7 +38,7 @@ pub struct HostUsage {
     folder: PathBuf,
     /// The records, and the commands that are known to have none.
     survey: Survey,
-    /// The commands without a record of which the server has not been told.
+    /// The commands that have no record, and are not yet in the server's list of such commands.
     unlisted: Vec<EarlierProcess>,
 }
 
@@ -109,8 +109,8 @@ impl HostUsage {
         describe_all(name, &holders)
     }
 
-    /// Returns the findings that the server cannot report: those about the commands without a record of which it has
-    /// not been told.
+    /// Returns the findings about the `unlisted` commands, which the server cannot report because it does not know
+    /// them.
     pub fn unreported(self, name: &Name) -> Vec<UsageFinding> {
         let survey = Survey {
             earlier: self.unlisted,
@@ -124,7 +124,7 @@ pub fn environment_of(link: &Link) -> Option<Name> {
     link.environment().parse().ok()
 }
 
-/// Returns values that no process has, so that every process of the environment counts as a laggard.
+/// Returns an id that matches no process's values, so that every process of the environment counts as a laggard.
 fn no_values_of(name: &Name) -> ValuesId {
     ValuesId {
         tag: Tag::of(name),
@@ -163,8 +163,8 @@ fn unrecorded(command: &RunningCommand, survey: &Survey, files_age: Duration) ->
             Process::with_id(command.id)?.run?.environment == command.link.environment();
         runs_with_this_environment && !is_recorded
     } else {
-        // A command that began after the last change of both files, and has the extension, lacks a record on purpose,
-        // for example because it asks for another APP_ENV. Only an older one counts, or one that cannot write records.
+        // A command counts in two cases: it began before the last change of either file, or its PHP cannot write
+        // records. Any other command lacks a record on purpose, for example because it asks for another APP_ENV.
         let age = Duration::from_millis(cfgstore_mirror::boot_ms().saturating_sub(process.started_ms()));
         age > files_age || (age > START_TIME && cannot_keep_records(&process))
     };
@@ -188,8 +188,8 @@ fn sees_other_links(process: &access::Process) -> Option<bool> {
     Some(root.exists() && identity(&root.join(links.strip_prefix("/").ok()?)) != identity(&links))
 }
 
-/// Returns whether the process lacks the extension, or runs one that is not known to write records. A version that
-/// writes them has the name of their file in its binary.
+/// Returns whether the process lacks the extension, or runs a version that is not known to write records. A version
+/// that writes them is recognised by the name of the records' file in its binary.
 fn cannot_keep_records(process: &access::Process) -> bool {
     match LoadedExtension::of(process) {
         LoadedExtension::Hidden => false,
