@@ -11,8 +11,8 @@ use crate::access::{LaunchError, Launcher, Process, SiteReader, check_search_pat
 
 /// The largest file of the extension that is searched. A build with debugging information needs this much.
 const MAX_LIBRARY_BYTES: usize = 512 << 20;
-/// This setting and the next are invalid on purpose. With valid settings, `php -i` would open the store and run a
-/// keyring's command, so each run gets one of the two.
+/// A setting that is invalid on purpose, like [`INVALID_KEYRING`]. With valid settings, `php -i` would open the store
+/// and run the command that fetches the encryption keys. So each run gets one of the two invalid settings.
 pub(super) const INVALID_ENDPOINTS: &str = "cfgstore.endpoints=agent:";
 const INVALID_KEYRING: &str = "cfgstore.keyring=relative";
 
@@ -31,8 +31,8 @@ impl Extension {
         check_search_path("PHPRC")?;
         check_search_path("PHP_INI_SCAN_DIR")?;
 
-        // A run cannot show the real value of the setting that it makes invalid. So the first run gives all settings
-        // but `endpoints`, and the second one adds that.
+        // A run cannot show the real value of the setting that it makes invalid. So there are two runs. The first
+        // breaks `endpoints`, and gives all other settings. The second breaks `keyring`, and gives `endpoints`.
         let ask = |invalid_setting| {
             let information = launcher.ask(php, &[options, &["-d", invalid_setting, "-i"]].concat())?;
             Ok(Extension::parse(&information))
@@ -124,8 +124,8 @@ impl LoadedExtension {
 }
 
 impl Library {
-    /// Searches the file's bytes for a string. A string that some version has introduced shows that the extension is at
-    /// least that new. Returns `None` if the file cannot be read.
+    /// Returns whether the file's bytes contain `name`, or `None` if it cannot be read. This serves as a check of the
+    /// version: a name that came with 0.5 is missing from every older file.
     pub fn contains(&self, name: &str) -> Option<bool> {
         let content = SiteReader::read_for(self.user, Path::new(&self.path), MAX_LIBRARY_BYTES).ok()?;
         Some(memchr::memmem::find(&content, name.as_bytes()).is_some())

@@ -41,7 +41,7 @@ pub enum PhpFinding {
         file: String,
         restart: Restart,
     },
-    /// The server's php.ini names the extension, but did not when the server started.
+    /// The server's php.ini names the extension now, but the running server has not loaded it.
     NotRestarted {
         server: String,
         restart: Restart,
@@ -50,11 +50,13 @@ pub enum PhpFinding {
         server: String,
         restart: Restart,
     },
-    /// The server has the extension from a pool, or from a php.ini that its options name.
+    /// The default php.ini does not name the extension. The server gets it from a pool's settings, or from another
+    /// php.ini.
     OtherIni {
         server: String,
     },
-    /// A pool sets `cfgstore.env`, but the extension is not loaded.
+    /// A pool sets `cfgstore.env`, which takes variables from JSON documents in the store, but the extension is not
+    /// loaded.
     DocumentsWithoutExtension {
         server: String,
         restart: Restart,

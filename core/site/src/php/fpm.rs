@@ -46,8 +46,9 @@ pub(super) struct ExaminedMaster {
     pub findings: Vec<PhpFinding>,
 }
 
-/// Returns whether a program's name is one of php-fpm's. Any program can take the title of php-fpm, and must not make
-/// root run another one, such as `phpdismod`.
+/// Returns whether a program's name is one of php-fpm's, such as `php-fpm8.2`. The check is narrow because the program
+/// of that name is later run. A process that poses as a master must not make root run another tool, such as
+/// `phpdismod`.
 fn is_php_fpm(name: &str) -> bool {
     name.starts_with("php") && name.contains("fpm")
 }
@@ -62,7 +63,8 @@ impl Master {
 
     /// Returns `None` unless the process is a master.
     pub fn of(process: Process) -> Option<Master> {
-        // The title replaces the options and the environment of the process, so these cannot be examined.
+        // php-fpm overwrites its command line and environment with a title such as `php-fpm: master process
+        // (/etc/php-fpm.conf)`. The path in it is all that remains of its options.
         let title = process.read("cmdline")?;
         let (config, _) = title
             .strip_prefix("php-fpm: master process (")?
@@ -137,8 +139,8 @@ impl Master {
             BTreeMap::new()
         });
 
-        // The running process decides whether the master has the extension. If it is hidden from this user, php.ini
-        // does.
+        // Trust the files that the running process has loaded. If this user may not see those, assume that it has
+        // loaded the extensions that php.ini names.
         let has_extension = is_loaded.unwrap_or(extension.is_some());
         found
             .findings
@@ -185,8 +187,8 @@ impl Master {
         }
     }
 
-    /// Returns the findings from comparing whether php.ini names the extension now with whether the master has loaded
-    /// it.
+    /// Returns the findings from comparing php.ini with the running master. `is_in_ini` says that php.ini names the
+    /// extension now, and `is_loaded` that the master has loaded it.
     fn judge_extension(
         &self,
         is_in_ini: bool,
@@ -316,7 +318,7 @@ impl Master {
     }
 }
 
-/// Returns a value from [`Master::information`], unless it is empty.
+/// Returns the value of the row `name => value` in the output of [`Master::information`], unless it is empty.
 pub(super) fn shown_in<'a>(information: &'a str, name: &str) -> Option<&'a str> {
     let mut rows = information.lines();
     let row = rows.find_map(|line| line.strip_prefix(name)?.strip_prefix(" => "))?;

@@ -40,8 +40,8 @@ pub struct HostPhp {
     pub findings: Vec<PhpFinding>,
 }
 
-/// Returns whether the command uses the host's usual file of links. Only then do the web servers count: php-fpm hides
-/// its environment, so nobody knows which servers read another file.
+/// Returns whether this command uses the host's usual file of links, and not one that `CFGSTORE_LINKS` names. The web
+/// servers are assumed to read the usual file, because php-fpm hides its environment. So they matter only in this case.
 pub fn is_for_host() -> bool {
     file::path() == Path::new(file::DEFAULT_PATH)
 }
@@ -65,8 +65,10 @@ impl HostPhp {
         pools.filter_map(StoreProgram::uid).collect()
     }
 
-    /// Returns whether `wanted`, a value of `--pool`, selects this pool by its name or address. Any user can start a
-    /// master with a pool of the same name, so such a pool is selected only if no pool of root's master matches.
+    /// Returns whether `wanted`, a value of `--pool`, selects this pool by its name or address.
+    ///
+    /// Any user can start a master with a pool of the same name. So a pool whose master is not root's is selected only
+    /// if no pool of a root master matches.
     pub fn is_meant(&self, wanted: &str, name: &str, pool: &Pool) -> bool {
         let is_roots = |(name, pool): (&String, &Pool)| pool.has_root_master && pool.is_called(name, wanted);
         let is_outranked = || self.servers.iter().flat_map(|server| &server.pools).any(is_roots);

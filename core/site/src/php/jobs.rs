@@ -1,9 +1,13 @@
 //! Searches the files with which this host starts cron jobs and workers: crontabs, systemd's units and Supervisor's
 //! files.
 //!
-//! They show which users run a site's commands, and which jobs read a dotenv file without PHP. A queue worker exits
-//! after a change of its variables, so they also show which workers would then stay down. The search goes by words, and
-//! understands no shell.
+//! These files answer three questions:
+//!
+//! - Which users run a site's commands?
+//! - Which jobs read a dotenv file without PHP?
+//! - Which queue workers would stay down? A worker exits after its variables change, and must be started again.
+//!
+//! The search only looks at words, and does not parse shell syntax.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -15,15 +19,15 @@ use cfgstore_os::User;
 use super::service::unit_files;
 use crate::access::{SiteReader, glob, target_of};
 
-/// Each line of these names its user.
+/// The system's crontabs, in which each line names the user that runs it.
 const SYSTEM_CRONTABS: [&str; 2] = ["/etc/crontab", "/etc/cron.d/*"];
-/// These have the name of their user, who can write anything into them.
+/// The users' own crontabs. Each file is named after its user, who can write anything into it.
 const USER_CRONTABS: [&str; 3] = [
     "/var/spool/cron/crontabs/*",
     "/var/spool/cron/*",
     "/etc/crontabs/*",
 ];
-/// Each of these is a script.
+/// The scripts that cron runs at fixed intervals.
 const PERIODIC_SCRIPTS: [&str; 4] = [
     "/etc/cron.hourly/*",
     "/etc/cron.daily/*",
@@ -98,7 +102,7 @@ pub fn naming(real: &Path, site: &SiteReader) -> BTreeSet<PathBuf> {
                 continue;
             }
 
-            // A script often finds its own folder, and then the application above it.
+            // A script often changes to its own folder or to the one above, as with `cd "$(dirname "$0")/.."`.
             let own_folders = script.ancestors().skip(1).take(2);
             let text = site.text_of(&script);
             let entered = paths_in(&text).filter(|path| path.is_dir());
@@ -112,6 +116,7 @@ pub fn naming(real: &Path, site: &SiteReader) -> BTreeSet<PathBuf> {
 }
 
 fn is_shell_script(script: &Path, site: &SiteReader) -> bool {
+    // The first bytes suffice for a line such as `#!/usr/bin/env bash`.
     let start = site.start_of(script, 64);
     let start = String::from_utf8_lossy(&start);
     let first_line = start.lines().next().unwrap_or_default();
@@ -143,7 +148,8 @@ fn files_in(job: &str, folders: &[&Path]) -> BTreeSet<PathBuf> {
     paths_in(job).map(PathBuf::from).chain(in_folders).collect()
 }
 
-/// A worker that stays down after it has exited for a change, with the code 0.
+/// A queue worker that would stay down. It exits with the code 0 after its variables change, and the settings in `file`
+/// do not restart it then.
 pub struct UnrestartedWorker {
     pub file: PathBuf,
     pub is_of_systemd: bool,

@@ -1,7 +1,7 @@
 //! Searches the settings of the web servers for the names of stored variables.
 //!
-//! A site may get a variable from its web server, which a new *link* would outrank. A link gives a stored environment's
-//! variables to the PHP scripts in a directory. `cfgctl env setup` warns of that. The search understands no server's
+//! A site may get a variable from its web server. A *link* gives the site a stored environment's variables, which
+//! outrank the server's, so `cfgctl env setup` warns of names that occur in both. The search understands no server's
 //! syntax, so it only shows where a variable may be set.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,7 +51,8 @@ pub struct Mentions {
 pub fn places() -> BTreeSet<PathBuf> {
     let mut places = BTreeSet::from_iter(SERVERS.map(|(_, folder)| PathBuf::from(folder)));
 
-    // Any user can give a process such a name, and must not choose what root reads.
+    // Add the settings that running servers name on their command lines. Only root's processes count, because any user
+    // can name a process `nginx`, and must not choose what root reads.
     let servers = Process::all_named(|name| SERVERS.iter().any(|(program, _)| name == *program));
     for server in servers
         .iter()
@@ -163,7 +164,8 @@ impl Search<'_> {
             let Some(pattern) = included_in(statement) else {
                 continue;
             };
-            // A path with a variable cannot be followed. Includes may nest twice as deep as folders.
+            // A path with a variable cannot be followed. `depth` counts both folders and includes, so the limit here is
+            // twice that for folders alone.
             if pattern.contains('$') || depth >= 2 * MAX_DEPTH {
                 found.unread.insert(pattern.into());
                 continue;

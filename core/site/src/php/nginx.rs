@@ -1,8 +1,8 @@
 //! Finds the variables that nginx passes to a site with `fastcgi_param`.
 //!
-//! `cfgctl env setup` links a site, which gives it the stored variables, and those outrank nginx's. So the command must
-//! compare the two. Its trial run of the application would miss nginx's variables, because that runs on the command
-//! line.
+//! `cfgctl env setup` *links* a site: it gives the site the stored variables, which outrank nginx's. The command must
+//! therefore compare the two. It also runs the application once as a test, but that happens on the command line, and so
+//! without nginx's variables.
 
 use std::path::{Path, PathBuf};
 
@@ -71,13 +71,16 @@ impl Configuration {
     }
 }
 
-/// Returns the files that an `include` in `file` matches. nginx may include a site's own file, which must not make root
-/// read further files that the site's user cannot.
+/// Returns the files that an `include` in `file` matches.
+///
+/// nginx may include a file that a site's user can edit. An `include` in such a file must not make root read files that
+/// are closed to that user, so its pattern is expanded with the rights of the file's owner.
 pub(super) fn included_by(file: &Path, pattern: PathBuf) -> Vec<PathBuf> {
     if is_safe_to_use(file) {
         return glob(&pattern).unwrap_or_default();
     }
 
+    // If the file is root's but others can change it, anybody may have written it, so `nobody` stands in.
     let user = owner_of(file).filter(|owner| *owner != 0);
     let account = user.map_or_else(Account::nobody, Account::with_id);
     let matches = account.with_rights(move || glob(&pattern).unwrap_or_default());

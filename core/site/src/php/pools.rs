@@ -1,5 +1,6 @@
-//! Reads the configuration files of php-fpm, with their includes, and returns the directives of each pool. `php-fpm
-//! -tt` would print them, but also copies them, with their passwords, to the log.
+//! Reads the configuration files of php-fpm, with their includes, and returns the directives of each pool.
+//!
+//! `php-fpm -tt` would print the directives too, but it also copies them to the log, including their passwords.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -34,7 +35,7 @@ pub enum PoolsError {
     Unreadable(PathBuf, io::Error),
 }
 
-/// Returns the keys and values of an array such as `env`.
+/// Returns the keys and values of an array such as `env`: `env[HOME] = /srv` gives `("HOME", "/srv")`.
 pub(super) fn entries<'a>(pool: &'a Directives, array: &'a str) -> impl Iterator<Item = (&'a str, String)> {
     pool.iter().filter_map(move |(directive, value)| {
         let key = directive
@@ -45,7 +46,8 @@ pub(super) fn entries<'a>(pool: &'a Directives, array: &'a str) -> impl Iterator
     })
 }
 
-/// Returns the array, name and value of each setting of PHP. A later one takes precedence.
+/// Returns each setting of PHP in a pool as its array, name and value: `php_value[memory_limit] = 1G` gives
+/// `("php_value", "memory_limit", "1G")`. A later one takes precedence.
 pub(super) fn settings(pool: &Directives) -> impl Iterator<Item = (&'static str, &str, String)> {
     let of_array = |array| entries(pool, array).map(move |(name, value)| (array, name, value));
     SETTING_ARRAYS.into_iter().flat_map(of_array)
@@ -130,6 +132,7 @@ impl Parser {
 
     fn add_directive(&mut self, name: &str, value: &str, depth: usize) -> Result<(), PoolsError> {
         let name = name.replace(['"', '\'', ' ', '\t'], "");
+        // php-fpm replaces `$pool` with the name of the pool.
         let value = value_of(value.trim()).replace("$pool", &self.section);
         if name != "include" {
             self.pools

@@ -75,14 +75,16 @@ fn ask<Answer: DeserializeOwned>(
     }
     match &program.pool {
         Some(pool) => {
-            // php-fpm hides its environment, but in a container it has this one, and so the same join token. The probe
-            // needs to know only that there is one, because it never joins.
+            // A join token lets a host join a cluster. php-fpm hides its environment, but in a container it has the
+            // same variables as this process, and so the same token. The probe never joins, so a placeholder is enough
+            // to show that one is set.
             if join_token::is_set() {
                 launch.set(join_token::VARIABLE, "hidden");
             }
-            // The server and the client find the access rule of a pool by this title.
+            // An access rule may name a pool. Both the server and the client recognise a pool's process by this title.
             launch.title = Some(format!("php-fpm: pool {pool}"));
         }
+        // Any other program would start in the caller's working directory.
         None => launch.directory = ".".into(),
     }
 
@@ -101,7 +103,8 @@ pub struct Imitation {
 /// Runs in the probe, and gives it the user and the variables of a program. Returns `None` if the probe is root and
 /// cannot become that user, or if the variables cannot be set.
 pub fn imitate(program: &StoreProgram) -> Option<Imitation> {
-    // A master that is root reads the host's settings for its pools, so this must happen before the user changes.
+    // A master that runs as root reads the host's settings file for its pools, whose users may be unable to. So the
+    // probe reads that file before it gives up root.
     let read_by_master = program.has_root_master.then(Selection::of_host);
 
     let other_user = (program.account.as_ref()).filter(|account| account.uid != effective_user_id());

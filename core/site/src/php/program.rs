@@ -19,7 +19,8 @@ pub struct StoreProgram {
     pub name: String,
     /// PHP's settings, without the prefix `cfgstore.`.
     pub settings: BTreeMap<String, Setting>,
-    /// Its environment variables. `None` stands for cfgctl itself, whose probe is a thread of the command.
+    /// Its environment variables. `None` means that the program is cfgctl itself, which is examined in a thread instead
+    /// of a separate process.
     pub environment: Option<BTreeMap<String, String>>,
     /// The name of its pool in php-fpm.
     pub pool: Option<String>,
@@ -32,7 +33,8 @@ pub struct StoreProgram {
     pub has_root_master: bool,
     /// The directories in which it sees other files than the rest of the host.
     pub private_dirs: Vec<PathBuf>,
-    /// Whether the store may well refuse it, because the host gives access only to the users of its sites.
+    /// Whether the store is expected to refuse it, because the host admits only the users of its sites, and this is
+    /// none of them. A refusal is then no fault.
     #[serde(default)]
     pub needs_no_access: bool,
 }

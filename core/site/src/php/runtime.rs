@@ -140,8 +140,10 @@ impl Php {
         })
     }
 
-    /// Describes the wanted pools of a server. Their field `store` stays `None`, because another user may control a
-    /// pool's settings. With `password_file` and its own endpoint, it could make root send it any file.
+    /// Describes the wanted pools of a server.
+    ///
+    /// Their field `store` stays `None`, so that root never connects with a pool's settings. Another user may control
+    /// those. By setting `password_file` and its own endpoint, that user could make root send it any file.
     fn pools_of(
         server: &Server,
         programs: &[StoreProgram],

@@ -12,7 +12,7 @@ use super::pools;
 use super::runtime::{Php, PoolOfServer};
 use crate::access::{Account, Launch, LaunchError, Launcher, Process, find_program};
 
-/// These settings replace the pool's, which serve only web requests, or would write to the site's log.
+/// These settings replace the pool's values, which suit only web requests, or would write to the site's log.
 const OWN_SETTINGS: [(&str, &str); 10] = [
     ("auto_append_file", ""),
     ("auto_prepend_file", ""),
@@ -92,7 +92,8 @@ impl Script<'_> {
             *folders = format!("{folders}:{}", scratch.path().display());
         }
         settings.extend(OWN_SETTINGS.map(|(name, value)| (name.into(), value.into())));
-        // A pool's own `cfgstore.environment` stays, because it would outrank a link too.
+        // The setting `cfgstore.environment` stands in for the link. If the pool has that setting itself, its value
+        // stays, because it would outrank a real link too.
         let environment = settings.entry("cfgstore.environment".into());
         environment.or_insert_with(|| self.environment.into());
 
@@ -150,7 +151,8 @@ fn like_pool(pool: &PoolOfServer, limit: Duration) -> Result<(Launch, Settings),
     let mut settings =
         Settings::from_iter(shown("open_basedir").map(|folders| ("open_basedir".into(), folders.into())));
     settings.extend(pools::settings(&pool.pool.directives).map(|(_, name, value)| (name.to_owned(), value)));
-    // A pool adds to this list, and cannot shorten it.
+    // In php-fpm, a pool's `disable_functions` adds to the list in php.ini. `-d` would replace that list, so the two
+    // are joined.
     if let Some((own, common)) = settings
         .get_mut("disable_functions")
         .zip(shown("disable_functions"))

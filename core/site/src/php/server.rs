@@ -129,8 +129,9 @@ impl Server {
     /// not the one that php.ini names now.
     pub fn obstacle(&self) -> Option<Obstacle> {
         let is_thread_safe = self.process.name == FRANKENPHP;
-        // A running extension cannot be asked for its version. So its file is searched for a name that came with the
-        // first version that obeys links in such a server.
+        // A running extension cannot be asked for its version, so its file is searched for a string that older versions
+        // lack. FrankenPHP needs 0.5, which brought `RUN_VARIABLES`. Other servers need the version that brought the
+        // setting `cfgstore.environment`.
         let version_marker = if is_thread_safe {
             RUN_VARIABLES
         } else {
@@ -169,8 +170,8 @@ impl Server {
         }
     }
 
-    /// Returns the users of the server and its workers. Another process may have taken the same name, and does not
-    /// count.
+    /// Returns the users of the server and its workers. Only its children count as workers, because any process can
+    /// take the same name.
     pub fn running_users(&self) -> BTreeSet<u32> {
         let workers = self.process.workers();
         workers
