@@ -21,10 +21,11 @@ use super::runner::{LoadFailure, Runner, answer_of};
 use crate::link::LinkOptions;
 
 const CODE: &str = include_str!("change.php");
-/// This and the next are the *loaders*: the code with which [`CODE`] starts each framework.
+/// A *loader* is the code with which [`CODE`] starts a framework. This is Laravel's, and the next is Symfony's.
 const LARAVEL: &str = include_str!("change_in_laravel.php");
 const SYMFONY: &str = include_str!("change_in_symfony.php");
-/// These values are not changed. The check appends some letters, which would give them another type.
+/// Values that the check leaves alone. It changes a value by appending letters, which would turn one of these into a
+/// plain string.
 const KEYWORDS: [&str; 5] = ["", "empty", "false", "null", "true"];
 
 /// Whether a change of a variable reaches the application.
@@ -63,7 +64,7 @@ struct Answer {
     hidden: Vec<String>,
     /// The file that has the old value of a hidden variable.
     holder: Option<PathBuf>,
-    /// The cache file that Laravel uses, if the application ignores the variable that should move it.
+    /// Laravel's cache file, if the application ignores `APP_CONFIG_CACHE`, and so loads that cache even with a link.
     own_cache: Option<PathBuf>,
 }
 
@@ -138,7 +139,8 @@ impl Arrival {
     }
 }
 
-/// Returns the file of Laravel's own cache, for an application that obeys the variable which can move that file.
+/// Returns the file of Laravel's own cache: the one that `APP_CONFIG_CACHE` names in the store or in the pool, or else
+/// the usual one.
 fn chosen_cache(plan: &MovePlan, stored: &Resolved) -> PathBuf {
     let mut pools = plan.servers.own.iter().filter_map(|server| server.pool.as_ref());
     let of_pool = pools.find_map(|own| own.pool.variables().remove(laravel::CONFIG_CACHE_VARIABLE));
@@ -150,10 +152,11 @@ fn chosen_cache(plan: &MovePlan, stored: &Resolved) -> PathBuf {
     chosen.unwrap_or_else(|| laravel::CONFIG_CACHE.into()).into()
 }
 
-/// Chooses the variables to change: the secrets, for whose rotation a change matters most, or without any, the other
-/// texts. Numbers and keywords are left alone.
+/// Chooses the variables to change. These are the secrets, because a change matters most when a password is rotated. If
+/// there are no secrets, the other variables are taken. `APP_ENV`, numbers and keywords are never changed.
 fn names_to_change(stored: &Resolved) -> Vec<&str> {
     let is_text = |(name, value): &(&String, &String)| {
+        // Laravel also accepts a keyword in parentheses, as in `(null)`.
         let word = value.trim_matches(['(', ')']).to_ascii_lowercase();
         *name != APP_ENV && !KEYWORDS.contains(&word.as_str()) && value.parse::<f64>().is_err()
     };

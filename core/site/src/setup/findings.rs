@@ -32,12 +32,14 @@ pub enum MoveWarning {
         environment: String,
         directories: Vec<PathBuf>,
     },
-    /// The site's files have variables that the environment lacks. If an environment has any variable before the move,
-    /// nothing is imported.
+    /// The site's files have variables that the environment lacks. They were not imported, because a move imports only
+    /// into an empty environment.
     Unstored { environment: String, names: Vec<String> },
-    /// These secrets are empty, as after `env copy`. Laravel answers no request without its key.
+    /// These secrets are empty, as they are after `cfgctl env copy`. The site may fail: Laravel, for example, answers
+    /// no request without `APP_KEY`.
     EmptySecrets(Vec<String>),
-    /// Bedrock's loader leaves `$_SERVER` alone, because plugins write that array to logs. A link fills it.
+    /// A link would put these secrets into `$_SERVER`. Bedrock's own loader avoids that, because some plugins write
+    /// that array to logs.
     SecretsInServerArray(Vec<String>),
     /// The file that turns on the link's `cache-config` could not be created.
     CacheIsOff(std::io::Error),
@@ -51,7 +53,7 @@ pub enum MoveWarning {
     HiddenVariables { pool: String },
     /// A queue worker exits after each change, and the service in this file would not start it again.
     WorkerStaysDown { file: PathBuf, is_of_systemd: bool },
-    /// A server whose settings nobody reads, and that ignores links.
+    /// A server of a kind whose settings cannot be read, such as php-cgi, ignores links.
     OtherServer(Obstacle),
 }
 
@@ -59,7 +61,7 @@ pub enum MoveWarning {
 pub enum NextStep {
     /// Restart a process that has old values.
     Process(UsageFinding),
-    /// The Composer package lacks this prefix.
+    /// Set this prefix of keys for cfgstore's Composer package, which has none.
     SetPrefix(String),
     /// Consider the option `cache-config` for a Laravel application.
     CacheConfig,
@@ -175,7 +177,8 @@ impl MovePlan {
             }
         }
 
-        // A host with many sites has such a file for each, so one warning names all that have the same variables.
+        // Search the servers' settings. A host with many sites has a file for each, so files that mention the same
+        // variables share one warning.
         let found = Mentions::find(places, &self.reader, &stored.values);
         let mut files_by_names = BTreeMap::<_, Vec<_>>::new();
         for (file, names) in found.names_by_file {

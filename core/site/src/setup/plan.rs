@@ -33,7 +33,7 @@ pub struct MovePlan {
     pub site: SiteRecord,
     /// The real path of the live copy.
     pub application: PathBuf,
-    /// The reader remembers the files, and so gives the import the very bytes that the plan has seen.
+    /// Reads the site's files. It caches them, so the import gets the same bytes that the plan has seen.
     pub reader: SiteReader,
     /// The `APP_ENV` that comes from outside the files: from the command, or from the site's pool.
     pub app_env: Option<String>,
@@ -93,7 +93,7 @@ impl MovePlan {
         let mut users = search.users(&servers);
         users.retain(|user, _| *user != 0 && !is_declined(&site, *user));
 
-        // A pool's APP_ENV may choose other files.
+        // If the command or the site's pool sets APP_ENV, that may choose other files, so search again.
         let of_pool = || {
             servers
                 .own
@@ -107,7 +107,8 @@ impl MovePlan {
         files.check_outer_files(&site, &named)?;
 
         let mut link = link_options(&options.link, &site, &application, repeated);
-        // Only root can admit users, and the server's own user needs no admission.
+        // Add the users that were found to the link, which gives them access to the environment. Only root can do that.
+        // The user of cfgstored, `store.user`, has access anyway.
         if effective_user_id() == 0 && store.user.is_some() {
             let new = users
                 .keys()
@@ -162,7 +163,8 @@ impl MovePlan {
         )
     }
 
-    /// Returns whether the move begins with an import. It fails if that would be needed but has no files.
+    /// Returns whether the move begins with an import. It fails if an import is needed but impossible, or if options
+    /// for an import were given although none happens.
     pub fn needs_import(&self, options: &SetupOptions) -> Result<bool, Error> {
         let name = &self.site.environment;
         if !self.site.is_importing {
@@ -303,13 +305,14 @@ fn link_options(
     application: &Path,
     repeated: Option<&Link>,
 ) -> LinkOptions {
-    // Choose between Laravel's own cache and that of `cache-config`. The command outranks the earlier link. An
-    // application that has asked for a cache gets `cache-config`, unless somebody has declined that.
+    // A link either keeps Laravel's own cache (`keep-config-cache`), uses the extension's (`cache-config`), or has
+    // none. An option in the command decides first, and then the earlier link. Otherwise an application that has asked
+    // for a cache gets `cache-config`, unless the administrator has declined that.
     let had = |option| repeated.is_some_and(|link| link.has(option));
     let chooses_cache = asked.cache_config || asked.no_cache_config;
     let keep_config_cache = asked.keep_config_cache || (had(KEEP_CONFIG_CACHE) && !chooses_cache);
     let has_cache = Inputs::of(application, None).versions().is_some();
-    let is_cached = had(CACHE_CONFIG) || (has_cache && !site.declined.contains(CACHE_CONFIG));
+    let wants_cache = had(CACHE_CONFIG) || (has_cache && !site.declined.contains(CACHE_CONFIG));
 
     // The tools, such as `wp`, are the installed and the named ones that nobody has declined, and those of the earlier
     // link. `Link::of_everything` names no tools, so `unlisted` returns all that are installed.
@@ -328,7 +331,7 @@ fn link_options(
         directories: site.directories.clone(),
         removed_users,
         tools: tools.into_iter().collect(),
-        cache_config: asked.cache_config || (is_cached && !keep_config_cache && !asked.no_cache_config),
+        cache_config: asked.cache_config || (wants_cache && !keep_config_cache && !asked.no_cache_config),
         keep_config_cache,
         no_restart: asked.no_restart || had(NO_RESTART),
         no_children: had(NO_CHILDREN),

@@ -103,7 +103,8 @@ impl<'a> ConfigProof<'a> {
             Some(runner) => Arrival::find(self.plan, *runner, stored),
             None => Arrival::NotTried,
         };
-        // That check may have found that the link must keep Laravel's own cache, which changes what is compared.
+        // The check of the arrival may have found that the link must keep Laravel's own cache, which changes what is
+        // compared.
         let amended = ConfigProof {
             keeps_cache: self.keeps_cache || arrival.keeps_cache(),
             ..self.clone()
@@ -168,8 +169,11 @@ impl<'a> ConfigProof<'a> {
         }
     }
 
-    /// Returns whether the files must be compared with the store. That is so if no code is run. It is also so for a
-    /// Laravel without a cache, whose env() works outside of config/ too, where no comparison of settings sees it.
+    /// Returns whether the files must be compared with the store. There are two cases:
+    ///
+    /// - No code is run, so the files are the only evidence.
+    /// - The site is a Laravel without a cache, and the stored values were not just imported from its files. Its code
+    ///   can call `env()` outside of `config/`, which a comparison of settings would miss.
     fn must_compare_files(&self) -> bool {
         let site = &self.plan.site;
         self.runners.is_empty()
@@ -199,15 +203,15 @@ impl<'a> ConfigProof<'a> {
             let value = seen.value();
             let is_default =
                 self.plan.site.framework == Framework::Symfony && symfony::is_committed(&seen.line.source);
-            // A value shows that the site was configured here if it is a secret, or if it differs from the stored one.
-            // If the environment has no secrets, any stored name but APP_ENV takes their place.
-            let is_telling = if stored.secrets.is_empty() {
+            // A value shows that the site was configured on this host if it is a secret, or if it differs from the
+            // stored one. If the environment has no secrets at all, every stored variable but APP_ENV counts like one.
+            let counts_as_secret = if stored.secrets.is_empty() {
                 name != APP_ENV && stored.values.contains_key(name)
             } else {
                 stored.secrets.contains(name) || is_secret_variable(name, &Text::literal(&value))
             };
             let differs = stored.values.get(name).is_some_and(|stored| *stored != value);
-            (is_telling || differs) && !is_default && !["", "null"].contains(&value.as_str())
+            (counts_as_secret || differs) && !is_default && !["", "null"].contains(&value.as_str())
         })
     }
 
@@ -254,6 +258,7 @@ impl<'a> ConfigProof<'a> {
             SYMFONY
         };
         let new_environment = self.plan.site.environment.as_str();
+        // An empty name means that the site has no link today.
         let present_environment = self.plan.present.as_ref().map_or("", |link| link.environment());
 
         let linked = self.load(runner, loader, new_environment)?;
@@ -267,7 +272,8 @@ impl<'a> ConfigProof<'a> {
             present_environment,
         )?;
         if runs_on_cache {
-            // The cache also has what the providers add when they boot.
+            // The cache also has the settings that Laravel's service providers add when they boot. The run with the
+            // link lacks those, so they are left out.
             today.retain(|key, _| linked.contains_key(key));
         }
         if today == linked {
@@ -323,14 +329,15 @@ impl<'a> ConfigProof<'a> {
     }
 }
 
-/// Fails unless the store has all variables of a CakePHP application's file. CakePHP takes either all of that file or
-/// nothing, and skips it once a certain variable is set.
+/// Fails unless the store has all variables of a CakePHP application's file, and also [`cakephp::SKIPPING`]. CakePHP
+/// loads either its whole file or nothing, and skips the file if that variable is set.
 fn check_cakephp(own: &Values, stored: &Resolved) -> Result<(), Error> {
     let mut needed = BTreeSet::from_iter(own.keys().map(String::as_str));
     if !own.is_empty() {
         needed.insert(cakephp::SKIPPING);
     }
-    // Keep the names that the store lacks. The variable that makes CakePHP skip its file must also be true for PHP.
+    // Keep the names that the store lacks. `SKIPPING` also counts as lacking if it is "" or "0", which are false in
+    // PHP.
     needed.retain(|name| match stored.values.get(*name) {
         Some(value) => *name == cakephp::SKIPPING && ["", "0"].contains(&value.as_str()),
         None => true,

@@ -44,6 +44,7 @@ pub(super) fn new_site(
         has_usual_files: true,
         real_files: Vec::new(),
         declined: declined(options, earlier),
+        // An interrupted import is resumed, unless the site has got a link since.
         is_importing: was_importing && present.is_none(),
         hidden: earlier.map(|site| site.hidden.clone()).unwrap_or_default(),
     })
@@ -62,8 +63,8 @@ fn directories(
         directories.push(directory_named(named, "use")?.path);
     }
 
-    // The site's present links stay among them, so that each gets the new options, and is later removed with the
-    // others.
+    // Keep the directories that the site has linked already. Each of those links then gets the new options, and `env
+    // unlink` later removes them all together.
     let is_own = |link: &&Link| {
         is_same_in_site(&link.directory, &layout.root)
             || copies(&link.directory).contains(&layout.application)
@@ -197,7 +198,7 @@ impl FileSearch<'_> {
     }
 
     /// Fails if a dotenv file lies outside the site, and neither the application's owner nor a `named` user can read
-    /// it. That holds whoever has made the symbolic link.
+    /// it. This applies even if root has made the symbolic link that leads there.
     pub fn check_outer_files(&self, site: &SiteRecord, named: &BTreeSet<u32>) -> Result<(), Error> {
         let users = Vec::from_iter(named.iter().copied().chain(owner_of(self.application)));
         let is_closed = |file: &&PathBuf| {

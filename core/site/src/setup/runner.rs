@@ -121,8 +121,8 @@ pub(super) fn runners_of(plan: &MovePlan) -> Result<Vec<Runner<'_>>, Error> {
     }
 
     let mut runners = Vec::new();
-    // If the site keeps Laravel's own cache, no web server runs its configuration. The deployment builds that cache,
-    // whatever the pool allows.
+    // If the site keeps Laravel's own cache, its web server never runs the files in `config/`. The deployment does, on
+    // the command line, so the pool's settings do not apply.
     if !plan.link.keep_config_cache {
         for server in &plan.servers.runners {
             let user = server.user.filter(can_become);
@@ -138,7 +138,7 @@ pub(super) fn runners_of(plan: &MovePlan) -> Result<Vec<Runner<'_>>, Error> {
 
     // Prefer the application's owner, then its other users, and last the caller.
     let owner = owner_of(&plan.application).filter(|owner| plan.users.contains_key(owner));
-    // A user whose only task is a web server counts only if that server is one of the `runners`.
+    // Skip a user whose only task is a web server, unless that server is trusted to run the site's code.
     let runs_the_site = |user: &u32| {
         let mut tasks = plan.users[user].iter();
         tasks.any(|task| !matches!(task, UserTask::Server(_)))

@@ -1,8 +1,10 @@
 //! Finds the web servers and unix users that run a site, whom `cfgctl env setup` then proposes for its link.
 //!
 //! A *link* gives an environment's variables to the PHP scripts in a directory, and lets the users that it names read
-//! them. These users get the site's secrets, so only one whom the kernel lets read its dotenv files today is proposed.
-//! The bar is higher still for the users as whom the site's code is run in a check.
+//! them. These users get the site's secrets. So a user is proposed only if it can already read the site's dotenv files.
+//!
+//! `env setup` also runs the site's code in a check. It needs stronger evidence before it does that as a server's user,
+//! because a site could otherwise get its code run as a neighbour.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
@@ -42,7 +44,7 @@ pub type Users = BTreeMap<u32, BTreeSet<UserTask>>;
 pub struct Servers {
     /// The servers that run the site.
     pub own: Vec<Php>,
-    /// Those of `own` as whose user the site's code may be run.
+    /// Those of `own` whose users may run the site's code in a check.
     pub(super) runners: Vec<Php>,
     /// A file's group or access list admits these. They keep their access, but the site's code is not run as their
     /// user.
@@ -120,8 +122,10 @@ impl<'a> UserSearch<'a> {
         };
         let is_admitted = |server: &Php| self.is_admitted_by_files(server);
 
-        // Go by the strongest sign that any server shows: the administrator's word or files that it owns, then a file's
-        // group or access list, and last that only one user remains.
+        // Use the strongest evidence that any server has:
+        // - The administrator vouches for it, or its user owns some of the site's files.
+        // - A dotenv file admits it by its group or access list.
+        // - All remaining servers have the same user.
         let mut servers = Servers::default();
         if all.iter().any(is_vouched_for_or_owner) {
             let others: Vec<Php>;
@@ -166,8 +170,10 @@ impl<'a> UserSearch<'a> {
         Ok(servers)
     }
 
-    /// Returns the servers as whose user the site's code may run. A site can open its files to a neighbour with an
-    /// access list, or hold one of that neighbour's files, and must not get its code run as that user.
+    /// Returns the servers whose users may run the site's code in a check.
+    ///
+    /// Access to the files is not enough for that. A site can open its files to a neighbour with an access list, or
+    /// hold one of that neighbour's files, and must not get its code run as that user.
     fn runners_among(
         &self,
         own: &[Php],
@@ -184,9 +190,9 @@ impl<'a> UserSearch<'a> {
             return certain;
         }
 
-        // The directory belongs to root or to a user who only deploys. Such a user can give a file only to a group of
-        // its own, so the files' owners and groups are evidence. None is needed if all servers have one user, or if
-        // root owns all files.
+        // The directory belongs to root, or to a user who deploys and runs no server. Such a user can give a file only
+        // to a group that it is in, so a server is accepted if its user or group has some of the site's files. All
+        // servers are accepted if the host's servers have only one user, or if root owns all files.
         let folders = [&self.site.root, &self.files.application];
         let paths = folders.into_iter().chain(&self.site.real_files);
         let groups = BTreeSet::from_iter(paths.filter_map(|path| Some(path.metadata().ok()?.gid())));
