@@ -10,7 +10,8 @@ use super::{list, list_paths};
 use crate::clean::{CleanFinding, Cleaning, KeptBecause, SparedBecause};
 use crate::php::jobs;
 
-/// Returns the summary of which checks `clean` has made, and where it has looked for other readers of the files.
+/// Returns the summary that `env clean` prints: whether a request has shown which PHP serves the site, and where the
+/// command has looked for other programs that read the dotenv files.
 pub fn searched_by_clean(cleaning: &Cleaning<'_>) -> String {
     let request = match cleaning.last_request() {
         Some(request) => format!("Checked: {request}."),

@@ -8,6 +8,7 @@ use cfgstore_links::BECAUSE_OF_ENV_RUN;
 use super::php::ignores_cache_config;
 use crate::explain::{Because, Remark, Remedy};
 
+/// The start of a note that PHP could not be asked for its settings.
 const ASSUMPTION: &str = "the answer assumes that PHP loads the extension, and sets no environment itself";
 
 impl Display for Because {

@@ -64,7 +64,8 @@ impl Exposure {
         let command = |step: &ExposureStep| match step {
             ExposureStep::AddToLink(link) => format!("{} --unix-user {user}", repetition_of(link)),
             ExposureStep::LeaveGroup => format!("sudo gpasswd -d {user} {}", shell_word(group_name(*gid))),
-            // These workers finish their requests. By default, a reload of php-fpm ends those of every site at once.
+            // SIGQUIT lets this user's workers finish their requests. A reload of php-fpm would by default end the
+            // requests of every site at once.
             ExposureStep::EndWorkers { masters } => {
                 let masters = Vec::from_iter(masters.iter().map(u32::to_string)).join(",");
                 format!("sudo pkill -QUIT -u {user} -P {masters} php")

@@ -97,7 +97,7 @@ fn sentence(finding: &Finding) -> String {
         InnerLinkLacksTools(directory) =>
             format!("{} has its own link, without these tools; name that directory too", directory.display()),
 
-        // Its files.
+        // The application's files.
         Overwriting(sentence) | UnlistedTools(sentence) | Displaced(sentence) | IgnoredLines(sentence) => sentence.clone(),
         ChoosesStore(file) =>
             format!("{} chooses a store; move that setting to php.ini or the pool", file.display()),
@@ -107,7 +107,7 @@ fn sentence(finding: &Finding) -> String {
             format!("{} still holds {}; {}", file.display(), names.join(", "), advice_on(*deletion)),
         CacheHoldsCredentials { files, is_kept, caches_config } => cache_holds_credentials(files, *is_kept, *caches_config),
 
-        // Its values before and after the link.
+        // The application's values before and after the link.
         OverridesServer { environment, place, names } =>
             format!("{environment} would override what {place} sets for {}; store those values with `cfgctl env set`, or remove them there", list(names)),
         EmptySecrets { environment, names } =>
@@ -125,7 +125,7 @@ fn sentence(finding: &Finding) -> String {
         OutranksMoreFiles { environment, count } =>
             format!("{environment} also replaces values in {count} further dotenv files"),
 
-        // Its users and processes.
+        // The site's users and processes.
         UsersMayLackAccess(error) =>
             format!("the link's unix users may lack their access: {error}"),
         UserMayKeepAccess(error) =>
@@ -157,7 +157,7 @@ fn sentence(finding: &Finding) -> String {
         KeepsValues { message, environment, next_step } =>
             format!("{message} from {environment}; {next_step}"),
 
-        // Its return to the files.
+        // The checks of `env unlink`, after which the application returns to its dotenv files.
         OuterLinkApplies { environment, directory } =>
             format!("the application would get {environment} from the link of {}; remove that link first", directory.display()),
         ReleasesLackValues(copies) =>
@@ -179,7 +179,8 @@ fn sentence(finding: &Finding) -> String {
     }
 }
 
-/// `other` is a directory whose files differ, or `None` if only the directories' earlier links do.
+/// Words [`Finding::DifferentSites`]. `other` is a directory whose files differ, or `None` if only the directories'
+/// earlier links do.
 fn different_sites(other: Option<&PathBuf>) -> String {
     let sign = match other {
         Some(other) => format!(

@@ -15,14 +15,17 @@ use crate::php::probe::ProbeError;
 use crate::php::service::Restart;
 use crate::php::{Obstacle, PhpFinding, PoolObstacle, PoolsError, ScriptError};
 
+/// The remedy if a PHP lacks the extension.
 pub const ENABLE: &str =
     "install the extension, and run `phpenmod cfgstore` or add `extension=cfgstore.so` to php.ini";
+/// The remedy if the caller lacks the rights for a check.
 pub const AS_ROOT: &str = "run `sudo cfgctl doctor`";
 /// The remedy if a program could not be asked.
 pub const NOT_ASKED: &str = "check that it runs, or run `cfgctl doctor` as its owner";
 /// The remedy if a pool's settings cannot be read from outside.
 const BY_SCRIPT: &str = "read the section cfgstore of phpinfo() in a page of that pool";
 
+/// How serious a line of `doctor` is. `Unexamined` means that the check could not be made.
 #[derive(Clone, Copy)]
 pub enum Severity {
     Ok,
