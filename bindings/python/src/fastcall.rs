@@ -50,8 +50,9 @@ const METHODS: [(&CStr, FastMethod); 9] = [
 /// The methods that PyO3 generated, in the order of `METHODS`.
 static GENERATED: [PyOnceLock<Py<PyAny>>; METHODS.len()] = [const { PyOnceLock::new() }; METHODS.len()];
 
-/// Overrides the methods of `Reader` in its subclasses, and keeps their signatures and documentation. The
-/// interpreter specializes a call only if the method belongs to the exact class of its receiver.
+/// Installs the fast methods on `Client` and `View`, with the signatures and documentation of the generated ones. They
+/// go on these subclasses and not on `Reader`, because the interpreter specializes a call only if the method belongs to
+/// the exact class of its receiver.
 pub(crate) fn install(py: Python<'_>) -> PyResult<()> {
     for ((c_name, fast_method), slot) in METHODS.into_iter().zip(&GENERATED) {
         let name = c_name.to_string_lossy();
@@ -87,7 +88,9 @@ pub(crate) fn install(py: Python<'_>) -> PyResult<()> {
 struct Arguments<'a, 'py> {
     py: Python<'py>,
     values: *const Object,
+    /// The number of positional arguments.
     positional: usize,
+    /// The names of the keyword arguments, or `None` if the call has none.
     keywords: Option<Borrowed<'a, 'py, PyTuple>>,
 }
 
@@ -152,7 +155,8 @@ fn dispatch<'py>(
 /// no `Py`, so PyO3 need not be told that the thread has the GIL.
 #[inline(always)]
 fn remembered<'py>(method: usize, reader: &Reader, given: &Arguments<'_, 'py>) -> Option<Bound<'py, PyAny>> {
-    // The memo holds no raw bytes. A second positional argument is a default, which `has()` does not take.
+    // The memo cannot answer `get_bytes()`, because it holds only decoded values. It answers the forms `method(key)`
+    // and `method(key, default)`, and `has()` takes no default.
     if method == GET_BYTES
         || given.keywords.is_some()
         || !matches!((method, given.positional), (_, 1) | (GET | FIRST_TYPED.., 2))
@@ -223,13 +227,16 @@ unsafe extern "C" fn enter<const METHOD: usize>(
     };
     match remembered(METHOD, client.get(), &given) {
         Some(value) => value.into_ptr(),
-        None => attached::<METHOD>(&client, &given),
+        None => dispatch_guarded::<METHOD>(&client, &given),
     }
 }
 
 /// Runs [`dispatch`] with PyO3's usual guards, and turns an error or a panic into Python's exception.
 #[inline(never)]
-fn attached<'py, const METHOD: usize>(client: &Bound<'py, Reader>, given: &Arguments<'_, 'py>) -> Object {
+fn dispatch_guarded<'py, const METHOD: usize>(
+    client: &Bound<'py, Reader>,
+    given: &Arguments<'_, 'py>,
+) -> Object {
     let call = |py: Python<'_>| {
         let result =
             catch_unwind(AssertUnwindSafe(|| dispatch(METHOD, client, given))).unwrap_or_else(|_| {

@@ -39,7 +39,8 @@ pub(crate) struct Feed<S: Source> {
     open: Mutex<Option<DetachOnDrop<S>>>,
     /// One flag for each waiting thread, with which `close` wakes it.
     waiters: Mutex<Vec<Weak<Event>>>,
-    /// Whether the last `for` loop began while the watch was open. A loop over a watch that was closed before raises.
+    /// Whether the last `for` loop began while the watch was open. If so, closing the watch ends the loop quietly. A
+    /// loop that begins on a closed watch raises an error instead.
     loop_began_open: AtomicBool,
 }
 
@@ -78,6 +79,7 @@ impl<S: Source> Feed<S> {
             if left.is_zero() && deadline.is_some() {
                 return Ok(None);
             }
+            // Sleep until the watch has an item or is closed. After a close, the next call on the watch raises.
             let closed = self.add_waiter().into_python(py)?;
             wait_readable(py, &[self.fd(py)?, closed.as_fd().as_raw_fd()], left)?;
         }

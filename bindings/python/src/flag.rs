@@ -1,5 +1,8 @@
 //! Evaluates feature flags for Python. [`FlagDetails`] is the result, and [`Attribute`] lets a flag's rules read the
 //! context that the program has passed, without converting it first.
+//!
+//! A flag has several possible values, its *variants*, and rules that choose one. The *context* describes the user, as
+//! in `{"country": "de"}`. The rules see each value of it as a [`Shape`], which is a JSON-like view of the value.
 
 use cfgstore_local::flags::{Context, Fault, FaultCode, FlagOutcome, MAX_CONTEXT_BYTES, Shape, VariantKind};
 use pyo3::exceptions::PyException;
@@ -98,7 +101,7 @@ impl FlagDetails {
 /// Returns the type that a flag must have to stand in for this default.
 fn kind_of(default: &Bound<'_, PyAny>) -> VariantKind {
     match Attribute(default.clone()).plain_shape() {
-        // A string that is too long for a context has no shape.
+        // Strings are tested directly, because `plain_shape` reports a very long one as `Shape::Other`.
         _ if default.is_instance_of::<PyString>() => VariantKind::Text,
         Shape::Null => VariantKind::Null,
         Shape::Bool(_) => VariantKind::Bool,
@@ -116,8 +119,8 @@ impl<'py> Attribute<'py> {
         self.0.is_instance_of::<PyList>() || self.0.is_instance_of::<PyTuple>()
     }
 
-    /// Returns the value of an enum, or the string of a UUID. Other objects are not converted, because every object has
-    /// a `str()`, whether or not that identifies it.
+    /// Returns the value of an enum, or the string of a UUID. Any other object gives `None`: its `str()` may be
+    /// something like `<User object at 0x7f…>`, which identifies no user.
     #[cold]
     fn converted(&self) -> Option<Bound<'py, PyAny>> {
         static ENUM: PyOnceLock<Py<PyType>> = PyOnceLock::new();

@@ -1,8 +1,9 @@
 //! Lets other greenlets run while a call of the Python module waits, in programs that use gevent.
 //!
 //! Under gevent, a call runs on a thread of its own, while its greenlet waits for a pipe in the patched `select`
-//! module. gevent's thread pool would not do: once all its threads wait for a lock, the holder cannot release it.
-//! The call must own its data, because a switch moves the greenlet's stack away.
+//! module. gevent's thread pool could deadlock: if all its threads wait for a cfgstore lock, the call that would
+//! release that lock finds no free thread. The call must own its data, because a switch moves the greenlet's stack
+//! away.
 
 use std::cell::RefCell;
 use std::io::{self, PipeReader, PipeWriter, Write};
@@ -52,7 +53,8 @@ pub(crate) fn is_active(py: Python<'_>) -> PyResult<bool> {
     let Some(hub) = imported(intern!(py, "gevent.hub"))? else {
         return Ok(false);
     };
-    // Signal handlers and finalizers can run in the hub, which has nothing to yield to.
+    // The hub is gevent's event loop, to which all other greenlets yield. Signal handlers and finalizers can run in the
+    // hub itself, and must not yield there.
     let current = hub.call_method0(intern!(py, "getcurrent"))?;
     Ok(!current.is_instance(&hub.getattr(intern!(py, "Hub"))?)?)
 }
@@ -80,6 +82,7 @@ pub(crate) fn yielding<T: Send + 'static>(
             let message = "the call was canceled: it belongs to the process that this one was forked from";
             return waited.map(|()| {
                 Err(Error {
+                    // The parent may still complete a write.
                     maybe_committed: true,
                     ..Error::new(ErrorKind::Canceled, message)
                 })
@@ -109,13 +112,13 @@ fn start<T: Send + 'static>(
         done_reader,
         done_writer,
     });
-    let of_thread = shared.clone();
+    let call_state = shared.clone();
     spawn_thread("cfgstore-call", move || {
         WAITER.set(waiter);
         let is_awaited = || WAITER.with_borrow(|waiter| waiter.strong_count() > 0);
         let outcome = catch_unwind(AssertUnwindSafe(|| interruptible(is_awaited, call)));
-        *of_thread.outcome.lock().ignore_poison() = Some(outcome);
-        let _ = (&of_thread.done_writer).write(&[0]);
+        *call_state.outcome.lock().ignore_poison() = Some(outcome);
+        let _ = (&call_state.done_writer).write(&[0]);
     })?;
     Ok(shared)
 }

@@ -6,6 +6,8 @@
 //! GIL is released only if the read has to block.
 //!
 //! A *path* is a dotted name such as `database.host`, which selects a part of a key's JSON value.
+//!
+//! A *client* follows the store's changes, and a *view* stays at one revision.
 
 use std::sync::Arc;
 
@@ -115,7 +117,8 @@ impl Handle {
         self.call(py, move |store| store.client().run(call))
     }
 
-    /// Like [`Handle::call`], for a read, which is traced only if it goes to the server.
+    /// Runs a read with the GIL released. It is like [`Handle::call`], except that it is traced only if it goes to the
+    /// server.
     pub fn reading<T: Send + 'static>(
         &self,
         py: Python<'_>,
@@ -133,6 +136,8 @@ impl Handle {
         call: impl FnOnce(&Store) -> Result<T> + Send + 'static,
     ) -> PyResult<T> {
         let store = self.store(py)?;
+        // Choose the cheapest way to run the read. An immediate read only releases the GIL. A read of the mirror may
+        // have to wait, but gets no tracing span. A read from the server may wait and is traced.
         let wait = if is_immediate(&store) {
             without_gil
         } else if store.reads_mirror() {
@@ -232,8 +237,8 @@ impl Handle {
             })?,
         };
 
-        // Remember the absence of a name, and a value that callers can share. For a value of which each caller needs
-        // its own copy, `shared_bytes` is `None`.
+        // Add the result to the memo if all callers can share it. `shared_bytes` is then its size, which is 0 for a
+        // missing name. It is `None` for a mutable value such as a dict, of which each caller needs its own copy.
         let (value, shared_bytes) = match found {
             Some(Decoded { value, shared_bytes }) => (Some(value), shared_bytes),
             None => (None, Some(0)),
@@ -264,8 +269,9 @@ impl Handle {
 
     /// Passes the JSON of a key or path to `convert`, or returns `None` if it does not exist.
     ///
-    /// It sets `serial` to `None` if the result must not be cached. That is the case for results from the server, for
-    /// decrypted secrets, and for keys whose new value is being released gradually.
+    /// `convert` also gets the serial under which it may cache its result. This function sets `serial` to `None` if the
+    /// result must not be cached. That is the case for results from the server, for decrypted secrets, and for keys
+    /// whose new value is being released gradually.
     #[inline]
     fn find<T>(
         &self,
@@ -296,8 +302,8 @@ impl Handle {
         found.map(|found| convert(&found.kv.value, *serial)).transpose()
     }
 
-    /// Like [`Handle::find`], but a dotted name is never a path. The memo is left out, because it may hold a path's
-    /// value under the same name.
+    /// Like [`Handle::find`], but a dotted name is never a path. `convert` gets the name, the JSON, and the serial for
+    /// caching. The memo is not used, because it may hold a path's value under the same name.
     pub fn exact<T>(
         &self,
         key: &Bound<'_, PyAny>,
@@ -326,7 +332,8 @@ impl Handle {
         })
     }
 
-    /// Returns a compiled flag. The GIL is kept if the mirror has it, and no keyring can make the read wait.
+    /// Returns a feature flag with its rules parsed. The GIL is kept if the mirror alone can answer. Otherwise it is
+    /// released, because the read may wait for a server or for decryption keys.
     pub fn flag(&self, py: Python<'_>, name: &[u8]) -> PyResult<Compiled> {
         let guard = self.begin(py)?;
         let key = [FOLDER.as_bytes(), name].concat();

@@ -8,7 +8,8 @@ use crate::errors::invalid;
 use crate::value;
 use crate::watch::{kind_name, new_value};
 
-/// Converts a time that bounds a query of the history into milliseconds, where 0 stands for no bound.
+/// Converts the start or end of a history query from Unix seconds to milliseconds. `None` becomes 0, which means no
+/// bound, so every real time becomes at least 1.
 pub(crate) fn unix_ms(py: Python<'_>, seconds: Option<f64>) -> PyResult<i64> {
     match seconds {
         None => Ok(0),

@@ -11,12 +11,14 @@ use pyo3::types::{PyDict, PyString};
 
 use crate::exit::protect_thread;
 
-/// Limit for the names and the encoded values. Each name counts [`ENTRY_BYTES`] more, which allows 16,384 of them.
+/// The limit on the total size of the names and the encoded values. With [`ENTRY_BYTES`] of overhead for each name, at
+/// most 16,384 names fit.
 const MAX_BYTES: usize = 4 << 20;
 const ENTRY_BYTES: usize = 256;
 
-/// The immutable values that were read at one [serial](cfgstore_local::ReadGuard::serial). They are in Python's
-/// dicts, because a str caches its hash for those, and is usually found by its address.
+/// The immutable values that were read at one [serial](cfgstore_local::ReadGuard::serial). They are kept in Python
+/// dicts and not in a `HashMap`, which makes a look-up cheap: a str caches its hash, and a dict first compares keys by
+/// address.
 pub(crate) struct Memo {
     pub serial: u64,
     /// One for each [`Read`]. Their keys are exactly str, so no look-up runs Python code.

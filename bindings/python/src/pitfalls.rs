@@ -2,6 +2,9 @@
 //!
 //! [`cfgstore_local::pitfalls`] lists and words these mistakes. One is a lock whose object is not kept, as in
 //! `if config.lock("a"):`, which releases it at once. To notice that, this file looks at the caller's bytecode.
+//!
+//! Each kind of mistake is a [`Pitfall`]. It is *due* as long as a warning about it is still to be logged, so the
+//! checks are skipped otherwise.
 
 use std::time::Duration;
 
@@ -118,7 +121,8 @@ fn drops_result(py: Python<'_>, mut is_awaited: bool) -> PyResult<bool> {
     // For an awaited call, the innermost frame is the coroutine of `aio.py`, which is skipped.
     let mut frame = frame_at(py, usize::from(is_awaited))?;
 
-    // The result of a coroutine goes to the frame that has resumed it only if that one awaits it, and is no event loop.
+    // Walk up the stack while each caller only returns the result. An awaited result reaches the next frame only if
+    // that frame is a coroutine too. Otherwise the frame belongs to the event loop, and the search ends.
     while !frame.is_none() && (!is_awaited || is_coroutine(&frame)?) {
         let instruction = next_instruction(&frame)?;
         if instruction != "RETURN_VALUE" {
@@ -164,11 +168,13 @@ fn next_instruction(frame: &Bound<'_, PyAny>) -> PyResult<String> {
         .next()
         .map(|instruction| name_of(instruction[0]))
         .transpose()?;
-    let mut skips_call = running.as_deref() == Some("PRECALL");
+    // If the call runs in PRECALL, the next CALL belongs to the same call, and is skipped once.
+    let mut is_before_own_call = running.as_deref() == Some("PRECALL");
 
     for instruction in instructions {
         let name = name_of(instruction[0])?;
-        if PASSED_OVER.contains(&name.as_str()) || (name == "CALL" && std::mem::take(&mut skips_call)) {
+        if PASSED_OVER.contains(&name.as_str()) || (name == "CALL" && std::mem::take(&mut is_before_own_call))
+        {
             continue;
         }
         // The argument is an index into `co_names`. Since Python 3.12, the lowest bit of that of LOAD_ATTR is a flag.

@@ -2,6 +2,10 @@
 //!
 //! `Client` also extends `Reader`. The [`Handle`] does the work, and `fastcall.rs` gives the hottest methods a faster
 //! entry.
+//!
+//! A client's *layers* are the key prefixes that it searches in order. A *sealed* value is encrypted, and a *released*
+//! key is one whose new value is being rolled out gradually. The *mirror* is the host's copy of the store in shared
+//! memory.
 
 use std::sync::Arc;
 
@@ -187,7 +191,10 @@ impl Reader {
     fn __getitem__<'py>(&self, key: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
         match self.0.remembered(key, Read::Plain) {
             Some(Remembered::Value(value)) => Ok(value),
-            _ => self.get(key, Fallback::Raise, false, false),
+            _ => {
+                let (frozen, exact) = (false, false);
+                self.get(key, Fallback::Raise, frozen, exact)
+            }
         }
     }
 
@@ -206,8 +213,9 @@ impl Reader {
             if let Some(error) = &kv.unopened {
                 return Err(raised(py, error));
             }
-            // A promotion list names the keys that are not copied between environments. It is no setting, and is left
-            // out. But a listing of the whole store may be a backup, so it stays complete.
+            // A promotion list is cfgstore's own record of the keys that are not copied between environments, such as
+            // staging and production. `all()` leaves it out, because it is no setting. The exception is a listing of
+            // the whole store, which may serve as a backup: its prefix is empty and its keys begin with `/`.
             let lists_whole_store = prefix.0.is_empty() && kv.key.starts_with(b"/");
             if lists_whole_store || !is_promotion_list(&kv.key, &kv.value) {
                 all.set_item(value::key(py, &kv.key)?, value::decode(py, &kv.value)?)?;

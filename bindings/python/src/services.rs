@@ -1,4 +1,7 @@
 //! The Python classes for service discovery: `Services`, which registers and looks up instances, and `ServiceWatch`.
+//!
+//! An *instance* is one running copy of a service. It is registered with the *agent*, the cfgstore daemon on this host,
+//! which writes it to the store. Look-ups read the *mirror*, the host's copy of the store in shared memory.
 
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
@@ -49,6 +52,7 @@ impl Services {
         call: impl AsyncFnOnce(Client) -> Result<ServiceChange> + Send + 'static,
     ) -> PyResult<String> {
         let ServiceChange { id, pending } = self.handle.call(py, move |store| store.change_service(call))?;
+        // An empty `pending` means that the change has reached the store.
         *self.pending.borrow_mut(py) = Some(pending).filter(|reason| !reason.is_empty());
         Ok(id)
     }

@@ -58,7 +58,8 @@ impl ValueWatch {
                 deadline.saturating_duration_since(Instant::now())
             });
             let watch = Arc::clone(&self.watch);
-            // A look into shared memory with no time left cannot block, so it only releases the GIL.
+            // With a zero timeout, a read of the mirror (the host's copy of the store in shared memory) cannot block.
+            // Releasing the GIL is then enough. Any other wait must be interruptible.
             let has_news = if left.is_zero() && watch.reads_mirror() {
                 without_gil(py, move || watch.wait(left))?
             } else {
@@ -187,6 +188,7 @@ impl ValueWatch {
     }
 }
 
+// The asyncio wrapper `aio.py` calls `look` to test for a new value, and then `take` to mark it as reported.
 /// The steps of [`ValueWatch::poll`] for `aio.py`. Only the last uses up a change, so a cancelled task loses none.
 #[pyclass(frozen, module = "cfgstore")]
 pub(crate) struct PollSteps(Py<ValueWatch>);
