@@ -1,8 +1,11 @@
 //! Consul's blocking queries: with `?index=N&wait=T`, a read waits until its result has another index than N.
 //!
-//! As in Consul, a random sixteenth is added to the wait. When the server stops, each query gets the present result. An
-//! index is a revision: a key has its `ModifyIndex`, a prefix that of the last write or deletion below it, and a
-//! service that of the last change or removal of an instance or a check.
+//! This is long polling. Each response has an index in the header `X-Consul-Index`. The client sends that index back in
+//! its next request, and gets the answer as soon as the result has changed, or after T.
+//!
+//! As in Consul, up to a random sixteenth is added to the wait. When the server stops, each query gets the present
+//! result. An index is a revision: a key has its `ModifyIndex`, a prefix that of the last write or deletion below it,
+//! and a service that of the last change or removal of an instance or a check.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,15 +19,16 @@ use crate::response::Refusal;
 pub(crate) const MAX_BLOCKING_QUERIES: usize = 10_000;
 const DEFAULT_WAIT: Duration = Duration::from_secs(300);
 const MAX_WAIT: Duration = Duration::from_secs(600);
-/// The longest wait for an index from the future. Such an index comes from a host that is a little ahead, or from
-/// before a restore, and waiting for it the whole time would hide changes.
+/// The longest wait if the client's index is higher than the present one. The client got it from a host that is a
+/// little ahead, or before a backup was restored. After a restore, changes can have lower indexes, and a full wait
+/// would hide them.
 const FUTURE_WAIT: Duration = Duration::from_secs(1);
 
 /// The limit and the stop signal for the blocking queries of a connection.
 #[derive(Clone)]
 pub(crate) struct Waiting {
     /// One permit for each query that may wait at the same time. All connections share them.
-    pub places: Arc<Semaphore>,
+    pub permits: Arc<Semaphore>,
     /// Turns true when the server stops.
     pub is_stopping: watch::Receiver<bool>,
 }
@@ -40,11 +44,12 @@ pub(crate) fn parse(query: &Query) -> Result<Option<(i64, Duration)>, Refusal> {
     Ok(index.map(|index| (i64::try_from(index).unwrap_or(i64::MAX), wait)))
 }
 
-/// Waits until the request is due: not at all if it does not block, and else until its result has a higher index, its
-/// time is over, or the server stops. The caller reads the result afterwards, so that no waiting query holds one.
+/// Returns at once for an ordinary read. For a blocking query, waits until the result has a higher index than the
+/// client has seen, the time is over, or the server stops. The caller reads the result afterwards, so that no waiting
+/// query holds one in memory.
 ///
 /// `observe` returns the present index of the result, and a future that ends when that index may have changed.
-pub(crate) async fn until_due<Observed, Changed>(
+pub(crate) async fn wait_if_blocking<Observed, Changed>(
     request: &Request,
     observe: impl FnMut() -> Observed,
 ) -> Result<(), Refusal>
@@ -84,7 +89,7 @@ impl Waiting {
             };
             // Only a query that really waits takes a permit, and keeps it until it returns.
             if permit.is_none() {
-                permit = Some(self.places.try_acquire().map_err(|_| too_many())?);
+                permit = Some(self.permits.try_acquire().map_err(|_| too_many())?);
             }
             tokio::select! {
                 biased;
@@ -165,6 +170,9 @@ mod tests {
         assert_eq!(seconds(&waiting, 5, &index).await.unwrap_err().status, 429);
         assert_eq!(seconds(&waiting, 4, &index).await.unwrap(), 0);
         stop.send_replace(true);
-        assert_eq!((first.await.unwrap(), waiting.places.available_permits()), (0, 1));
+        assert_eq!(
+            (first.await.unwrap(), waiting.permits.available_permits()),
+            (0, 1)
+        );
     }
 }

@@ -34,7 +34,8 @@ use crate::stream::{Impatient, Stream};
 const MAX_HEAD_BYTES: usize = 16 << 10;
 /// A transaction with a value of 512 KiB in base64 fits.
 const MAX_BODY_BYTES: usize = 1 << 20;
-/// So much of a refused body is read, because closing a socket with unread data may discard the refusal.
+/// The most bytes of a refused body that are read and dropped. They are read because closing a socket with unread data
+/// may discard the refusal.
 const MAX_DISCARDED_BYTES: usize = 8 << 20;
 /// The time for a body to arrive, and for a response to be read.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,27 +43,28 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 struct Connection<'a> {
     consul: &'a Consul,
     /// Authenticates the requests of this connection by their tokens.
-    visitors: &'a dyn Visitors,
+    authenticator: &'a dyn Visitors,
     waiting: Waiting,
     /// The write in progress. It may have several steps, so it must go on if its client disconnects.
     write: Mutex<Option<Write<'a>>>,
 }
 
+/// A write that both the request's handler and [`serve`] can poll.
 type Write<'a> = Shared<BoxFuture<'a, Result<Response, Refusal>>>;
 
 /// Serves requests until the client disconnects, or until `stopped` has ended and the current request is answered.
 pub(crate) async fn serve(
     consul: &Consul,
     stream: Box<dyn Stream>,
-    visitors: &dyn Visitors,
+    authenticator: &dyn Visitors,
     stopped: BoxFuture<'static, ()>,
 ) {
     let (stop, is_stopping) = watch::channel(false);
-    let places = consul.blocking_places.clone();
+    let permits = consul.blocking_permits.clone();
     let connection = Connection {
         consul,
-        visitors,
-        waiting: Waiting { places, is_stopping },
+        authenticator,
+        waiting: Waiting { permits, is_stopping },
         write: Mutex::default(),
     };
 
@@ -115,7 +117,7 @@ impl Connection<'_> {
         *sent.headers_mut() = response.headers;
         let headers = sent.headers_mut();
         if response.status == StatusCode::TOO_MANY_REQUESTS {
-            // A refused client must not keep one of the last connections.
+            // The server is overloaded, so close this connection and free it for another client.
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
 
@@ -133,9 +135,12 @@ impl Connection<'_> {
             Target::Moved(path) => return moved(path, head.uri.query()),
         };
         let query = Query::parse(head.uri.query().unwrap_or_default())?;
-        let caller = self.visitors.admit(head::token(&head.headers, &query)?).await?;
+        let caller = self
+            .authenticator
+            .admit(head::token(&head.headers, &query)?)
+            .await?;
         let method = head.method.clone();
-        // The head shares hyper's buffer, which could otherwise not be used again while a query blocks.
+        // `head` points into hyper's read buffer. Dropping it lets hyper reuse that buffer while a query blocks.
         drop(head);
 
         let body = if body.is_end_stream() {
@@ -152,7 +157,7 @@ impl Connection<'_> {
             path,
             query,
             caller,
-            applied_revision: self.visitors.applied_revision(),
+            applied_revision: self.authenticator.applied_revision(),
             waiting: self.waiting.clone(),
         };
 
@@ -160,7 +165,7 @@ impl Connection<'_> {
         let response = if is_read {
             self.consul.route(&request).await?
         } else {
-            self.carry_out(request).await?
+            self.run_write(request).await?
         };
         self.charge(response, is_read)
     }
@@ -173,7 +178,8 @@ impl Connection<'_> {
         match self.consul.responses.charge(response.body.clone()) {
             Ok(body) => response.body = body,
             Err(refusal) if is_read => return Err(refusal),
-            // The client must not take this for a refusal of its write.
+            // The write has happened. Status 429 would suggest that it has not, so the client gets 500 with an
+            // explanation.
             Err(refusal) => {
                 let text = format!(
                     "the request was carried out, but its response was dropped: {}",
@@ -186,7 +192,7 @@ impl Connection<'_> {
     }
 
     /// Runs a write in such a way that [`serve`] can finish it if hyper drops this future.
-    async fn carry_out(&self, request: Request) -> Result<Response, Refusal> {
+    async fn run_write(&self, request: Request) -> Result<Response, Refusal> {
         let consul = self.consul;
         let write = async move { consul.route(&request).await }.boxed().shared();
         *self.write.lock().ignore_poison() = Some(write.clone());
@@ -198,23 +204,23 @@ impl Connection<'_> {
     /// Reads the whole body, and counts it against the budget for requests.
     async fn receive(&self, body: &mut Incoming) -> Result<Bytes, Refusal> {
         let announced = body.size_hint().exact();
-        let room = announced.map_or(MAX_BODY_BYTES, |size| usize::try_from(size).unwrap_or(usize::MAX));
-        if room > MAX_BODY_BYTES {
+        let max_bytes = announced.map_or(MAX_BODY_BYTES, |size| usize::try_from(size).unwrap_or(usize::MAX));
+        if max_bytes > MAX_BODY_BYTES {
             return Err(too_large());
         }
 
         // While the body arrives, its largest possible size is reserved. Afterwards only its real size counts.
-        let share = self.consul.requests.reserve(room)?;
-        let mut bytes = Vec::with_capacity(announced.map_or(0, |_| room));
+        let reservation = self.consul.requests.reserve(max_bytes)?;
+        let mut bytes = Vec::with_capacity(announced.map_or(0, |_| max_bytes));
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| Refusal::bad(format!("the body is not complete: {error}")))?;
             let data = frame.into_data().unwrap_or_default();
-            if bytes.len() + data.len() > room {
+            if bytes.len() + data.len() > max_bytes {
                 return Err(too_large());
             }
             bytes.extend_from_slice(&data);
         }
-        drop(share);
+        drop(reservation);
         self.consul.requests.charge(bytes.into())
     }
 }

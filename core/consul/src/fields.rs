@@ -78,7 +78,7 @@ impl Fields {
         self.0.values().all(is_zero)
     }
 
-    /// Refuses a field that is set.
+    /// Takes out an unsupported field, and fails with `reason` if it has any value but Go's zero value.
     pub fn refuse(&mut self, name: &str, reason: &str) -> Result<(), Refusal> {
         match self.value(name).filter(|value| !is_zero(value)) {
             Some(_) => Err(Refusal::bad(format!(

@@ -25,8 +25,8 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
 /// use it.
 pub(crate) fn refuse_browsers(headers: &HeaderMap, settings: &Settings) -> Result<(), Refusal> {
     // In this header, `none` means that the user has typed the address.
-    let is_of_page = headers.get("sec-fetch-site").is_some_and(|site| site != "none");
-    if is_of_page || headers.contains_key(ORIGIN) {
+    let is_from_web_page = headers.get("sec-fetch-site").is_some_and(|site| site != "none");
+    if is_from_web_page || headers.contains_key(ORIGIN) {
         return Err(Refusal::new(
             StatusCode::FORBIDDEN,
             "this port accepts no requests from web pages",
@@ -35,7 +35,7 @@ pub(crate) fn refuse_browsers(headers: &HeaderMap, settings: &Settings) -> Resul
 
     // The owner of any domain can point it at a loopback port (DNS rebinding), so such a port accepts only addresses
     // and known names. A request without `Host` passes, because browsers always send that header.
-    let is_own = |host: Authority| {
+    let is_accepted_host = |host: Authority| {
         let name = host.host();
         name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
             || name.eq_ignore_ascii_case("localhost")
@@ -46,7 +46,7 @@ pub(crate) fn refuse_browsers(headers: &HeaderMap, settings: &Settings) -> Resul
     };
     if settings.is_loopback
         && let Some(host) = headers.get(HOST)
-        && !Authority::try_from(host.as_bytes()).is_ok_and(is_own)
+        && !Authority::try_from(host.as_bytes()).is_ok_and(is_accepted_host)
     {
         return Err(Refusal::new(
             StatusCode::MISDIRECTED_REQUEST,
@@ -61,7 +61,8 @@ pub(crate) fn refuse_browsers(headers: &HeaderMap, settings: &Settings) -> Resul
 pub(crate) enum Target {
     /// The decoded path below `/v1/`.
     Call(String),
-    /// A redirect to the encoded path without empty parts, `.` and `..`, or with the slash that it lacks.
+    /// A redirect to the normalized, percent-encoded path. `/v1/kv/a//b` moves to `/v1/kv/a/b`, and `/v1/kv` to
+    /// `/v1/kv/`.
     Moved(String),
 }
 
@@ -102,7 +103,8 @@ fn cleaned(path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-/// Returns the token, in Consul's order of precedence. No message may show it.
+/// Returns the client's access token. As in Consul, `?token=` comes first, then `X-Consul-Token`, then `Authorization:
+/// Bearer`. No message may show it.
 pub(crate) fn token<'a>(headers: &'a HeaderMap, query: &'a Query) -> Result<Option<&'a str>, Refusal> {
     let text = |name: &str| {
         let bytes = headers.get(name).map_or(&b""[..], |value| value.as_bytes());

@@ -3,7 +3,12 @@
 //! A connection turns HTTP into a request with a known caller, and the router hands it to one part of the API. Whatever
 //! a part does not support is refused with the reason, because ignoring it could send traffic to the wrong instances.
 //!
+//! A *blocking query* is a long poll, which waits until its result changes. An *agent* is a cfgstore daemon that
+//! forwards to the cluster's servers.
+//!
 //! # Limits on slow and large clients
+//!
+//! The numbers in parentheses are the HTTP statuses of the refusals.
 //!
 //! - All TCP ports together take nearly half of `ulimit -Hn` as connections, and on an agent at most 16,384. Further
 //!   ones are closed after at most 5 s.
@@ -64,7 +69,7 @@ pub struct Consul {
     settings: Settings,
     discovery: Arc<Discovery>,
     /// One permit for each blocking query that may wait at the same time.
-    blocking_places: Arc<Semaphore>,
+    blocking_permits: Arc<Semaphore>,
     /// The limit on the memory of request bodies. `responses` is its counterpart.
     requests: Budget,
     responses: Budget,
@@ -79,7 +84,7 @@ impl Consul {
         Arc::new(Consul {
             services: Services::new(discovery.clone(), responses.clone()),
             kv: Kv::new(&settings.prefix, discovery.clone(), responses.clone()),
-            blocking_places: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES)),
+            blocking_permits: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES)),
             requests: Budget::new(MAX_BUFFERED_REQUEST_BYTES),
             responses,
             settings,
@@ -87,12 +92,12 @@ impl Consul {
         })
     }
 
-    /// Keeps an eighth of the server's connections free of blocking queries. Otherwise they could shut out heartbeats,
-    /// and a further one would get no reason. Call it once, before the first connection.
+    /// Limits blocking queries to seven eighths of `max_connections`. The remaining connections serve heartbeats, and
+    /// tell further blocking queries why they are refused. Call it once, before the first connection.
     pub fn fit_into(&self, max_connections: usize) {
-        let places = max_connections - max_connections.div_ceil(8);
-        self.blocking_places
-            .forget_permits(MAX_BLOCKING_QUERIES.saturating_sub(places));
+        let max_waiting = max_connections - max_connections.div_ceil(8);
+        self.blocking_permits
+            .forget_permits(MAX_BLOCKING_QUERIES.saturating_sub(max_waiting));
     }
 
     /// Does the background work, until the future is dropped.
@@ -103,13 +108,13 @@ impl Consul {
     /// Serves HTTP/1 until the connection ends. After `stopped`, it only completes the current request, and a blocking
     /// query gets the present result.
     ///
-    /// `visitors` authenticates the requests of this connection.
+    /// `authenticator` authenticates the requests of this connection.
     pub async fn serve(
         &self,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-        visitors: Arc<dyn Visitors>,
+        authenticator: Arc<dyn Visitors>,
         stopped: BoxFuture<'static, ()>,
     ) {
-        connection::serve(self, Box::new(stream), &*visitors, stopped).await;
+        connection::serve(self, Box::new(stream), &*authenticator, stopped).await;
     }
 }

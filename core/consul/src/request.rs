@@ -37,10 +37,12 @@ pub(crate) struct Request {
     pub path: String,
     pub query: Query,
     pub body: Bytes,
+    /// The authenticated client, with whose rights the store is called.
     pub caller: Arc<dyn Caller>,
     /// The store's present revision, if this process knows it without asking. See
     /// [`cfgstore_discovery::Visitors::applied_revision`].
     pub applied_revision: Option<i64>,
+    /// The limit and the stop signal that apply if the request is a blocking query (a long poll).
     pub waiting: Waiting,
 }
 

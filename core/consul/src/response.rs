@@ -40,7 +40,7 @@ impl Response {
 
     pub fn json(value: &impl Serialize) -> Response {
         match serde_json::to_vec(value) {
-            // Spare capacity would escape the limit on buffered bytes.
+            // The limit on buffered bytes counts a body's length, so the spare capacity is freed.
             Ok(body) => Response::bytes(JSON, body.into_boxed_slice()),
             Err(error) => Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into(),
         }
@@ -55,8 +55,9 @@ impl Response {
         self
     }
 
-    /// Adds the three headers that clients demand of every read, also with status 404. The index is never 0, which
-    /// a client would send back without ever blocking.
+    /// Adds the three headers that clients demand of every read, also with status 404. `index` is the revision of the
+    /// result, which a client sends back to wait for a change. It is raised to 1, because `?index=0` never waits, and
+    /// the client would spin.
     pub fn with_index(self, index: i64) -> Response {
         const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
         const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
@@ -124,7 +125,7 @@ impl From<Status> for Refusal {
             Code::NotFound => Refusal::not_found(text),
             Code::ResourceExhausted => Refusal::busy(text),
             Code::Unimplemented => Refusal::new(StatusCode::NOT_IMPLEMENTED, text),
-            // Go's lock retries status 500, but not 503.
+            // Even an unavailable store gives 500, because the lock of Consul's Go client retries 500, but not 503.
             _ => Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, text),
         }
     }

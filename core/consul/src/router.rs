@@ -71,7 +71,8 @@ impl Consul {
         let may_read_other_datacenter = matches!(part, "health" | "catalog");
         self.check_datacenter(request, may_read_other_datacenter)?;
 
-        // Each part's future is boxed on its own, so that a waiting query does not take the memory of the largest one.
+        // Each future is boxed. Otherwise every request, including each long poll that waits, would take as much memory
+        // as the largest of them.
         let responding: BoxFuture<'_, Result<Response, Refusal>> = match part {
             "agent" | "catalog" | "health" | "status" => self.services.respond(request),
             "kv" | "txn" => self.kv.respond(request),

@@ -13,8 +13,8 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// A stream whose output must be flushed within a time after it first had to wait. Progress does not extend the time,
-/// or a client could keep a large response in memory by reading a byte now and then.
+/// A stream with a write timeout. Once a write would block, all output must be flushed within `patience`. Progress does
+/// not extend the time, or a client could keep a large response in memory by reading a byte now and then.
 pub(crate) struct Impatient {
     stream: Box<dyn Stream>,
     patience: Duration,

@@ -3,6 +3,10 @@
 //! A consistent read may be answered from the host's cache once that has reached the present revision. The *question*,
 //! which is the request to the cluster's members for that revision, is expensive, so concurrent reads share one. Each
 //! read gets a number when it arrives, and may use the answer to any question that was sent after that.
+//!
+//! For example, reads 1 to 3 arrive, and read 1 sends a question, whose answer serves all three. Read 4 arrives while
+//! that question is under way. Its answer might miss a write that finished just before read 4, so read 4 sends the next
+//! question.
 
 use std::time::Duration;
 
@@ -14,8 +18,9 @@ use crate::response::Refusal;
 
 /// The longest time for which a question is delayed so that more reads can share it.
 ///
-/// Busy clients read again as soon as they have an answer, and a question costs more than ten reads, so the next one
-/// waits for those clients. A single client never waits, and neither does a read after a pause.
+/// A question costs more than ten cached reads, and busy clients read again as soon as they have an answer. So the next
+/// question waits briefly for the clients that the last one served. A single client never waits, and neither does a
+/// read after a pause.
 const GATHER: Duration = Duration::from_millis(1);
 
 #[derive(Default)]
@@ -60,16 +65,18 @@ impl Barrier {
             _ => {}
         }
 
-        // Requests that have arrived on other connections can then share this question.
+        // Let the tasks of other connections run, so that their reads get numbers in time to share this question.
         tokio::task::yield_now().await;
         let covered = *self.arrived.borrow();
         let result = ask.await;
 
-        // The refusal of one caller says nothing about the others.
+        // The question was sent with this caller's rights. A 4xx error, such as a missing permission, is not shared
+        // with the other reads, which then ask for themselves.
         let is_callers_fault = result
             .as_ref()
             .is_err_and(|refusal| refusal.status.is_client_error());
         if !is_callers_fault {
+            // This question serves the reads from `own_number` to `covered`.
             let served_reads = covered - own_number + 1;
             *last = Some(LastQuestion {
                 result: result.clone(),

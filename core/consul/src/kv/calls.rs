@@ -58,8 +58,8 @@ async fn call<T: Message + Default>(
     let attempts = async {
         let retries: &[_] = if is_read { &READ_RETRIES } else { &[] };
         for (attempt, pause) in retries.iter().enumerate() {
-            // The first timeout is short, because the host's agent switches from a silent member to another one only
-            // when a call is cancelled.
+            // The first timeout is short to allow a quick failover. The daemon on this host forwards each call to one
+            // member (a server of the cluster), and switches to another only when a call is cancelled.
             let limit = if attempt == 0 {
                 FIRST_ATTEMPT_TIMEOUT
             } else {
@@ -104,7 +104,8 @@ pub(super) async fn position(caller: &dyn Caller, key: Bytes) -> Result<Position
         count_only: true,
         ..RangeRequest::default()
     };
-    let response: RangeResponse = call(caller, "/etcdserverpb.KV/Range", &request, true).await?;
+    let is_read = true;
+    let response: RangeResponse = call(caller, "/etcdserverpb.KV/Range", &request, is_read).await?;
     Ok(response.header.into())
 }
 
@@ -114,14 +115,15 @@ pub(super) async fn read(
     ranges: &[Pair],
     reading: ReadMode,
 ) -> Result<(Position, Vec<KeyValue>), Refusal> {
+    let is_read = true;
     let mut first = None::<Position>;
     let mut stored = Vec::new();
-    // A caller with many permissions has more ranges than one transaction.
+    // A transaction has at most `MAX_OPERATIONS` ranges, and a caller with many separate permissions can need more.
     for chunk in ranges.chunks(MAX_OPERATIONS) {
         // The first chunk reads the newest revision, for which 0 stands. The others read that same revision.
         let revision = first.map_or(0, |at| at.revision);
         let ranges = chunk.iter().map(|pair| range(pair.clone(), reading, revision));
-        let response: TxnResponse = call(caller, TXN, &unconditional(ranges), true).await?;
+        let response: TxnResponse = call(caller, TXN, &unconditional(ranges), is_read).await?;
         first.get_or_insert(response.header.into());
         collect(response.responses, &mut stored)?;
     }
@@ -143,8 +145,8 @@ pub(super) fn collect(outcomes: Vec<ResponseOp>, stored: &mut Vec<KeyValue>) -> 
     Ok(())
 }
 
-/// Fails unless the caller may write the ranges. This permission check is for calls that send no write in the caller's
-/// name, so that the store makes no check of its own.
+/// Fails unless the caller may write the ranges. The store checks permissions only on the writes that it receives from
+/// the caller, so calls that send none need this check. `what` names the ranges in the error.
 pub(crate) async fn check_writable(
     caller: &dyn Caller,
     ranges: impl IntoIterator<Item = Pair>,

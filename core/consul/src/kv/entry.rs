@@ -1,9 +1,15 @@
 //! An entry of Consul's key-value API: a key of the store, together with its *side record*.
 //!
 //! The side record is a second key with the fields that Consul has and the store lacks: flags, a lock index, and the
-//! session that holds the key. cfgstore's other clients write the key and know nothing of the record, so the revisions
-//! of both decide which of its fields still count. Such a client's put resets the flags and the lock index and keeps
-//! the holder, as Consul's plain put does. Its deletion ends all three.
+//! session that holds the key.
+//!
+//! cfgstore's native clients write the key without updating the record. So the revisions of the two decide which fields
+//! of the record still count:
+//!
+//! - Equal revisions: both were written together, and all fields count.
+//! - The key is newer: a plain put has reset the flags and the lock index, as in Consul. The holder stays.
+//! - The record is newer: the holder's session has ended, and there is no holder.
+//! - The record is older than the key's creation: the key was deleted in between, and the record is ignored.
 
 use std::fmt::Write;
 
@@ -62,7 +68,8 @@ pub(crate) struct KvEntry {
     pub side: SideRecord,
     pub create_index: i64,
     pub modify_index: i64,
-    /// Whether the key ends with a lease. A put detaches it, and so is a change even with an equal value.
+    /// Whether the key is attached to a lease. A put detaches it, so a put changes such a key even if the value is
+    /// equal.
     pub is_leased: bool,
 }
 

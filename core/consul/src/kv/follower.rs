@@ -3,6 +3,9 @@
 //! Each change is reported to the [`Topics`], which wake the blocking queries and drop the cached answers that it
 //! concerns. The records of sessions and locks also go to the [`Holdings`], which notice the sessions that have ended.
 //! The watch starts again after a failure, and whenever the host's rights change.
+//!
+//! A *member* is a server of the cluster. The host's rights are those of the user as which this daemon logs in there. A
+//! [`Position`] is a revision together with the id of its store.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -36,7 +39,8 @@ pub(crate) struct Follower {
     topics: Mutex<Topics>,
     /// Notified whenever the watch has reached a later revision.
     advanced: Notify,
-    /// Makes a watch of only some keys ask the server how far it has got.
+    /// Makes the watch ask the server for its progress. A watch of only some keys gets no events for the other
+    /// revisions, and would otherwise seem to lag.
     catch_up: Arc<Notify>,
     /// The keys that the host may read. `None` until a member of the cluster has reported them.
     readable: watch::Sender<Option<Arc<KeyRanges>>>,
@@ -74,14 +78,15 @@ impl Follower {
         self.readable.borrow().clone().filter(|ranges| !ranges.is_all())
     }
 
-    /// Notes a write that a client is about to be told of.
-    pub fn wrote(&self, revision: i64) {
+    /// Records the revision of a write before its client gets the response, so that later `?stale` reads on this host
+    /// show that write.
+    pub fn note_write(&self, revision: i64) {
         let mut topics = self.topics();
         topics.written = topics.written.max(revision);
     }
 
     /// Waits until every change up to a position has been reported, and returns whether that happened in time.
-    pub async fn reach(&self, wanted: Position, patience: Duration) -> bool {
+    pub async fn catch_up_to(&self, wanted: Position, patience: Duration) -> bool {
         // Most calls need no timer.
         if self.topics().has_reached(wanted) {
             return true;
@@ -101,11 +106,14 @@ impl Follower {
 
     /// Waits for a permit of a semaphore that limits the reads in progress. It gives up at an outage, because the
     /// permit would then come too late.
-    pub async fn turn<'a>(&self, places: &'a Semaphore) -> std::result::Result<SemaphorePermit<'a>, Refusal> {
+    pub async fn acquire_permit<'a>(
+        &self,
+        permits: &'a Semaphore,
+    ) -> std::result::Result<SemaphorePermit<'a>, Refusal> {
         let mut outages = self.outages.subscribe();
         tokio::select! {
             biased;
-            Ok(place) = places.acquire() => Ok(place),
+            Ok(permit) = permits.acquire() => Ok(permit),
             _ = outages.changed() => Err(no_leader(NO_RESPONSE)),
             () = sleep(LONGEST_QUEUE) => Err(Refusal::busy("too many reads are waiting; try again later")),
         }
@@ -117,6 +125,8 @@ impl Follower {
 
     /// Keeps `readable` up to date. It never returns.
     async fn follow_rights(&self) {
+        // Ask for all of the host's rights, not narrowed to some roles, and for no encryption keys.
+        let (roles, with_keys) = (&[], false);
         let report = |access: WatchAccessResponse| {
             let ranges = access.readable.iter().map(|range| (&range.key, &range.range_end));
             let new = Some(Arc::new(KeyRanges::from_pairs(ranges)));
@@ -125,8 +135,14 @@ impl Follower {
                 .send_if_modified(|old| std::mem::replace(old, new.clone()) != new);
         };
         loop {
-            // The agent's own log already says why it cannot reach the members.
-            if self.client.follow_readable(&[], false, report).await.is_err() {
+            // The error is not logged, because this daemon already logs why it cannot reach the members. `Ok` only
+            // means that the call must be made again.
+            if self
+                .client
+                .follow_readable(roles, with_keys, report)
+                .await
+                .is_err()
+            {
                 sleep(RETRY).await;
             }
             sleep(RETRY / 10).await;
@@ -155,7 +171,8 @@ impl Follower {
         }
     }
 
-    /// Watches the readable keys until that fails. If there are none, it waits for ever.
+    /// Watches the readable keys until that fails. If there are none, or they are not known yet (`None`), it waits for
+    /// ever.
     async fn follow(&self, readable: Option<&KeyRanges>) -> Result<Infallible> {
         let watched = pairs(&self.layout.listed(b"", readable));
         let (Some(readable), Some((first, _))) = (readable, watched.first()) else {
@@ -175,8 +192,8 @@ impl Follower {
         };
         watch.opened().await?;
 
-        // The state is loaded at `start`, and the watch supplies all later changes. That needs the same store, and a
-        // watch that does not begin after the revision that follows `start`.
+        // The state is loaded at `start`, and the watch supplies all later changes. No change may fall between the two:
+        // if `start` is revision 10, the watch must begin at 11 or earlier, and in the same store.
         let start = Position::from(self.client.range_as_is(probe.clone()).await?.header);
         if start.cluster_id != watch.cluster_id() || start.revision + 1 < watch.position() {
             return Err(Error::new(ErrorKind::Compacted, "the store was replaced"));
@@ -256,8 +273,9 @@ impl Follower {
         self.advanced.notify_waiters();
     }
 
-    /// Probes the members regularly, and announces an outage if they do not respond. A watch is silent while its host
-    /// is cut off, but the holder of a lock must then learn that it may have lost it.
+    /// Probes the members regularly, and announces an outage if they do not respond. A watch reports nothing while its
+    /// host is cut off from the cluster. The announcement wakes the blocking queries, so that a client that holds a
+    /// lock learns that it may have lost the lock.
     ///
     /// It returns only if the members respond and the watch does not keep up.
     async fn verify(&self, probe: RangeRequest) -> Error {
@@ -269,7 +287,7 @@ impl Follower {
             }
             match timeout(PATIENCE / 2, self.client.range_as_is(probe.clone())).await {
                 Ok(Ok(now)) => {
-                    if !self.reach(now.header.into(), PATIENCE).await {
+                    if !self.catch_up_to(now.header.into(), PATIENCE).await {
                         return Error::new(ErrorKind::Timeout, "it does not keep up with the store");
                     }
                 }

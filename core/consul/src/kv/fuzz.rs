@@ -1,4 +1,7 @@
 //! Feeds damaged requests and records to the parsers of keys and sessions.
+//!
+//! `damaged` mutates a sample at random. `judged` turns a refusal into `None`, after asserting that it has a 4xx status
+//! and a message of one line.
 
 use bytes::Bytes;
 use rand::SeedableRng;
@@ -82,7 +85,7 @@ fn damaged_requests_are_read_or_refused() {
             *count += u64::from(outcome.is_some());
         }
     }
-    // Otherwise the damage would hide the code behind the first refusal.
+    // Each parser must accept some inputs. Otherwise the test would only exercise its first checks.
     assert!(
         accepted.iter().all(|count| *count >= rounds / 200),
         "{accepted:?}"

@@ -19,7 +19,7 @@ use cfgstore_mirror::KeyRanges;
 
 use crate::response::{Refusal, quoted};
 
-/// The start of the ending of every record. No name may contain it.
+/// The text that separates a name from the kind of its record, as in `a##consul/entry`. No name may contain it.
 const MARK: &str = "##consul/";
 const SIDE: &[u8] = b"##consul/entry";
 const DELAY: &[u8] = b"##consul/delay";
@@ -48,17 +48,17 @@ pub(crate) enum Meaning<'a> {
 pub(crate) struct Layout {
     prefix: Vec<u8>,
     /// The keys that have a name.
-    view: KeyRanges,
+    named_keys: KeyRanges,
 }
 
 impl Layout {
     pub fn new(prefix: &str) -> Layout {
         let prefix = prefix.as_bytes().to_vec();
-        // The prefix itself would have the empty name.
+        // The range begins just after the prefix, because the key that equals the prefix would have an empty name.
         let named = ([&prefix[..], b"\0"].concat().into(), prefix_range_end(&prefix));
-        let shown = without(&KeyRanges::from_pairs(HIDDEN.map(pair_of)));
-        let view = KeyRanges::from_pairs([named]).intersection(&shown);
-        Layout { prefix, view }
+        let shown = without(&KeyRanges::from_pairs(HIDDEN.map(prefix_range)));
+        let named_keys = KeyRanges::from_pairs([named]).intersection(&shown);
+        Layout { prefix, named_keys }
     }
 
     pub fn prefix(&self) -> String {
@@ -88,17 +88,17 @@ impl Layout {
 
     /// Returns the range of the side record and the lock-delay of one name.
     pub fn records_of(&self, name: &[u8]) -> Pair {
-        pair_of(&self.record(name, MARK.as_bytes()))
+        prefix_range(&self.record(name, MARK.as_bytes()))
     }
 
     /// Returns the keys of all names that begin with `start`.
     pub fn values_below(&self, start: &[u8]) -> KeyRanges {
-        KeyRanges::from_pairs([pair_of(&self.key(start))]).intersection(&self.view)
+        KeyRanges::from_pairs([prefix_range(&self.key(start))]).intersection(&self.named_keys)
     }
 
     /// Returns the range of the records of all names that begin with `start`. It also contains cfgstore's own locks.
     pub fn records_below(&self, start: &[u8]) -> Pair {
-        pair_of(&self.record(start, b""))
+        prefix_range(&self.record(start, b""))
     }
 
     /// Returns the values and records that a list reads. It has no key that the caller may not read.
@@ -114,13 +114,13 @@ impl Layout {
     }
 
     /// Returns whether the records of a name are readable. A permission on one exact key does not cover them.
-    pub fn has_records(&self, name: &[u8], readable: Option<&KeyRanges>) -> bool {
+    pub fn may_read_records(&self, name: &[u8], readable: Option<&KeyRanges>) -> bool {
         readable.is_none_or(|readable| readable.contains_prefix(&self.record(name, MARK.as_bytes())))
     }
 
     /// Returns whether Consul's API can see a name at all.
     pub fn shows(&self, name: &[u8]) -> bool {
-        self.view.contains(&[&self.prefix, name].concat())
+        self.named_keys.contains(&[&self.prefix, name].concat())
     }
 
     /// Refuses a name that must not be written.
@@ -138,8 +138,9 @@ impl Layout {
         )))
     }
 
+    /// Classifies a key of the store as a value, one of the records, or neither.
     pub fn meaning<'a>(&self, key: &'a [u8]) -> Meaning<'a> {
-        if self.view.contains(key) {
+        if self.named_keys.contains(key) {
             return Meaning::Value(&key[self.prefix.len()..]);
         }
         let rest = key.strip_prefix(LOCK_PREFIX);
@@ -156,7 +157,7 @@ impl Layout {
 }
 
 /// Returns the range of the keys with a prefix.
-pub(crate) fn pair_of(prefix: &[u8]) -> Pair {
+pub(crate) fn prefix_range(prefix: &[u8]) -> Pair {
     let start = if prefix.is_empty() { b"\0" } else { prefix };
     (Bytes::copy_from_slice(start), prefix_range_end(prefix))
 }
@@ -173,7 +174,7 @@ pub(crate) fn pairs(ranges: &KeyRanges) -> Vec<Pair> {
 
 /// Returns all keys except `excluded`.
 pub(crate) fn without(excluded: &KeyRanges) -> KeyRanges {
-    // As a start this is the first key, and as an end it is beyond the last.
+    // In etcd's notation, this byte means "from the first key" as a start, and "without an end" as an end.
     const EDGE: &[u8] = b"\0";
     let mut gaps = Vec::new();
     // The start of the next gap, or `None` once an excluded range has no end.

@@ -7,9 +7,12 @@
 //! one exact key, reads and writes work without flags and locks, and a read shows none. The permission to write alone
 //! allows a plain put, a deletion and a recursive deletion. A put of an equal value with equal flags makes no revision.
 //!
-//! Concurrent reads share one question to the members, and may wait 1 to 2 ms for each other. A host keeps up to 4 MiB
-//! of answers until their keys change, and `stale` gets those even while no member responds. If the agent's own user
-//! may not read what a blocking query asks for, the query reads again every second.
+//! Concurrent reads share one request to the cluster for its present revision, and may wait 1 to 2 ms for each other. A
+//! host keeps up to 4 MiB of answers until their keys change, and a read with `?stale` gets those even while the
+//! cluster does not respond.
+//!
+//! A blocking query (a long poll) is woken by the host's watch, which runs as the daemon's own user. If that user may
+//! not read the keys in question, the query polls every second instead.
 
 mod barrier;
 pub(crate) mod calls;

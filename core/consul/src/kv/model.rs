@@ -1,4 +1,7 @@
-//! Checks over random histories that the writes of a transaction leave in the store what its own last read saw.
+//! A randomized test of [`Overlay`], which runs a Consul transaction in memory and derives the writes for the store.
+//!
+//! Each round makes a random transaction that ends with a read of all keys, and applies its writes to a model of the
+//! store. The model must then hold exactly the entries that this read returned.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -105,6 +108,7 @@ fn the_store_holds_what_a_transaction_saw() {
         commits += usize::from(!writes.is_empty());
         commit(&mut store, writes, revision);
 
+        // `PENDING` is the placeholder for the revision of the commit.
         let known = |index| if index == PENDING { revision } else { index };
         let seen = overlay.results[earlier_results..].iter().map(|entry| KvEntry {
             create_index: known(entry.create_index),

@@ -15,7 +15,8 @@ use crate::response::{Refusal, quoted};
 
 const MAX_OPERATIONS: usize = 64;
 const MAX_VALUE_BYTES: usize = 512 << 10;
-/// The key of a record is longer than its name, and cfgstore's clients accept keys of 64 KiB.
+/// The limit on a Consul key. It is well below the 64 KiB that cfgstore's clients accept, because the store's keys for
+/// its value and its lock add a prefix and a suffix.
 const MAX_NAME_BYTES: usize = 16 << 10;
 
 /// The kind of an operation, as in Consul. `Cas` is check-and-set, and a *tree* is all keys with a prefix.
@@ -90,7 +91,7 @@ impl Operation {
             flags: query.number("flags")?.unwrap_or_default(),
             session: session.unwrap_or_default().to_owned(),
             value,
-            ..Operation::chosen(name, query, Verb::Set, &choices)?
+            ..Operation::selected(name, query, Verb::Set, &choices)?
         };
         operation.within_limits()
     }
@@ -98,18 +99,18 @@ impl Operation {
     pub fn of_delete(name: &str, query: &Query) -> Result<Operation, Refusal> {
         query.allow(&["cas", "recurse"])?;
         let choices = [("cas", Verb::DeleteCas), ("recurse", Verb::DeleteTree)];
-        Operation::chosen(name, query, Verb::Delete, &choices)?.within_limits()
+        Operation::selected(name, query, Verb::Delete, &choices)?.within_limits()
     }
 
     /// Returns the operation with the verb that one of the parameters in `choices` selects, or else with `plain`.
-    fn chosen(
+    fn selected(
         name: &str,
         query: &Query,
         plain: Verb,
         choices: &[(&str, Verb)],
     ) -> Result<Operation, Refusal> {
-        let mut chosen = choices.iter().filter(|(parameter, _)| query.has(parameter));
-        let verb = match (chosen.next(), chosen.next()) {
+        let mut selected = choices.iter().filter(|(parameter, _)| query.has(parameter));
+        let verb = match (selected.next(), selected.next()) {
             (Some((first, _)), Some((second, _))) => {
                 return Err(Refusal::bad(format!("Conflicting flags: {first} and {second}")));
             }

@@ -3,6 +3,9 @@
 //!
 //! Consul lets a transaction write a key twice and read its own writes, which the store's transactions do not. So the
 //! operations first write into an [`Overlay`] in memory. Only its final state is sent to the store.
+//!
+//! A *name* is a key as Consul's clients see it, and a *tree* is all names with a prefix. The *holder* is the session
+//! that has locked an entry, and the *lock index* counts how often the entry was locked.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -40,8 +43,8 @@ pub(super) enum Failure {
 }
 
 impl Failure {
-    /// Returns whether the operation itself is wrong. In the other cases, a condition does not hold, which outside a
-    /// transaction is the answer `false`.
+    /// Returns whether the operation itself is wrong. The other failures are conditions that do not hold, such as a
+    /// stale index. A single `PUT` or `DELETE` answers those with `false` instead of an error.
     pub fn is_invalid(&self) -> bool {
         matches!(
             self,
@@ -166,7 +169,7 @@ impl<'a> Overlay<'a> {
                 let current = old.session().to_owned();
                 return Err(Failure::OtherSession { current });
             }
-            (Verb::CheckIndex | Verb::CheckSession, Some(old)) => self.report(old),
+            (Verb::CheckIndex | Verb::CheckSession, Some(old)) => self.push_result_without_value(old),
             (Verb::CheckNotExists, Some(_)) => return Err(Failure::KeyExists),
             (Verb::CheckNotExists, None) => {}
         }
@@ -207,15 +210,16 @@ impl<'a> Overlay<'a> {
             modify_index: old.as_ref().map_or(PENDING, |old| old.modify_index),
             is_leased: false,
         };
+        // `new` has the old `modify_index` so far, so that this compares only the content.
         if old.as_ref() != Some(&new) {
             new.modify_index = PENDING;
             self.written.insert(new.name.clone(), Some(new.clone()));
         }
-        self.report(new);
+        self.push_result_without_value(new);
     }
 
     /// Adds an entry to the results without its value, which only the result of a read has.
-    fn report(&mut self, entry: KvEntry) {
+    fn push_result_without_value(&mut self, entry: KvEntry) {
         let value = Bytes::new();
         self.results.push(KvEntry { value, ..entry });
     }

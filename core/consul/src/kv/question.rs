@@ -69,8 +69,11 @@ impl<'a> Question<'a> {
             Shape::Raw => return Some(Bytes::copy_from_slice(&first.value)),
             Shape::Entry | Shape::Entries => render_all(entries, &mut json, KvEntry::render),
             Shape::Names(separator) => {
-                let mut names =
-                    Vec::from_iter(entries.iter().map(|entry| self.folded(&entry.name, separator)));
+                let mut names = Vec::from_iter(
+                    entries
+                        .iter()
+                        .map(|entry| self.cut_at_separator(&entry.name, separator)),
+                );
                 names.dedup();
                 render_all(&names, &mut json, |name, json| render_text(name, json));
             }
@@ -78,8 +81,9 @@ impl<'a> Question<'a> {
         Some(json.into_bytes().into_boxed_slice().into())
     }
 
-    /// Cuts a name after the first separator that follows the question's prefix.
-    fn folded<'n>(&self, name: &'n [u8], separator: &str) -> &'n [u8] {
+    /// Cuts a name after the first separator that follows the question's prefix. With the prefix `a/` and the separator
+    /// `/`, the name `a/b/c` becomes `a/b/`.
+    fn cut_at_separator<'n>(&self, name: &'n [u8], separator: &str) -> &'n [u8] {
         if separator.is_empty() {
             return name;
         }

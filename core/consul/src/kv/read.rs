@@ -6,6 +6,9 @@
 //!
 //! A *question* is a parsed read, and a *name* is a key as Consul's clients see it. Sets of readable keys are passed as
 //! options, in which `None` allows all keys.
+//!
+//! A *blocking query* is a long poll. Its client sends the *index* (a revision) of the answer that it has seen, and
+//! waits for an answer with a higher one.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -24,7 +27,7 @@ use super::layout::{Pair, pairs, single};
 use super::question::{Question, Shape};
 use super::snapshot::{Position, Snapshot};
 use super::topics::Answer;
-use crate::blocking::{self, until_due};
+use crate::blocking::{self, wait_if_blocking};
 use crate::request::Request;
 use crate::response::{JSON, Refusal, Response};
 
@@ -71,7 +74,8 @@ impl<'a> Subscription<'a> {
         }
     }
 
-    /// Returns whether the topic sees every change after a read.
+    /// Returns whether the topic sees every change after a read. It does if the watch was running when the topic began,
+    /// and was not ahead of the read.
     fn follows(&self, read: Position) -> bool {
         self.since.cluster_id == read.cluster_id && (1..=read.revision).contains(&self.since.revision)
     }
@@ -96,7 +100,7 @@ impl Kv {
     pub(super) async fn get(&self, request: &Request, name: &str) -> Result<Response, Refusal> {
         let question = Question::parse(name, &request.query)?;
         let answer = match blocking::parse(&request.query)? {
-            Some((seen, _)) => Box::pin(self.answer_when_due(request, &question, seen)).await?,
+            Some((seen, _)) => Box::pin(self.answer_blocking_query(request, &question, seen)).await?,
             None => self.answer(request, &question).await?.answer,
         };
         let response = match (answer.body, &question.shape) {
@@ -111,28 +115,28 @@ impl Kv {
     }
 
     /// Answers a blocking query whose client has `seen` an index.
-    async fn answer_when_due(
+    async fn answer_blocking_query(
         &self,
         request: &Request,
         question: &Question<'_>,
         seen: i64,
     ) -> Result<Answer, Refusal> {
         // The last observed answer, if it is newer than `seen`. Keeping it saves a second read.
-        let due = Mutex::new(None);
+        let newer_answer = Mutex::new(None);
         let observe = || async {
             let subscription = Subscription::new(&self.follower, question);
             let mut outages = self.follower.outages.subscribe();
             let FollowedAnswer { answer, is_followed } = self.answer(request, question).await?;
             let topics = self.follower.topics();
-            // A client may send the index of another query, which can be above this answer's. If the store has reached
-            // that index, it is reported as the present one, so that the query waits its full time. Only an index
-            // outside the watch's range may count as one from the future, for which the wait is short.
+            // An index above the answer's normally counts as one from the future, and gets only a short wait. But a
+            // client may have taken `seen` from another query: the key last changed at 5, `seen` is 8, and the store is
+            // at 10. Such a query should wait its full time. So if the watch covers `seen`, the index is raised to it.
             let index = if (topics.floor..=topics.at.revision).contains(&seen) {
                 answer.index.max(seen)
             } else {
                 answer.index
             };
-            *due.lock().ignore_poison() = (index > seen).then_some(answer);
+            *newer_answer.lock().ignore_poison() = (index > seen).then_some(answer);
             Ok((index, async move {
                 tokio::select! {
                     () = subscription.ended() => {}
@@ -142,8 +146,8 @@ impl Kv {
             }))
         };
 
-        until_due(request, observe).await?;
-        match due.into_inner().ignore_poison() {
+        wait_if_blocking(request, observe).await?;
+        match newer_answer.into_inner().ignore_poison() {
             Some(answer) => Ok(answer),
             None => Ok(self.answer(request, question).await?.answer),
         }
@@ -176,8 +180,9 @@ impl Kv {
                     CacheLookup::Unconfirmed => cache_attempts_left = 0,
                 }
             }
-            // The boxes keep a waiting query small.
-            let _permit = Box::pin(self.follower.turn(permits)).await?;
+            // An async fn is as large as the largest future that it awaits. Boxing these futures saves that memory in
+            // each of the thousands of blocking queries that may be waiting.
+            let _permit = Box::pin(self.follower.acquire_permit(permits)).await?;
             // One change wakes many queries, and the first of them may have filled the cache while this one waited for
             // its permit. In that case the loop tries the cache again.
             if cache_attempts_left == 0 || self.follower.topics().answer(question).is_none() {
@@ -195,7 +200,7 @@ impl Kv {
             self.layout.listed(question.name, readable) == self.layout.listed(question.name, None)
         } else {
             ranges.contains(&self.layout.key(question.name))
-                && self.layout.has_records(question.name, readable)
+                && self.layout.may_read_records(question.name, readable)
         }
     }
 
@@ -233,7 +238,7 @@ impl Kv {
             }
         };
 
-        if !Box::pin(self.follower.reach(wanted, WATCH_LAG)).await {
+        if !Box::pin(self.follower.catch_up_to(wanted, WATCH_LAG)).await {
             return Ok(CacheLookup::Unconfirmed);
         }
         Ok(self
@@ -259,6 +264,8 @@ impl Kv {
             is_serializable: request.applied_revision.is_some() || request.query.has("stale"),
             keys_only: matches!(question.shape, Shape::Names(_)),
         };
+        // The name is hidden from this API, or the caller may read nothing below the prefix. The answer is "not found",
+        // with the lowest valid index.
         if ranges.is_empty() {
             return Ok(FollowedAnswer {
                 answer: Answer { body: None, index: 1 },
@@ -287,15 +294,16 @@ impl Kv {
             .fold(0, |index, entry| entry.modify_index.max(index));
         let mut is_followed = is_watched && subscription.follows(at);
         if is_list || entries.is_empty() {
-            // A deletion leaves no trace in a read, so only the watch knows the index of the last one. The read's own
-            // revision is a safe substitute. But that would end a blocking query for nothing, so such a query waits
-            // longer.
+            // The index of a list or a missing key must include the last deletion, which a read cannot show. Only the
+            // watch knows it, so wait for the watch. If it lags, the read's own revision is a safe substitute. That
+            // higher index would end a blocking query although nothing has changed, so a blocking query waits longer
+            // for the watch.
             let patience = if request.query.has("index") {
                 PATIENCE
             } else {
                 WATCH_LAG
             };
-            is_followed = is_followed && self.follower.reach(at, patience).await;
+            is_followed = is_followed && self.follower.catch_up_to(at, patience).await;
             index = if is_followed {
                 index.max(self.follower.topics().last_deletion(question).min(at.revision))
             } else {
@@ -325,7 +333,7 @@ impl Kv {
         if !layout.shows(name) {
             return Vec::new();
         }
-        let side = layout.has_records(name, readable).then(|| layout.side(name));
+        let side = layout.may_read_records(name, readable).then(|| layout.side(name));
         side.into_iter().chain([layout.key(name)]).map(single).collect()
     }
 }

@@ -1,9 +1,12 @@
 //! The bookkeeping of Consul's key-value reads: the waiting blocking queries, the cached answers, and the recent
 //! deletions.
 //!
-//! A *topic* is a name or a prefix. It lives until the first change that concerns it, which wakes its waiters and drops
-//! its answers. So an answer is current if it was read after its topic began, and other changes cost its waiters
-//! nothing.
+//! A *topic* is a name or a prefix. It lives until the first change that concerns it. For example, a write of `a/b`
+//! ends the topics of the name `a/b` and of the prefix `a/`. That wakes their waiters and drops their cached answers,
+//! and leaves all other topics alone. So a cached answer is current as long as its topic lives.
+//!
+//! A *name* is a key as Consul's clients see it, and a *question* is a parsed read. The changes come from the host's
+//! one watch of the store.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound::{Included, Unbounded};
@@ -42,9 +45,10 @@ struct Topic {
 pub(super) struct Topics {
     /// Every change up to here has been reported. The revision is 0 while the host's watch is not running.
     pub at: Position,
-    /// The newest write that a client of this API was told of. Even a stale read shows it.
+    /// The revision of the newest write through this API on this host. Even a read with `?stale` must show it.
     pub written: i64,
-    /// Nothing is known of the deletions up to this revision.
+    /// The revision up to which deletions are not recorded, because the watch began later or they were evicted. Any
+    /// name may have been deleted at this revision.
     pub floor: i64,
     /// The revision at which each name was last deleted. A read cannot show that, but its index must include it.
     deletions: BTreeMap<Bytes, i64>,
@@ -55,6 +59,7 @@ pub(super) struct Topics {
     cached_bytes: usize,
 }
 
+/// Returns the key in `Topics::groups`: the length of a prefix, or `None` for an exact name.
 fn group_of(question: &Question) -> Option<usize> {
     question.shape.is_list().then_some(question.name.len())
 }

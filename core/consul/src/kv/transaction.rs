@@ -75,7 +75,7 @@ impl Kv {
                     if verb.writes() {
                         layout.check_writable(&operation.name)?;
                     }
-                    names.insert((name, layout.has_records(name, readable)));
+                    names.insert((name, layout.may_read_records(name, readable)));
                 }
                 // A read of a name that this API hides finds nothing.
                 _ => {}
@@ -88,6 +88,8 @@ impl Kv {
             caller: &*request.caller,
             operations,
             reading: ReadMode {
+                // Skip the leader's confirmation if this process knows the present revision itself, or if a read-only
+                // transaction accepts stale data.
                 is_serializable: request.applied_revision.is_some()
                     || (!writes && request.query.has("stale")),
                 keys_only: false,
@@ -99,7 +101,7 @@ impl Kv {
         let is_large = !transaction.trees.is_empty() || operations.len() > 8;
         let _permit = self
             .follower
-            .turn(if is_large { &self.lists } else { &self.lookups })
+            .acquire_permit(if is_large { &self.lists } else { &self.lookups })
             .await?;
         transaction.run().await
     }
@@ -133,6 +135,7 @@ impl Transaction<'_> {
         let layout = &self.kv.layout;
         let sessions = self.live_sessions().await?;
         let snapshot = self.read().await?;
+        // Releasing a lock changes its key, so the attempt starts again with a new snapshot.
         if self.release_abandoned_locks(&snapshot).await? {
             return Ok(None);
         }
@@ -166,7 +169,7 @@ impl Transaction<'_> {
             return Ok(None);
         }
         let committed = Position::from(response.header);
-        self.kv.follower.wrote(committed.revision);
+        self.kv.follower.note_write(committed.revision);
 
         for tree in self.with_verb(Verb::DeleteTree) {
             // A failure does not matter, because a record that remains has no effect.
@@ -182,8 +185,8 @@ impl Transaction<'_> {
                 let trees = Snapshot::new(layout, committed, stored);
                 Ok(Overlay::run(self.operations, [&snapshot, &trees], &sessions)?.results)
             });
-            // A refusal would hide that the commit has happened, so a tree that has just outgrown the limit is shown as
-            // it was.
+            // This fails if a tree has just outgrown the size limit. An error would hide that the commit has happened,
+            // so the results from before the commit are returned instead.
             results = anew.unwrap_or(results);
         }
 
@@ -194,8 +197,8 @@ impl Transaction<'_> {
     /// Reads the named keys with their records, and the trees.
     async fn read(&self) -> Result<Snapshot, Refusal> {
         let layout = &self.kv.layout;
-        let named = self.names.iter().flat_map(|&(name, has_records)| {
-            let records = has_records.then(|| layout.records_of(name));
+        let named = self.names.iter().flat_map(|&(name, may_read_records)| {
+            let records = may_read_records.then(|| layout.records_of(name));
             records.into_iter().chain([single(layout.key(name))])
         });
         let ranges = KeyRanges::from_pairs(named.chain(self.trees.iter().cloned()));
@@ -206,18 +209,20 @@ impl Transaction<'_> {
     /// Returns the transaction that makes `writes`, unless a named key or its records have changed since `snapshot`.
     fn commit_request(&self, snapshot: &Snapshot, writes: Vec<RequestOp>) -> TxnRequest {
         let layout = &self.kv.layout;
-        // No comparison notices a deletion in a tree. No write depends on a tree either, so the commit reads it anew.
+        // The trees of `get-tree` get no comparison, because etcd's comparisons cannot detect a deleted key in a range.
+        // They need none, as no write depends on them. The commit reads them again instead, so that the results are
+        // atomic with the writes. The revision 0 means the newest.
         let tree_reads = self
             .trees
             .iter()
             .map(|pair| calls::range(pair.clone(), ReadMode::default(), 0));
         let mut commit = calls::unconditional(tree_reads.chain(writes));
 
-        for &(name, has_records) in &self.names {
+        for &(name, may_read_records) in &self.names {
             commit
                 .compare
                 .push(equals(layout.key(name), ModRevision(snapshot.mod_revision(name))));
-            if has_records {
+            if may_read_records {
                 commit
                     .compare
                     .push(not_put_after(layout.records_of(name), snapshot.at.revision));
@@ -226,8 +231,8 @@ impl Transaction<'_> {
         commit
     }
 
-    /// Returns the sessions that want to lock a key, as far as they exist. One that ends between this and the commit
-    /// loses the key right afterwards, like any other.
+    /// Returns the live sessions that the `lock` operations name. A session may still end before the commit. It then
+    /// gets the key, and the background cleanup releases the key right afterwards.
     async fn live_sessions(&self) -> Result<HashMap<String, Holder>, Refusal> {
         let mut live = HashMap::new();
         for Operation { session: id, .. } in self.with_verb(Verb::Lock) {
@@ -266,7 +271,8 @@ impl Transaction<'_> {
         calls::check_writable(self.caller, Vec::from_iter(ranges), "its keys").await
     }
 
-    /// Removes the side records of a deleted tree. Their range also has cfgstore's own locks, which must stay.
+    /// Removes the side records of a deleted tree, one by one. A range deletion would also remove cfgstore's native
+    /// locks, which share that range. Records written since `deleted_at` stay.
     async fn remove_side_records(&self, start: &[u8], deleted_at: i64) -> Result<(), Refusal> {
         let layout = &self.kv.layout;
         let reading = ReadMode {

@@ -62,8 +62,9 @@ impl Kv {
             return Ok(true);
         }
 
-        // The put happens only if the value differs or the key has a lease. An equal value must make no revision,
-        // unless there are flags to reset. Only a read can tell that, so that case is left to the full transaction.
+        // As in Consul, a put of an equal value must make no revision. So the comparisons test for "equal value and no
+        // lease", and the put is in the `failure` branch. If they hold, the key may still have flags that the put must
+        // reset. Only a read can tell, so that case is left to the full transaction.
         let bare = put(key.clone(), operation.value.clone());
         let unless_equal = TxnRequest {
             compare: vec![
@@ -77,8 +78,10 @@ impl Kv {
         Ok(!was_equal)
     }
 
-    /// Sends the transaction `full`, and returns whether its comparisons held. If the caller lacks a permission for it,
-    /// this instead sends `bare`, which needs only the right to write the key, and returns `None`.
+    /// Sends the transaction `full`, and returns whether its comparisons held.
+    ///
+    /// `full` may need more than the permission to write the key: a comparison reads the key, and the side record is
+    /// another key. If the store denies it, the single write `bare` is sent instead, and the result is `None`.
     async fn send(
         &self,
         caller: &dyn Caller,
@@ -91,7 +94,7 @@ impl Kv {
             }
             response => (response?, true),
         };
-        self.follower.wrote(Position::from(response.header).revision);
+        self.follower.note_write(Position::from(response.header).revision);
         Ok(is_full.then_some(response.succeeded))
     }
 

@@ -16,7 +16,8 @@ use crate::response::{Refusal, Response, quoted};
 
 /// The release of Consul whose API is served. Clients choose their calls by it.
 const API_VERSION: &str = "1.7.3";
-/// Patroni reads this after a session's TTL was refused.
+/// The shortest TTL of a session. Patroni, a manager of PostgreSQL clusters, reads it from `agent/self` after its own
+/// TTL was refused.
 const MIN_SESSION_TTL_NANOS: u64 = 10_000_000_000;
 /// Consul's code for a member that is alive.
 const ALIVE: u8 = 1;
@@ -68,6 +69,7 @@ async fn local(discovery: &Discovery, request: &Request) -> Result<Vec<Instance>
     request.expect(Method::GET, &[])?;
     let readable = request.caller.readable().await?;
     let mut instances = discovery.local();
+    // `None` means that the caller may read all keys.
     if let Some(readable) = readable {
         instances.retain(|instance| readable.contains(instance.key().as_bytes()));
     }
@@ -131,7 +133,8 @@ fn member(name: &str, address: &str, datacenter: &str) -> Value {
         "Port": 0,
         "Tags": { "role": "node", "dc": datacenter, "build": API_VERSION, "vsn": "2", "segment": "" },
         "Status": ALIVE,
-        // There is no gossip, but Java's client demands its versions.
+        // These are versions of Consul's gossip protocol. cfgstore has none, but Consul's Java client requires the
+        // fields.
         "ProtocolMin": 1,
         "ProtocolMax": 5,
         "ProtocolCur": 2,

@@ -16,8 +16,8 @@ use crate::budget::Budget;
 use crate::response::{JSON, Refusal, Response};
 
 const MAX_BYTES: usize = 8 << 20;
-/// The limit on entries. It bounds the memory of their keys, because a question (a parsed request) is at most as large
-/// as the head of a request.
+/// The limit on entries. `MAX_BYTES` counts only the bodies, so this bounds the memory of the map's keys. Each is a
+/// question (a parsed request), and no larger than the head of a request.
 const MAX_ENTRIES: usize = 256;
 
 /// The keys that a caller may read, or `None` for all.
@@ -29,7 +29,8 @@ pub(super) struct Cache {
 }
 
 struct CachedBody {
-    /// The table from which the body was made. This reference keeps its address from being used for another table.
+    /// The table from which the body was made. Tables are compared by address. The weak reference keeps the allocation
+    /// alive, so that no later table can get the same address.
     table: Weak<Table>,
     readable: Readable,
     body: Bytes,

@@ -124,16 +124,16 @@ impl Changes {
 
     async fn deregister(&self, request: &Request, id: &str) -> Result<(), Refusal> {
         let _lock = self.lock(id).await;
-        unless_gone(self.discovery.deregister(&*request.caller, id).await)
+        ignore_not_found(self.discovery.deregister(&*request.caller, id).await)
     }
 
     async fn maintain(&self, request: &Request, id: &str) -> Result<(), Refusal> {
-        let enables = request
+        let is_enabled = request
             .query
             .flag("enable")?
             .ok_or_else(|| Refusal::bad("Missing value for enable"))?;
         let reason = request.query.get("reason").filter(|reason| !reason.is_empty());
-        let reason = enables.then(|| reason.unwrap_or(DEFAULT_REASON));
+        let reason = is_enabled.then(|| reason.unwrap_or(DEFAULT_REASON));
         self.discovery.maintain(&*request.caller, id, reason).await?;
         Ok(())
     }
@@ -153,7 +153,7 @@ impl Changes {
     async fn remove_check(&self, request: &Request, check: &str) -> Result<(), Refusal> {
         // Maintenance appears as a check, and removing that check ends it.
         if let Some(id) = check.strip_prefix(MAINTENANCE_CHECK) {
-            return unless_gone(self.discovery.maintain(&*request.caller, id, None).await);
+            return ignore_not_found(self.discovery.maintain(&*request.caller, id, None).await);
         }
         let Ok(id) = self.owner_of(check) else {
             return Ok(());
@@ -182,7 +182,8 @@ impl Changes {
 
     /// Returns the id of the instance that has a check.
     fn owner_of(&self, check: &str) -> Result<String, Refusal> {
-        // The usual ids are `service:ID` and `service:ID:NUMBER`, so their heartbeats need no search.
+        // A check's id is usually `service:ID` or `service:ID:NUMBER`, where ID is the instance. Try both readings
+        // first, so that a heartbeat needs no search through all instances.
         let named = check.strip_prefix("service:").unwrap_or_default();
         let (without_number, _) = named.rsplit_once(':').unwrap_or_default();
         let guesses = [named, without_number];
@@ -200,7 +201,7 @@ impl Changes {
 }
 
 /// Treats an instance that does not exist as a success.
-fn unless_gone<T>(outcome: Result<T, Status>) -> Result<(), Refusal> {
+fn ignore_not_found<T>(outcome: Result<T, Status>) -> Result<(), Refusal> {
     match outcome {
         Err(status) if status.code() != Code::NotFound => Err(status.into()),
         _ => Ok(()),

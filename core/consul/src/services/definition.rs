@@ -55,7 +55,7 @@ pub(super) fn registration(mut fields: Fields) -> Result<Registration, Refusal> 
 }
 
 fn refuse_unsupported_services(fields: &mut Fields) -> Result<(), Refusal> {
-    // Even an empty object asks for a sidecar.
+    // `"SidecarService": {}` asks for a proxy of the service mesh although it is blank, so it is tested separately.
     let mut connect = Fields::of(fields.value("Connect").unwrap_or_default())?;
     if connect.value("SidecarService").is_some() || !connect.is_blank() {
         return Err(Refusal::bad(format!(
@@ -66,7 +66,8 @@ fn refuse_unsupported_services(fields: &mut Fields) -> Result<(), Refusal> {
         fields.refuse(name, NO_MESH)?;
     }
 
-    // Patroni always sets this field. It only lets `catalog/register` change the tags, and that call is refused.
+    // This field is accepted and ignored, because clients such as Patroni always set it. It would only let
+    // `catalog/register` change the tags, and cfgstore refuses that call.
     fields.take::<bool>("EnableTagOverride")?;
     fields.refuse(
         "TaggedAddresses",
@@ -135,7 +136,8 @@ fn check(mut fields: Fields) -> Result<Check, Refusal> {
         ..Check::default()
     };
 
-    // Clients send these with every kind of check, and Consul too uses them only where they have a meaning.
+    // Clients send the next four fields with every kind of check. As in Consul, a TTL check ignores the timeout, and
+    // only an HTTP check uses the other three.
     let timeout = fields.duration("Timeout")?;
     let headers: BTreeMap<String, Vec<String>> = fields.or_default("Header")?;
     let method = fields.or_default("Method")?;
@@ -152,7 +154,7 @@ fn check(mut fields: Fields) -> Result<Check, Refusal> {
             .collect();
     }
 
-    // A check follows no redirect and keeps no body, so these ask for what it does anyway.
+    // These two are accepted and ignored: cfgstore's checks never follow a redirect, and keep no response body.
     fields.take::<bool>("DisableRedirects")?;
     fields.take::<u32>("OutputMaxSize")?;
     fields.finish()?;

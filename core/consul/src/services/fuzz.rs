@@ -36,6 +36,7 @@ pub(crate) fn setting(name: &str, default: u64) -> u64 {
 /// Returns one of the samples, with up to three places replaced by troublesome pieces.
 pub(crate) fn damaged(random: &mut StdRng, samples: &[&str]) -> String {
     let mut bytes = samples.choose(random).unwrap().as_bytes().to_vec();
+    // The empty pieces make some of the replacements plain deletions.
     let pieces = Vec::from_iter(PIECES.split(' ').chain([""; 8]));
     for _ in 0..random.random_range(1..4) {
         let start = random.random_range(0..=bytes.len());
@@ -110,7 +111,7 @@ fn damaged_requests_are_read_or_refused() {
         questions += u64::from(read_target(&damaged(&mut random, &TARGETS)).is_some());
         registrations += u64::from(read_body(&damaged(&mut random, &BODIES)).is_some());
     }
-    // Otherwise the damage would hide the code behind the first refusal.
+    // Each parser must accept some inputs. Otherwise the test would only exercise its first checks.
     assert!(
         questions.min(registrations) >= rounds / 200,
         "{questions} {registrations}"

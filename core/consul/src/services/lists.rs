@@ -41,7 +41,7 @@ struct NodeEntry<'a> {
 
 impl<'a> CatalogView<'a> {
     pub fn answer(&self, question: &Question) -> Response {
-        // No host has metadata, so nothing matches such a condition.
+        // cfgstore's hosts have no metadata, so `?node-meta=` matches nothing. The answer is `{}` or `[]`.
         if question.demands_node_meta {
             return match question.list {
                 List::Services => Response::json(&BTreeMap::<(), ()>::new()),

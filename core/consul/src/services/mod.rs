@@ -21,7 +21,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hyper::Method;
 
-use crate::blocking::until_due;
+use crate::blocking::wait_if_blocking;
 use crate::budget::Budget;
 use crate::request::Request;
 use crate::response::{Refusal, Response};
@@ -45,8 +45,8 @@ impl Services {
         }
     }
 
-    /// Answers a call. Each kind is boxed on its own, so that a waiting query does not take the memory of the largest
-    /// one.
+    /// Answers a call. Each future is boxed, so that a waiting request does not take as much memory as the largest of
+    /// them.
     pub fn respond<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Response, Refusal>> {
         match request.path.split_once('/').unwrap_or_default() {
             ("agent", call) => match changes::parse(call) {
@@ -64,13 +64,15 @@ impl Services {
         request.expect(Method::GET, question.list.parameters())?;
         let catalogue = self.discovery.catalogue(&question.datacenter)?;
 
+        // A blocking query is a long poll: its client sends the index (a revision) of the list that it has seen, and
+        // waits for a higher one. `observe` returns the present index, and a future that ends at the next change.
         let observe = || async {
             let table = catalogue.table().await?;
             Ok((question.list.index(&table), async move {
                 catalogue.changed(&table).await
             }))
         };
-        until_due(request, observe).await?;
+        wait_if_blocking(request, observe).await?;
 
         // The caller may have lost a permission while it waited.
         let readable = request.caller.readable().await?;

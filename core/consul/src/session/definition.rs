@@ -29,7 +29,7 @@ pub(crate) struct Definition {
     pub(super) node: String,
     /// The TTL as the client wrote it, or empty.
     ttl: String,
-    /// How long nobody may lock a key after the session has lost it by ending.
+    /// Consul's lock-delay: after the session has ended, nobody may lock its keys for this long.
     lock_delay_ns: u64,
     /// Whether its end deletes the keys that it holds, instead of releasing them.
     deletes: bool,
@@ -142,7 +142,7 @@ fn check_ttl(text: &str) -> Result<(), Refusal> {
             "Session TTL '{}' invalid: it is not a duration such as 30s",
             shortened(text)
         ))),
-        // Patroni recognises the first words.
+        // Keep Consul's wording, because Patroni (a manager of PostgreSQL clusters) matches the first words.
         Ok(ttl) if !ttl.is_zero() && !TTL.contains(&ttl) => Err(invalid(format!(
             "Invalid Session TTL '{}', must be between [10s=24h0m0s]",
             ttl.as_nanos()

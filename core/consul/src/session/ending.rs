@@ -2,8 +2,8 @@
 //! sessions still hold.
 //!
 //! A session is a record on a lease, and disappears with it. But a lease can only delete keys, and a held key has to be
-//! released, so a host must do that. Every host tries, and comparisons let one succeed. For the session's *lock-delay*,
-//! a further record then keeps others from locking the key.
+//! released, so a host must do that. Every host tries, with a conditional write, so only one succeeds. For the
+//! session's *lock-delay*, a further record then keeps others from locking the key.
 //!
 //! The holder of a key is named in a second key, its *side record*. A *name* is a key as Consul's clients see it.
 
@@ -23,13 +23,15 @@ use crate::response::Refusal;
 
 /// Consul's limit.
 const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
-/// A shorter delay, which is how clients ask for none, is over before its record is written.
+/// A shorter lock-delay gets no record, because it would be over before the write. Clients ask for no delay with such a
+/// tiny one.
 const MIN_LOCK_DELAY: Duration = Duration::from_millis(2);
 /// No lease is shorter.
 const MIN_LEASE: Duration = Duration::from_secs(2);
 /// The random head start that other hosts give to the session's own host, so that they do not all write.
 const HEAD_START_MS: std::ops::Range<u64> = 100..600;
 const RETRY: Duration = Duration::from_secs(1);
+/// The pause between two rounds of [`Sessions::release_foreign`].
 const FOREIGN_INTERVAL: Duration = Duration::from_secs(5);
 const CONCURRENT_CALLS: usize = 16;
 
@@ -64,7 +66,8 @@ impl Sessions {
                 let _ = holdings.changed().await;
                 continue;
             }
-            // The next round repeats a renewal that fails, and a new leader gives each lease its full time.
+            // Failed renewals are ignored. The next round repeats them, and after an outage the new leader gives each
+            // lease its full TTL again.
             let round = async {
                 for chunk in leases.chunks(CONCURRENT_CALLS) {
                     let mut renewals = Vec::new();
@@ -90,7 +93,8 @@ impl Sessions {
                 continue;
             }
 
-            // The keys of this host's sessions come first. The other hosts get a moment to do the same.
+            // Release the keys of this host's sessions at once. Then give the other hosts a moment to release theirs,
+            // and release the keys that remain.
             let host = &self.discovery.settings().host;
             abandoned.retain(|(_, holder)| holder.node == *host);
             let mut outcome = self.release_all(abandoned).await;
@@ -225,7 +229,7 @@ impl Sessions {
                     .put(&side_key, entry.side.encode())
             }
         };
-        self.follower.wrote(client.txn(txn).await?.revision);
+        self.follower.note_write(client.txn(txn).await?.revision);
         Ok(())
     }
 
@@ -236,7 +240,8 @@ impl Sessions {
             return Ok(txn);
         }
         let lease = self.discovery.client().lease_grant(delay.max(MIN_LEASE)).await?;
-        // The hosts' clocks may differ, so the record states a time only if the delay is too short for a lease.
+        // Normally the record is empty, and the expiry of its lease ends the delay, which does not depend on any host's
+        // clock. Only a delay below the shortest lease stores its end as a time.
         let end = (delay < MIN_LEASE).then(|| (unix_ms() + delay.as_millis()).to_string());
         Ok(txn.put_with_lease(self.layout.delay(name), end.unwrap_or_default(), lease))
     }

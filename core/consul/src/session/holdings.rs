@@ -25,7 +25,8 @@ pub(super) struct Abandoned {
 
 #[derive(Default)]
 pub(crate) struct Holdings {
-    /// For each id, the lease if this host must renew it.
+    /// The live sessions by id. The value is the session's lease if this host must renew it, which is so for its own
+    /// sessions that end with the host. It is `None` for all others.
     sessions: HashMap<Bytes, Option<i64>>,
     /// The holder of each locked key, from its side record (a second key with the lock's state). The key itself may
     /// have been deleted since.

@@ -1,8 +1,13 @@
 //! Consul's sessions, which hold locks on keys: the calls below `session/`.
 //!
-//! A session is a record in the store, with a lease. No client's permissions cover that record, so the host writes it
-//! with its own rights. For its callers, it applies the store's rule for leases: whoever uses a session must be able to
-//! write all keys that the session holds.
+//! A session is a record in the store, usually with a lease. No client's permissions cover that record, so this daemon
+//! writes it with its own rights. The daemon is called the *host* here, and the *agent* in Consul and in messages. The
+//! host applies the store's rule for leases to its callers: whoever uses a session must be able to write all keys that
+//! the session holds.
+//!
+//! The reads `info`, `node` and `list` may be *blocking queries*, which are long polls. Each response has an *index*,
+//! the revision at which a session last began or ended. A client that sends it back as `?index=N` gets its answer once
+//! the index is higher, or after a timeout.
 
 pub(crate) mod definition;
 mod ending;
@@ -20,10 +25,10 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::blocking::until_due;
+use crate::blocking::wait_if_blocking;
 use crate::kv::calls::{NO_RESPONSE, PATIENCE, check_writable, no_leader};
 use crate::kv::follower::Follower;
-use crate::kv::layout::{Layout, Pair, pair_of, single};
+use crate::kv::layout::{Layout, Pair, prefix_range, single};
 use crate::kv::read::WATCH_LAG;
 use crate::kv::snapshot::Position;
 use crate::request::Request;
@@ -41,6 +46,7 @@ pub(crate) struct Sessions {
     layout: Arc<Layout>,
     /// The host's watch of the store. Its *holdings* say which session holds which key.
     follower: Arc<Follower>,
+    /// The permits for reads of all sessions.
     lists: Semaphore,
 }
 
@@ -66,18 +72,20 @@ impl Sessions {
         };
         request.expect(method, &[])?;
 
-        // The boxes keep a waiting query small.
+        // An async fn is as large as the largest future that it awaits. `Box::pin` moves the large ones to the heap, so
+        // that a blocking query takes little memory while it waits.
         match call {
             "create" => Box::pin(self.create(request)).await,
             "renew" => Box::pin(self.renew(&*request.caller, argument)).await,
             "destroy" => Box::pin(self.destroy(&*request.caller, argument)).await,
             _ => {
+                // `observe` returns the present index, and a future that ends when the index changes.
                 let observe = || async {
                     let mut changes = self.follower.sessions_index.subscribe();
                     let index = *changes.borrow_and_update();
                     Ok((index, async move { drop(changes.changed().await) }))
                 };
-                until_due(request, observe).await?;
+                wait_if_blocking(request, observe).await?;
                 Box::pin(self.list(&*request.caller, call, argument)).await
             }
         }
@@ -87,6 +95,7 @@ impl Sessions {
         let settings = self.discovery.settings();
         let client = self.discovery.client();
         let definition = Definition::parse(request.fields()?, &settings.host)?;
+        // `writable()` returns the keys that the caller may write, or `None` if it may write all.
         let may_write_nothing = request
             .caller
             .writable()
@@ -132,7 +141,7 @@ impl Sessions {
             // The session has ended. If the rest fails, its lease expires, and the background task frees its keys.
             if self
                 .follower
-                .reach(Position { cluster_id, revision }, PATIENCE)
+                .catch_up_to(Position { cluster_id, revision }, PATIENCE)
                 .await
             {
                 let names = self.follower.holdings.borrow().held_by(id);
@@ -155,22 +164,22 @@ impl Sessions {
         let _permit = if call == "info" {
             None
         } else {
-            Some(self.follower.turn(&self.lists).await?)
+            Some(self.follower.acquire_permit(&self.lists).await?)
         };
         let (at, mut sessions) = if call == "info" {
             let (at, session) = self.find(argument).await?;
             (at, Vec::from_iter(session))
         } else {
-            self.read(pair_of(&self.layout.session(""))).await?
+            self.read(prefix_range(&self.layout.session(""))).await?
         };
         if call == "node" {
             sessions.retain(|session| session.definition.node.eq_ignore_ascii_case(argument));
         }
 
-        // A restricted caller sees no session that holds a key which it may not read, and none at all if it may read
-        // nothing.
+        // `None` means that the caller may read all keys. A restricted caller sees no session that holds a key which it
+        // may not read, and none at all if it may read nothing.
         if let Some(readable) = readable {
-            self.catch_up(at).await?;
+            self.await_holdings(at).await?;
             let holdings = self.follower.holdings.borrow();
             let unreadable = holdings
                 .holders()
@@ -179,9 +188,9 @@ impl Sessions {
             sessions.retain(|session| !readable.is_empty() && !hidden.contains(&*session.id));
         }
 
-        // Only the watch knows when a session last began or ended. If it lags, the read's own revision is a safe
-        // substitute.
-        let index = if self.follower.reach(at, WATCH_LAG).await {
+        // Find the index of the response. Only the watch knows when a session last began or ended. If it lags, the
+        // read's own revision is a safe substitute.
+        let index = if self.follower.catch_up_to(at, WATCH_LAG).await {
             at.revision.min(*self.follower.sessions_index.borrow())
         } else {
             at.revision
@@ -193,7 +202,7 @@ impl Sessions {
     pub async fn usable(&self, caller: &dyn Caller, id: &str) -> Result<Option<Session>, Refusal> {
         let (at, session) = self.find(id).await?;
         if session.is_some() && !caller.is_unrestricted() {
-            self.catch_up(at).await?;
+            self.await_holdings(at).await?;
             let names = self.follower.holdings.borrow().held_by(id);
             let keys = Vec::from_iter(names.iter().map(|name| single(self.layout.key(name))));
             check_writable(caller, keys, "all keys that the session holds").await?;
@@ -202,8 +211,8 @@ impl Sessions {
     }
 
     /// Waits until the holdings are at least as new as a read.
-    async fn catch_up(&self, at: Position) -> Result<(), Refusal> {
-        if !self.follower.reach(at, PATIENCE).await {
+    async fn await_holdings(&self, at: Position) -> Result<(), Refusal> {
+        if !self.follower.catch_up_to(at, PATIENCE).await {
             return Err(no_leader(
                 "this host does not know yet which keys the sessions hold",
             ));
@@ -213,7 +222,8 @@ impl Sessions {
 
     /// Reads one session, and returns it with the position of the read.
     async fn find(&self, id: &str) -> Result<(Position, Option<Session>), Refusal> {
-        // A malformed id reads the bare prefix, which is no session's key, and so still gets a revision.
+        // Even for a malformed id the response needs a revision. So the bare prefix of all sessions is read, which is
+        // no session's key.
         let key = self.layout.session(if is_id(id) { id } else { "" });
         let (at, mut sessions) = self.read(single(key)).await?;
         Ok((at, sessions.pop()))
@@ -223,6 +233,8 @@ impl Sessions {
         let request = RangeRequest {
             key,
             range_end,
+            // The factor leaves a margin. Each host enforces `MAX_SESSIONS` from its own watch, which may lag, so the
+            // store can hold more sessions than that.
             limit: 2 * MAX_SESSIONS as i64,
             ..RangeRequest::default()
         };
