@@ -22,12 +22,12 @@ use tonic::Status;
 use crate::settings::Mirror;
 use crate::table::Table;
 
-/// How long a question waits for the first attempt to load a table.
+/// How long a request waits for the first attempt to load a table.
 const FIRST_LOAD: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_secs(1);
 const PAGE_KEYS: u32 = 1_000;
 
-/// A key of another data centre.
+/// The value and revisions of one key that was read from another data centre.
 struct CopiedKey {
     value: Bytes,
     create_revision: i64,
@@ -40,7 +40,7 @@ pub struct Catalogue {
     /// The newest table, or why none has ever been loaded. `None` until the first attempt to load one has ended.
     state: watch::Sender<Option<Result<Arc<Table>, String>>>,
     /// Starts the task that follows the source.
-    asked: Notify,
+    first_request: Notify,
     /// The open mirror, and its generation (the number of a published state) that the table shows. That number is
     /// `u64::MAX` before the first read.
     reader: Mutex<Option<(Reader, u64)>>,
@@ -51,7 +51,7 @@ impl Catalogue {
         Catalogue {
             name: name.to_owned(),
             state: watch::Sender::new(None),
-            asked: Notify::new(),
+            first_request: Notify::new(),
             reader: Mutex::default(),
         }
     }
@@ -65,7 +65,7 @@ impl Catalogue {
     pub async fn table(&self) -> Result<Arc<Table>, Status> {
         self.read_mirror();
         if self.state.borrow().is_none() {
-            self.asked.notify_one();
+            self.first_request.notify_one();
             let mut states = self.state.subscribe();
             let _ = timeout(FIRST_LOAD, states.wait_for(Option::is_some).map(drop)).await;
         }
@@ -105,9 +105,9 @@ impl Catalogue {
     /// Updates the table if the mirror has a new generation.
     fn read_mirror(&self) {
         let mut reader = self.reader.lock().ignore_poison();
-        let Some((reader, shown)) = reader
+        let Some((reader, shown_generation)) = reader
             .as_mut()
-            .filter(|(reader, shown)| reader.generation() != *shown)
+            .filter(|(reader, shown_generation)| reader.generation() != *shown_generation)
         else {
             return;
         };
@@ -121,7 +121,7 @@ impl Catalogue {
             Ok::<_, ReadError>(snapshot.generation())
         };
         match read() {
-            Ok(generation) => *shown = generation,
+            Ok(generation) => *shown_generation = generation,
             Err(ReadError::NotPublished { .. }) => {
                 self.fail("this host has no copy of the store yet".to_owned())
             }
@@ -131,8 +131,9 @@ impl Catalogue {
 
     /// Keeps the table current from the host's mirror, once somebody has asked for it. It never returns.
     pub(crate) async fn follow_mirror(&self, mirror: &dyn Mirror) {
-        self.asked.notified().await;
+        self.first_request.notified().await;
         loop {
+            // Subscribe before the read, so that no publication is missed in between.
             let published = mirror.published();
             let is_usable = |(reader, _): &(Reader, u64)| reader.is_current(reader.dir());
             let has_usable_reader = self.reader.lock().ignore_poison().as_ref().is_some_and(is_usable);
@@ -153,10 +154,10 @@ impl Catalogue {
     /// Keeps the table current from the members of another data centre, once somebody has asked for it. It never
     /// returns.
     pub(crate) async fn follow_members(&self, client: &Client) {
-        self.asked.notified().await;
+        self.first_request.notified().await;
         let mut logged = None;
         loop {
-            let Err(error) = self.copy(client).await;
+            let Err(error) = self.load_and_watch(client).await;
             let previous_kind = logged.replace(error.kind);
             if previous_kind != Some(error.kind) {
                 tracing::warn!(datacenter = self.name, %error, "the services of another data centre cannot be read");
@@ -167,7 +168,7 @@ impl Catalogue {
     }
 
     /// Loads all instances from the members, and follows their changes until that fails.
-    async fn copy(&self, client: &Client) -> cfgstore_client::Result<std::convert::Infallible> {
+    async fn load_and_watch(&self, client: &Client) -> cfgstore_client::Result<std::convert::Infallible> {
         // Read all pages at the revision of the first.
         let first = Range::prefix(PREFIX).limit(PAGE_KEYS);
         let mut page = client.range(&first).await?;

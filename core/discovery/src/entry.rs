@@ -28,8 +28,9 @@ pub(crate) struct InstanceRecord {
     pub maintenance: Option<String>,
     /// The published state of each check.
     pub states: Vec<Health>,
-    /// The name of the host on which it was registered, if the registration spells out that host's address. This
-    /// reveals a data directory that was copied to another machine.
+    /// The name of the host on which the instance was registered, if the registration gives that host's address
+    /// explicitly. If the data directory is copied to another machine, the name no longer matches, and the copy does
+    /// not publish the original's address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address_of_host: Option<String>,
 }
@@ -185,11 +186,11 @@ impl LocalInstance {
     ///
     /// A failure is always published at once. Only a recovery waits, which bounds the number of failures too.
     fn publish_results(&mut self, recovery_interval: Duration, now: Instant) -> Option<Instant> {
-        // A greater `Health` is a worse one.
+        // `Health` is ordered from passing to critical, so a result below the published state is a recovery.
         let mut pairs = self.results.iter().zip(&self.record.states);
         let recovers = pairs.any(|(result, published)| result.status < *published);
-        // `debt` is the time that earlier recoveries have used up. A recovery may go ahead unless that exceeds the
-        // allowance.
+        // Each published recovery adds one interval to `debt`, which drains as time passes. With an interval of 10 s,
+        // five recoveries in a row are published at once. The debt is then 50 s, and the sixth waits 10 s.
         let debt = self.recoveries_until.saturating_duration_since(now);
         let wait = debt.saturating_sub(recovery_interval * (FREE_RECOVERIES - 1));
         let may_recover = wait.is_zero();

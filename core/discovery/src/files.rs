@@ -97,7 +97,8 @@ async fn apply(registry: &Arc<Registry>, folder: Folder) -> BTreeMap<String, Str
         };
         for registration in registrations {
             let id = registration.id.clone();
-            // A file may replace any instance with this id, so the key that `set` expects is simply the present one.
+            // `set` is a compare-and-swap on the store key that the id has. A file may replace any instance with this
+            // id, so it passes the present key.
             let present_key = registry.key_of(&id);
             if !ids.insert(id.clone()) {
                 problems.insert(

@@ -10,8 +10,8 @@
 //! keys below `/services/` are ignored. Names and tags match without regard to ASCII case. A caller's permissions come
 //! from the members, and are remembered for 1 s, or for as long as no member responds.
 //!
-//! A host follows another data centre from the first question on, and keeps its last copy only in memory. An agent uses
-//! its own certificates and login there, and a member has none.
+//! A host starts to follow another data centre at the first look-up there, and keeps its last copy only in memory. An
+//! agent connects there with its own certificates and login. A member connects without any.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
 
@@ -173,8 +173,9 @@ impl Discovery {
             check_writable(caller, old_key).await?;
         }
 
-        // A concurrent call may have registered the id during the permission check. If it has used the same key, the
-        // caller may replace that too. Otherwise `set` expects the key that was checked, and fails if it has changed.
+        // `set` is a compare-and-swap, which fails unless the id still has the expected key. A concurrent call may have
+        // registered the id during the permission check. If that call used `key`, which the caller may write, expect
+        // `key`. Otherwise expect the old key, whose permission was checked.
         let old_key = self
             .registry
             .key_of(&id)
@@ -379,6 +380,7 @@ impl Discovery {
 }
 
 async fn check_writable(caller: &dyn Caller, key: &str) -> Result<(), Status> {
+    // `None` means that the caller may write all keys.
     match caller.writable().await? {
         Some(keys) if !keys.contains(key.as_bytes()) => Err(cause!(
             "changing this instance needs the permission to write {key}"

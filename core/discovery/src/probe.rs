@@ -39,7 +39,7 @@ pub(crate) struct Prober {
     /// The networks to which checks may connect.
     networks: Vec<IpNet>,
     roots: SystemRoots,
-    running: Semaphore,
+    run_permits: Semaphore,
     run_command: RunCommand,
 }
 
@@ -91,16 +91,16 @@ pub(crate) enum BadCheck {
 
 impl Prober {
     pub fn new(settings: &Settings) -> Arc<Prober> {
-        let usual = || {
+        let default_networks = || {
             ["127.0.0.0/8", "::1", &settings.address]
                 .into_iter()
                 .filter_map(crate::parse_network)
                 .collect()
         };
         Arc::new(Prober {
-            networks: settings.check_networks.clone().unwrap_or_else(usual),
+            networks: settings.check_networks.clone().unwrap_or_else(default_networks),
             roots: SystemRoots::default(),
-            running: Semaphore::new(MAX_RUNNING),
+            run_permits: Semaphore::new(MAX_RUNNING),
             run_command: settings.run_command,
         })
     }
@@ -167,7 +167,7 @@ impl Prober {
                 own_address: address.to_owned(),
             });
         }
-        // The addresses of a name are checked at each run, by `resolve`.
+        // Only a literal IP address can be checked here. A DNS name is checked at each run, by `resolve`.
         if let Ok(ip) = host.parse() {
             self.check_network(ip)?;
         }
@@ -189,8 +189,8 @@ impl Prober {
         Ok(())
     }
 
-    /// Returns the allowed addresses of a target. The check then connects to exactly these, so a name cannot lead
-    /// elsewhere in between.
+    /// Returns the allowed addresses of a target. The check then connects to exactly these, so a DNS answer that
+    /// changes after this test cannot redirect it.
     ///
     /// It fails if the name has addresses, but none of them is allowed.
     async fn resolve(&self, Target { host, port }: &Target) -> Result<Vec<SocketAddr>, String> {
@@ -210,7 +210,7 @@ impl Prober {
 impl Probe {
     /// Runs the check once, and returns its state with a line of human-readable output.
     pub async fn run(&self) -> (Health, String) {
-        let _permit = self.prober.running.acquire().await;
+        let _permit = self.prober.run_permits.acquire().await;
         match tokio::time::timeout(self.timeout, self.attempt()).await {
             Ok(Ok(result)) => result,
             Ok(Err(reason)) => (Health::Critical, reason),
@@ -268,14 +268,14 @@ fn parse_url(text: &str) -> Result<Url, BadCheck> {
 }
 
 fn security(url: &Url, check: &Check) -> Result<Security, BadCheck> {
-    let any_server = ClientSettings {
+    let without_verification = ClientSettings {
         skip_verify: true,
         ..ClientSettings::default()
     };
     match url.scheme() {
         "http" => Ok(Security::Plain),
         "https" if !check.tls_skip_verify => Ok(Security::Verified),
-        "https" => Connector::new(&any_server)
+        "https" => Connector::new(&without_verification)
             .map(Security::Unverified)
             .map_err(|error| BadCheck::Tls(error.to_string())),
         _ => Err(BadCheck::UnknownScheme),

@@ -8,9 +8,9 @@
 //! lease it is, and each write is conditional. The second host waits until the first leaves, and logs the clash. If
 //! both also have the same address, the second looks like the first after a reboot, and is listed for a moment.
 //!
-//! An election and the end of an outage give every lease its full TTL, and the host then writes only what has changed.
-//! So does a restart within the TTL, unless the machine has rebooted; TTL checks start their time again. After a
-//! restore, the instances on a lease that no host has any more end with its TTL.
+//! A leader election or the end of an outage gives every lease its full TTL again, so the host keeps its lease and
+//! writes only the keys that have changed. The same holds if the daemon restarts within the TTL without a reboot. After
+//! a restore from a backup, instances on a lease that no host renews disappear when that lease expires.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use crate::registry::{Registry, WantedKeys};
 use crate::settings::{Links, Settings};
 
 /// The interval at which the keys are compared with the mirror, because somebody else may have changed them.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const MIRROR_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which the keys are compared with the store itself, because the mirror may fail.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(60);
 /// A refused write is repeated after this time.
@@ -62,14 +62,14 @@ pub(crate) struct Publisher {
     lease: i64,
     next_renewal: Instant,
     /// When the keys are next compared with the mirror.
-    next_look: Instant,
+    next_mirror_check: Instant,
     /// When the keys are next compared with the store.
     next_verification: Instant,
     /// The store that the mirror last showed, or 0 before the first look.
     cluster_id: u64,
     keys: BTreeMap<Bytes, KnownKey>,
     /// The lease that another host with this name has had last, or 0.
-    namesake: i64,
+    namesake_lease: i64,
 }
 
 /// The last known state of a key with the host's name.
@@ -96,8 +96,8 @@ impl Publisher {
     ) -> Publisher {
         let saved = &registry.saved;
         let now = Instant::now();
-        // After a long absence, the saved states of the checks are outdated. The lease does not show an absence,
-        // because a store that was down too gives it its full TTL again.
+        // The saved states of the checks are outdated if this host was down for longer than its TTL, or for an unknown
+        // time. A living lease does not prove a short downtime: if the store was down too, it has renewed all leases.
         if saved.absence().is_none_or(|absence| absence > settings.host_ttl) {
             registry.forget_inherited();
         }
@@ -110,11 +110,11 @@ impl Publisher {
             settings,
             progress,
             next_renewal: now,
-            next_look: now,
+            next_mirror_check: now,
             next_verification: now,
             cluster_id: 0,
             keys: BTreeMap::new(),
-            namesake: 0,
+            namesake_lease: 0,
         }
     }
 
@@ -145,10 +145,10 @@ impl Publisher {
                 continue;
             };
 
-            // Wait for a change of the registry, or for the next thing that is due. If a removal cannot be saved, its
-            // time stays in the past, so there is a minimal pause.
+            // Wait for a change of the registry, or for the next thing that is due. The pause of at least 20 ms
+            // prevents a busy loop: if the removal of an instance cannot be saved, its due time stays in the past.
             let registry_due = until.map(|until| until.max(Instant::now() + Duration::from_millis(20)));
-            let lease_due = (self.lease != 0).then_some(self.next_renewal.min(self.next_look));
+            let lease_due = (self.lease != 0).then_some(self.next_renewal.min(self.next_mirror_check));
             let due = registry_due.into_iter().chain(lease_due).min();
             tokio::select! {
                 _ = changes.changed() => {}
@@ -160,7 +160,7 @@ impl Publisher {
     /// Makes the store agree with the registry once.
     async fn pass(&mut self) -> Result<WantedKeys> {
         let renewed = self.renew().await;
-        // Time also passes for the checks during an outage.
+        // Advance the checks before a failed renewal is returned, because their TTLs must also expire during an outage.
         let wanted = self.registry.advance().await;
         renewed?;
 
@@ -173,8 +173,8 @@ impl Publisher {
             for key in BTreeSet::from_iter(wanted.values.keys().chain(self.keys.keys()).cloned()) {
                 let value = wanted.values.get(&key);
                 // A conflict puts the key in doubt, so the second attempt reads it first.
-                match self.settle(&key, value).await {
-                    Err(error) if error.kind == ErrorKind::Conflict => self.settle(&key, value).await?,
+                match self.reconcile(&key, value).await {
+                    Err(error) if error.kind == ErrorKind::Conflict => self.reconcile(&key, value).await?,
                     settled => settled?,
                 }
             }
@@ -264,8 +264,8 @@ impl Publisher {
     /// Puts in doubt the keys that somebody else may have changed, if a comparison is due.
     async fn find_doubts(&mut self) -> Result<()> {
         let now = Instant::now();
-        if self.next_look <= now {
-            self.next_look = now + LOOK_INTERVAL;
+        if self.next_mirror_check <= now {
+            self.next_mirror_check = now + MIRROR_CHECK_INTERVAL;
             self.compare_with_mirror(now).await;
         }
         if self.next_verification <= now {
@@ -336,7 +336,7 @@ impl Publisher {
 
     /// Gives a key the wanted value, or with `None` deletes it. Fails with `Conflict` if somebody has changed it
     /// meanwhile. A refusal by the store is no error here, and is recorded in the progress.
-    async fn settle(&mut self, key: &Bytes, wanted: Option<&Bytes>) -> Result<()> {
+    async fn reconcile(&mut self, key: &Bytes, wanted: Option<&Bytes>) -> Result<()> {
         if self.track(key).is_in_doubt {
             self.read(key).await?;
         }
@@ -365,7 +365,7 @@ impl Publisher {
 
         let refusal = self.write(key, wanted).await?;
         let old_value_remains = refusal.is_some() && is_own;
-        if old_value_remains && wanted.is_some_and(|new| !leads_to_the_same(key, &old, new)) {
+        if old_value_remains && wanted.is_some_and(|new| !routes_alike(key, &old, new)) {
             // The old value would mislead clients, so it is deleted. If that is refused, the next pass tries again.
             if let Some(error) = self.write(key, None).await? {
                 return Err(error);
@@ -380,9 +380,9 @@ impl Publisher {
 
     /// Returns the address of the other host that holds a key, or `None` if this host may write the key.
     ///
-    /// A key on another lease, but with this host's name and address, counts as this host's own from before a reboot or
-    /// a restore. That holds only once: if that lease has a living host after all, that host takes the key back and
-    /// keeps it.
+    /// A key on another lease, but with this host's name and address, is probably this host's own from before a reboot
+    /// or a restore, so this host takes it over. It does so only once (`was_taken`). If the key moves to another lease
+    /// again, a second host is alive, and keeps the key.
     fn other_holder(&self, key: &Bytes) -> Option<String> {
         let known = self.keys.get(key)?;
         if known.lease == 0 || known.lease == self.lease {
@@ -390,7 +390,7 @@ impl Publisher {
         }
         let address = Instance::read(key, &known.value)?.host_address;
         let is_other_host =
-            known.was_taken || known.lease == self.namesake || address != self.settings.address;
+            known.was_taken || known.lease == self.namesake_lease || address != self.settings.address;
         is_other_host.then_some(address)
     }
 
@@ -406,7 +406,7 @@ impl Publisher {
     fn warn_of_namesake(&mut self) {
         let holder = |(key, known): (&Bytes, &KnownKey)| Some((known.lease, self.other_holder(key)?));
         if let Some((lease, address)) = self.keys.iter().find_map(holder)
-            && std::mem::replace(&mut self.namesake, lease) != lease
+            && std::mem::replace(&mut self.namesake_lease, lease) != lease
         {
             tracing::warn!("{}", self.clash(&address));
         }
@@ -480,7 +480,7 @@ impl Publisher {
 
 /// Returns whether the stored value may stay in place of a refused one. It must not send clients to an instance that
 /// has failed or moved, but a full store must not take a working one out either.
-fn leads_to_the_same(key: &[u8], old: &[u8], new: &[u8]) -> bool {
+fn routes_alike(key: &[u8], old: &[u8], new: &[u8]) -> bool {
     let target = |value| {
         let instance = Instance::read(key, value)?;
         Some((

@@ -52,8 +52,11 @@ pub(crate) struct WantedKeys {
     pub until: Option<Instant>,
 }
 
-/// The key that an id must have for a change to go ahead, or `None` if it must be free. The caller's permission was
-/// checked for that key, and another client may have registered the id for another service since.
+/// The condition of a compare-and-swap: the store key that an instance's id must still have, or `None` if the id must
+/// be unused.
+///
+/// The key contains the service's name, and the caller's permission was checked for that key. The condition fails if
+/// another client has since registered the id for another service.
 pub(crate) type Expected<'a> = Option<&'a str>;
 
 impl Registry {
@@ -223,7 +226,12 @@ impl Registry {
         let mut checks = JoinSet::new();
         for (check, probe) in entry.checks().iter().zip(probes) {
             if let Some(probe) = probe {
-                checks.spawn(repeat(Arc::downgrade(self), id.clone(), check.id.clone(), probe));
+                checks.spawn(run_check_repeatedly(
+                    Arc::downgrade(self),
+                    id.clone(),
+                    check.id.clone(),
+                    probe,
+                ));
             }
         }
         let slot = Slot {
@@ -374,7 +382,8 @@ impl Registry {
     }
 }
 
-/// Logs a change of an instance's health. Leased keys have no history, so only the log tells who went down and when.
+/// Logs a change of an instance's health. The store keeps no history of keys with a lease, such as instances, so only
+/// the log tells who went down and when.
 fn log(instance: &Instance) {
     let worst = instance.checks.iter().max_by_key(|check| check.status);
     let output = worst.map(|check| &check.output);
@@ -388,7 +397,7 @@ fn log(instance: &Instance) {
 }
 
 /// Runs one check at its interval, and reports each result.
-async fn repeat(registry: Weak<Registry>, id: String, check: String, probe: Probe) {
+async fn run_check_repeatedly(registry: Weak<Registry>, id: String, check: String, probe: Probe) {
     let mut ticks = tokio::time::interval(probe.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {

@@ -18,8 +18,9 @@ const LEASE: &str = "lease";
 
 pub(crate) struct SavedRegistrations {
     folder: PathBuf,
-    /// Identifies this directory during this boot, so that a copy of it does not use the original's lease. It includes
-    /// the boot, because an image of a machine keeps its inodes.
+    /// The boot id, the directory's device and inode, and the host's name. It is saved with the lease, so that a copy
+    /// of the directory does not use the original's lease. The boot id is needed because a machine image keeps its
+    /// inodes.
     owner: String,
     /// The TTL that the settings want for the host's lease.
     ttl: Duration,
@@ -60,8 +61,8 @@ impl SavedRegistrations {
             .collect()
     }
 
-    /// Returns the lines of the lease's file: its id, its TTL in milliseconds, and its owner. Earlier releases wrote
-    /// only the id, and take a new lease if they find more.
+    /// Returns the lines of the lease's file: its id, its TTL in milliseconds, and its owner. Missing lines are empty.
+    /// Earlier releases wrote only the id, and take a new lease if the file has more lines.
     fn lease_lines(&self) -> [String; 3] {
         let text = fs::read_to_string(self.folder.join(LEASE)).unwrap_or_default();
         let mut lines = text.lines();
@@ -72,7 +73,8 @@ impl SavedRegistrations {
     pub fn lease(&self) -> i64 {
         let [id, ttl_ms, owner] = self.lease_lines();
         let fits = owner == self.owner && ttl_ms.parse() == Ok(self.ttl.as_millis());
-        // A lease without an owner is safe for a member, because a copy of its directory is another store.
+        // Earlier releases saved no owner. A member may still reuse such a lease: its directory holds the store, so a
+        // copy of the directory cannot share the lease with the original.
         let is_inherited = owner.is_empty() && self.is_member;
         if !fits && !is_inherited {
             return 0;

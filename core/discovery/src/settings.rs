@@ -78,7 +78,7 @@ pub fn is_wildcard(address: &str) -> bool {
 
 /// The parts of the server that discovery uses.
 pub struct Links {
-    /// Calls the host's own socket, so a write returns once the mirror shows it.
+    /// A client that calls the host's own socket. Its writes return only once the host's [`Mirror`] shows them.
     pub client: Client,
     /// Renews the lease. On an agent it calls the members directly, and so can switch away from one that does not
     /// respond.

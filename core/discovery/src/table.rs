@@ -75,8 +75,9 @@ impl Table {
 
     /// Builds the table for the sorted keys below `/services/`, or returns `None` if they equal those of `old`.
     ///
-    /// No key tells when another was removed. So a service that differs from `old`, and each one of a first table, gets
-    /// the present revision: an index may be too high, which only wakes a client in vain.
+    /// A deleted key leaves no revision behind, so a service's index cannot be derived from its keys. Instead, a
+    /// service gets the present `revision` if it differs from `old`, or if there is no `old`. The index may thus be too
+    /// high, which only wakes a waiting client needlessly.
     pub fn next(old: Option<&Table>, cluster_id: u64, revision: i64, entries: &[Entry<'_>]) -> Option<Table> {
         let old = old.filter(|old| old.cluster_id == cluster_id);
         let revision = revision.max(1);
