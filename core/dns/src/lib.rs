@@ -15,9 +15,10 @@
 //! - An address in `in-addr.arpa` or `ip6.arpa` has a PTR to its node, or else to its service, in the first domain.
 //!
 //! A and AAAA give each address once. SRV has priority 1 and the weight of the instance's present state. The targets'
-//! addresses are additional records, which are dropped first and without the flag TC. EDNS with 1,232 bytes holds about
-//! 74 A or 26 SRV records, and with 8,192 bytes more than 100 of either. A reply follows up to 8 CNAMEs within the
-//! domains, and the client's resolver must follow others.
+//! addresses are additional records, which are dropped first and without the flag TC. TC tells the client that a reply
+//! was truncated. A reply with EDNS (the extension for larger packets) of 1,232 bytes holds about 74 A or 26 SRV
+//! records, and with 8,192 bytes more than 100 of either. A reply follows up to 8 CNAMEs within the domains, and the
+//! client's resolver must follow others.
 //!
 //! # Errors
 //!
@@ -28,13 +29,15 @@
 //!
 //! # Differences from Consul 1.7.3
 //!
-//! - A reply is filled, and has TC if it is cut, because a client must know that it saw a part. Consul gives 3 answers
+//! - A reply has as many answers as fit, and has TC if it is cut, because a client must know that it saw a part. Consul
+//!   gives 3 answers
 //!   over plain UDP, without the flag.
 //! - TXT of a service, and AAAA of an IPv4 `addr` name, have no answer, because an answer must have the type that was
 //!   asked. Consul gives an A record.
 //! - `service.DOMAIN` and other names with names below them are NOERROR, because a resolver may take Consul's NXDOMAIN
 //!   as final for all names below.
-//! - There are no recursors, because the host's resolver forwards other names. Every TTL is 0, also for a missing name,
+//! - There are no recursors (upstream DNS servers), because the host's resolver forwards other names. Every TTL is 0,
+//!   also for a missing name,
 //!   because an answer from the local copy needs no cache.
 
 #![warn(clippy::disallowed_names, clippy::match_bool, clippy::too_many_lines)]
@@ -76,20 +79,20 @@ pub struct Dns {
     domains: Vec<String>,
     discovery: Arc<Discovery>,
     /// Supplies the rights of an anonymous client.
-    visitors: Arc<dyn Visitors>,
+    authenticator: Arc<dyn Visitors>,
     /// When a failure was last logged.
-    warned: Mutex<Option<Instant>>,
+    last_warning: Mutex<Option<Instant>>,
 }
 
 impl Dns {
-    /// Creates a server. DNS has no credentials, so its clients have the rights that the authenticator `visitors` gives
-    /// to a caller without a token.
-    pub fn new(settings: Settings, discovery: Arc<Discovery>, visitors: Arc<dyn Visitors>) -> Arc<Dns> {
+    /// Creates a server. DNS has no credentials, so its clients have the rights that the authenticator `authenticator`
+    /// gives to a caller without a token.
+    pub fn new(settings: Settings, discovery: Arc<Discovery>, authenticator: Arc<dyn Visitors>) -> Arc<Dns> {
         Arc::new(Dns {
             domains: settings.domains,
             discovery,
-            visitors,
-            warned: Mutex::default(),
+            authenticator,
+            last_warning: Mutex::default(),
         })
     }
 
@@ -111,11 +114,12 @@ impl Dns {
         let mut name = query.name.to_lowercase();
         let asked = query.query_type;
         let wants_address = matches!(asked, RecordType::A | RecordType::AAAA);
-        let is_own = |name: &Name| name::below_domain(&name::labels(name), &self.domains).is_some();
+        let is_in_own_domains =
+            |name: &Name| name::below_domain(&name::labels(name), &self.domains).is_some();
         for _ in 0..=MAX_ALIASES {
             let code = self.look_up(&name, asked, reply).await?;
             match reply.follow_alias().map(|target| target.to_lowercase()) {
-                Some(target) if wants_address && is_own(&target) => name = target,
+                Some(target) if wants_address && is_in_own_domains(&target) => name = target,
                 _ => return Ok(code),
             }
         }
@@ -139,13 +143,15 @@ impl Dns {
             (None, Some(first)) if reversed.is_some() => (first.as_str(), &[][..]),
             (None, _) => return Ok(ResponseCode::ServFail),
         };
+        // `db.service.dc2.DOMAIN` has the service `db` as its subject, and the data centre `dc2`. An empty data centre
+        // is the local one.
         let (subject, datacenter) = name::subject(below, |name| self.discovery.catalogue(name).is_ok());
         let Ok(catalogue) = self.discovery.catalogue(datacenter) else {
             return Ok(ResponseCode::ServFail);
         };
 
         let no_token = None;
-        let readable = self.visitors.admit(no_token).await?.readable().await?;
+        let readable = self.authenticator.admit(no_token).await?.readable().await?;
         let table = catalogue.table().await?;
         let settings = self.discovery.settings();
         let zone = Zone {
@@ -164,9 +170,9 @@ impl Dns {
 
     /// Returns the response code for a failure. Few clients show a reason, so it is also logged.
     fn failed(&self, status: &Status, reply: &mut Reply) -> ResponseCode {
-        let mut warned = self.warned.lock().ignore_poison();
-        if warned.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
-            *warned = Some(Instant::now());
+        let mut last_warning = self.last_warning.lock().ignore_poison();
+        if last_warning.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
+            *last_warning = Some(Instant::now());
             tracing::warn!(reason = status.message(), "a DNS question cannot be answered");
         }
         match status.code() {

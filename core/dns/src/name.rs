@@ -7,7 +7,8 @@ use hickory_proto::rr::{Name, RecordType};
 
 const MAX_LABEL_BYTES: usize = 63;
 const MAX_NAME_BYTES: usize = 255;
-/// Leaves room for the longest name that the server makes up: an IPv6 address in a data centre with a long name.
+/// The limit on a configured domain. It leaves room for the longest name that the server generates, `<32 hex
+/// digits>.addr.DATACENTER.DOMAIN`.
 const MAX_DOMAIN_BYTES: usize = 128;
 
 /// The thing that a name refers to, judged by its labels below the domain.
@@ -24,7 +25,7 @@ pub(crate) enum Subject<'a> {
     /// A host.
     Node(String),
     Address(IpAddr),
-    /// A name that exists only because there are names below it.
+    /// A name without records that exists only because there are names below it, such as `service.DOMAIN`.
     Branch,
     /// A name that does not exist.
     Nothing,
@@ -84,7 +85,8 @@ pub(crate) fn below_domain<'a>(
         .min_by_key(|(_, below)| below.len())
 }
 
-/// Reads the labels below a domain, in lower case. The second result is the data centre, or empty for this one.
+/// Parses the lower-case labels below a domain. `primary.db.service.dc2` is the service `db` with the tag `primary`.
+/// The second result is the data centre, or empty for this one.
 pub(crate) fn subject<'a>(
     labels: &'a [&'a str],
     is_datacenter: impl Fn(&str) -> bool,
@@ -99,7 +101,7 @@ pub(crate) fn subject<'a>(
         [ref parts @ .., kind] if is_kind(kind) => (parts, kind, ""),
         [ref parts @ .., kind, datacenter] if is_kind(kind) => (parts, kind, datacenter),
         [datacenter] if is_datacenter(datacenter) => return (Subject::Branch, datacenter),
-        // The form of RFC 2782 needs no label "service".
+        // The form of RFC 2782, `_NAME._TAG[.DATACENTER]`, needs no label "service".
         [.., last] if has_underscore(last) => (labels, "service", ""),
         [.., last, datacenter] if has_underscore(last) => {
             (&labels[..labels.len() - 1], "service", datacenter)
@@ -119,6 +121,7 @@ pub(crate) fn subject<'a>(
             tag: (!tag.is_empty()).then(|| tag.join(".")),
         },
         ("node", _) => Subject::Node(parts.join(".")),
+        // The remaining kind is `addr`, as in `7f000002.addr`.
         (_, [digits]) => from_hex(digits).map_or(Subject::Nothing, Subject::Address),
         _ => Subject::Nothing,
     };

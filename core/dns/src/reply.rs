@@ -1,8 +1,10 @@
 //! Writes the packet of a DNS reply, within the size that the client accepts.
 //!
-//! The records are written directly. The *owner* of a record is the name that it belongs to. It is usually one that the
-//! packet already holds at a known offset, so there is nothing to search for compression, and a record that does not
-//! fit is known before it is written.
+//! The records are encoded by hand, straight into the packet, so each one's size is known before it is written. The
+//! *owner* of a record is the name that it belongs to. DNS compresses a repeated name into a 2-byte pointer to its
+//! first occurrence. Here, that offset is already known, so no search is needed.
+//!
+//! EDNS is the extension with which a client accepts larger packets. It adds a final OPT record to the reply.
 
 use std::net::IpAddr;
 
@@ -55,8 +57,8 @@ pub(crate) struct Reply {
     /// The size to which the packet may grow. The room for the final record of EDNS is already subtracted.
     limit_bytes: usize,
     /// The encoded name for which [`ASKED`] stands. At first it is a pointer to the question's name.
-    asked_name: Vec<u8>,
-    /// The number of answers, all aliases, that lead to that name.
+    current_owner: Vec<u8>,
+    /// The number of CNAME answers that lead from the question's name to `current_owner`.
     aliases_followed: u16,
     /// The target of a CNAME that has not been followed.
     alias: Option<Vec<u8>>,
@@ -96,7 +98,7 @@ impl Reply {
             edns_options: Vec::new(),
             packet,
             limit_bytes: usize::from(limit_bytes) - usize::from(has_edns) * OPT_BYTES,
-            asked_name: (POINTER | HEADER_BYTES as u16).to_be_bytes().to_vec(),
+            current_owner: (POINTER | HEADER_BYTES as u16).to_be_bytes().to_vec(),
             aliases_followed: 0,
             alias: None,
         }
@@ -109,7 +111,11 @@ impl Reply {
 
     /// Adds a record with a TTL of 0, and returns whether it fits. The reply is marked as cut if an answer does not.
     pub fn add(&mut self, section: Section, owner: &[u8], kind: RecordType, data: &[&[u8]]) -> bool {
-        let owner = if owner == ASKED { &self.asked_name } else { owner };
+        let owner = if owner == ASKED {
+            &self.current_owner
+        } else {
+            owner
+        };
         let data_bytes: usize = data.iter().map(|part| part.len()).sum();
         if self.packet.len() + owner.len() + FIXED_RECORD_BYTES + data_bytes > self.limit_bytes {
             self.metadata.truncation |= section != Section::Additional;
@@ -151,7 +157,7 @@ impl Reply {
     pub fn follow_alias(&mut self) -> Option<Name> {
         let target = self.alias.take()?;
         let name = Name::from_bytes(&target).ok()?;
-        self.asked_name = self.shortened(target);
+        self.current_owner = self.shortened(target);
         self.aliases_followed = self.counts.answers;
         Some(name)
     }
@@ -167,6 +173,7 @@ impl Reply {
 
     /// Tells a client with EDNS why it is refused, if the text fits. No record may follow.
     pub fn explain_refusal(&mut self, reason: &str) {
+        // The option's code, its length (2 bytes for the error code, plus the text), and the error code.
         let head = [EXTENDED_ERROR, 2 + reason.len() as u16, PROHIBITED].map(u16::to_be_bytes);
         let option = [head.as_flattened(), reason.as_bytes()].concat();
         if self.packet.len() + option.len() <= self.limit_bytes {

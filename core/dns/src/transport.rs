@@ -46,7 +46,8 @@ impl Dns {
                     let is_local = peer.ip().to_canonical().is_loopback();
                     let max_bytes = if is_local { MAX_LOOPBACK_UDP_BYTES } else { MAX_UDP_BYTES };
                     let transport = Transport::Udp { max_bytes };
-                    // Nearly every answer is ready at once, and then needs neither a timer nor a place in the queue.
+                    // Nearly every answer is ready at once, so poll it once without a timer. If it is not ready, that
+                    // attempt is dropped, and a new one with a timeout goes into `waiting`.
                     match self.answer(&request, transport).now_or_never() {
                         Some(packet) => (packet, peer),
                         None if waiting.len() >= MAX_WAITING => (failure(&request, transport), peer),
@@ -72,7 +73,8 @@ impl Dns {
             if !matches!(timeout(PATIENCE, stream.write_all(&framed)).await, Ok(Ok(()))) {
                 return;
             }
-            // The server has one thread, which a client that sends many questions at once must share.
+            // The server has one thread. Yield, so that a client that sends many questions at once cannot starve the
+            // others.
             tokio::task::yield_now().await;
         }
     }

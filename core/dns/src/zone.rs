@@ -67,7 +67,7 @@ impl<'a> Zone<'a> {
     }
 
     /// Answers a reverse look-up with the name of the node, or else of the service, that has the address. An unknown
-    /// address fails, because another server may know it.
+    /// address gets SERVFAIL and not NXDOMAIN, because another server may know it.
     pub fn answer_reverse(&self, address: IpAddr, reply: &mut Reply) -> ResponseCode {
         let is_asked_address = |text: &str| text.parse() == Ok(address);
         let node = || {
@@ -168,8 +168,9 @@ impl<'a> Zone<'a> {
         let mut found = Vec::with_capacity(listed.len());
         found.extend(healthy().filter(|instance| tag.is_none_or(|tag| instance.has_tag(tag))));
         if found.is_empty() {
-            // The name has no records, but it exists if there may be names below it. That is so for `_tcp.service`, and
-            // for the last label of a tag with dots.
+            // The name has no records. It still exists if there may be names below it, because a resolver takes
+            // NXDOMAIN as final for all of those. `_tcp.service` is the parent of `_db._tcp.service`, and
+            // `b.db.service` is the parent of `a.b.db.service` if an instance has the tag `a.b`.
             return match tag {
                 None => name.starts_with('_'),
                 Some(tag) => healthy()
@@ -228,8 +229,9 @@ impl<'a> Zone<'a> {
         let Some(address) = address else {
             return encode_host(&instance.address);
         };
-        // The target is the host's name only if that resolves to this instance's address. An instance of another
-        // service may claim another address for the host, and must not divert this one's clients.
+        // Prefer `HOST.node` as the target, but only if that name resolves to this instance's address. It may not,
+        // because the table takes a host's address from the first of its instances, which any service can register.
+        // Otherwise use `HEX.addr`, which encodes the address itself.
         let is_node =
             !instance.has_own_address && self.host_address(&instance.host) == Some(&instance.address);
         if is_node && let Some(node) = encode(&[&instance.host, "node", self.datacenter, self.domain]) {
