@@ -2,8 +2,8 @@
 //!
 //! During an outage of the store, every call would occupy its worker for a whole timeout. So the breaker opens when an
 //! outage has outlasted the timeout. Callers are then refused, except for one at a time, who makes a *trial*: a call
-//! with a short time limit. Short trials notice a recovery soon. A slow store fails them all, so ever longer ones are
-//! mixed in.
+//! with a short time limit. Short trials notice a recovery soon. But a store that is merely slow would fail them all,
+//! so *long* trials with growing limits are mixed in: 0.6 s, then 1.8 s, and so on up to the timeout.
 //!
 //! There is no lock, because a worker can be killed anywhere. A race costs one more trial or one more pause.
 
@@ -20,7 +20,8 @@ use crate::sys::shared_words;
 pub(crate) const TRIAL_MS: u64 = 200;
 /// How long callers are refused after a failed trial.
 const PAUSE_MS: u64 = 800;
-/// Long trials start this many of their limits apart, so that they leave their worker free most of the time.
+/// The distance between the starts of two long trials, as a multiple of the first one's limit. It keeps their worker
+/// free most of the time.
 const LONG_TRIAL_SPACING: u64 = 5;
 /// Each long trial may take this many times as long as the one before.
 const GROWTH: u64 = 3;
@@ -46,11 +47,12 @@ pub(crate) struct Breaker {
     /// The [`ErrorKind`] of the last trial.
     kind: &'static AtomicU64,
     /// The limit of the next long trial. It is set once a trial has failed.
-    long_ms: &'static AtomicU64,
+    long_limit_ms: &'static AtomicU64,
     /// The earliest time for the next long trial.
     long_due: &'static AtomicU64,
-    /// How long the last trial took, if it passed. With a stale mirror, every call needs a trial.
-    passed_ms: &'static AtomicU64,
+    /// How long the last trial took, if it passed. The next short trial gets twice this time. That matters while the
+    /// mirror (the host's copy of the keys) is stale, because every call then needs a trial.
+    last_success_ms: &'static AtomicU64,
 }
 
 impl Breaker {
@@ -62,18 +64,18 @@ impl Breaker {
             open_since,
             refuses_until,
             kind,
-            long_ms,
+            long_limit_ms,
             long_due,
-            passed_ms,
+            last_success_ms,
         ] = (*TABLE)?[key as usize % SLOTS * SLOT_WORDS..].first_chunk()?;
         let breaker = Breaker {
             timeout_ms,
             open_since,
             refuses_until,
             kind,
-            long_ms,
+            long_limit_ms,
             long_due,
-            passed_ms,
+            last_success_ms,
         };
         // If the slot belonged to another key, its state must not carry over.
         let previous_owner = owner.swap(key, Relaxed);
@@ -87,8 +89,10 @@ impl Breaker {
         (1..=now).contains(&self.open_since.load(Relaxed))
     }
 
-    /// Returns how long the caller's trial may take, or `None` if the caller is refused. If the mirror (the host's copy
-    /// of the keys) shows the outage, it will also show the end, so earlier failures are forgotten.
+    /// Returns how long the caller's trial may take, or `None` if the caller is refused.
+    ///
+    /// `mirror_shows_outage` says that the mirror has been stale for too long. The mirror will then also show the
+    /// recovery, so `open_since` is cleared, and does not keep the breaker open afterwards.
     pub fn admit(&self, now: u64, mirror_shows_outage: bool) -> Option<u64> {
         if mirror_shows_outage {
             self.open_since.store(0, Relaxed);
@@ -98,14 +102,14 @@ impl Breaker {
             return None;
         }
 
-        let long_ms = self.long_ms.load(Relaxed);
+        let long_limit_ms = self.long_limit_ms.load(Relaxed);
         let long_due = self.long_due.load(Relaxed);
-        let is_long = long_ms != 0 && now >= long_due;
+        let is_long = long_limit_ms != 0 && now >= long_due;
         // A short trial gets twice the time of the last successful one, so that a slow store keeps passing.
         let wanted_ms = if is_long {
-            long_ms
+            long_limit_ms
         } else {
-            2 * self.passed_ms.load(Relaxed)
+            2 * self.last_success_ms.load(Relaxed)
         };
         let limit = wanted_ms.max(TRIAL_MS).min(self.timeout_ms);
 
@@ -118,7 +122,7 @@ impl Breaker {
         }
         if is_long {
             self.long_due.store(now + limit * LONG_TRIAL_SPACING, Relaxed);
-            self.long_ms.store(GROWTH * limit, Relaxed);
+            self.long_limit_ms.store(GROWTH * limit, Relaxed);
         }
         Some(limit)
     }
@@ -126,9 +130,11 @@ impl Breaker {
     /// Records that an ordinary call has failed after `waited_ms`. A long wait opens the breaker at the call's
     /// deadline.
     pub fn call_failed(&self, now: u64, waited_ms: u64) {
-        // A quick failure keeps no worker busy. Retries end a little before the deadline.
+        // A quick failure keeps no worker busy, and is ignored. Half of the timeout counts as a long wait, because a
+        // call gives up its retries somewhat before its deadline.
         if waited_ms >= self.timeout_ms / 2 {
             let deadline = now + self.timeout_ms.saturating_sub(waited_ms);
+            // Only the first such failure sets the time.
             let _ = self.open_since.compare_exchange(0, deadline, Relaxed, Relaxed);
         }
     }
@@ -142,25 +148,26 @@ impl Breaker {
 
     /// Starts a pause in which callers are refused, and makes sure that the next long trial gets more time.
     pub fn trial_failed(&self, now: u64, kind: ErrorKind) {
-        let failed_ms = TRIAL_MS.max(2 * self.passed_ms.swap(0, Relaxed));
-        self.long_ms.fetch_max(GROWTH * failed_ms, Relaxed);
+        let failed_ms = TRIAL_MS.max(2 * self.last_success_ms.swap(0, Relaxed));
+        self.long_limit_ms.fetch_max(GROWTH * failed_ms, Relaxed);
         self.kind.store(kind as u64, Relaxed);
         self.refuses_until.store(now + PAUSE_MS, Relaxed);
     }
 
     /// Closes the breaker, and remembers how long the trial took.
     pub fn trial_passed(&self, took_ms: u64) {
-        self.passed_ms.store(took_ms, Relaxed);
+        self.last_success_ms.store(took_ms, Relaxed);
         self.close();
     }
 
+    /// Stops refusing callers. If the breaker is open, they still make trials.
     pub fn end_pause(&self) {
         self.refuses_until.store(0, Relaxed);
     }
 
     pub fn close(&self) {
         self.open_since.store(0, Relaxed);
-        self.long_ms.store(0, Relaxed);
+        self.long_limit_ms.store(0, Relaxed);
         self.long_due.store(0, Relaxed);
         self.end_pause();
     }

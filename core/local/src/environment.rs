@@ -6,6 +6,9 @@
 //!
 //! In the store, an environment is a *folder* (a key prefix). The folder's own key holds its *declaration*, and each
 //! key below it is a variable.
+//!
+//! *Overrides* are values that an operator has set on this host alone. A *keyring* holds the encryption keys for
+//! secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,15 +32,16 @@ pub struct Resolved {
     pub values: BTreeMap<String, String>,
     /// The names of the variables that are stored encrypted.
     pub secrets: BTreeSet<String>,
-    /// The names that were removed from `values`, because such a variable can control a program, and the declaration
-    /// has no exception for it.
+    /// The names that were removed from `values`, because they are reserved: such a variable can control how a program
+    /// runs, and the declaration does not allow it.
     pub left_out: Vec<String>,
     /// The fingerprint by which a process reports which version of the environment it uses.
     pub fingerprint: Fingerprint,
 }
 
 impl Resolved {
-    /// Removes the variables that this value of `cfgstore.env_allow` does not cover, and returns a sentence for each.
+    /// Removes the variables that `allowed` does not match, and returns a message for each. `allowed` is the value of
+    /// PHP's setting `cfgstore.env_allow`.
     pub fn keep_allowed(&mut self, allowed: &str) -> Vec<String> {
         let is_refused = |name: &&String| !matches(name, items(allowed));
         let refused: Vec<String> = self.values.keys().filter(is_refused).cloned().collect();
@@ -104,8 +108,8 @@ impl Source {
         if let Some(saved) = self.saved_in_place_of(&snapshot, name) {
             return Ok(Basis::Saved(saved));
         }
-        // The saved copy is not needed. But it may have been needed a moment ago, when `snapshot` was taken, and then
-        // only a newer snapshot has the environment. So look again.
+        // No saved copy applies now, but `snapshot` may be outdated. The server may just have published the environment
+        // in a newer mirror, and then stopped offering the saved copy in its place. So take the newest snapshot again.
         self.expect_successor();
         self.newest().map(Basis::Mirror)
     }
@@ -299,7 +303,7 @@ pub fn has_own_secret(
 
     // If the stored values cannot be resolved, every own value counts as different.
     let stored = resolve(name, texts).unwrap_or_default();
-    let mut waiting: Vec<&str> = own
+    let mut to_visit: Vec<&str> = own
         .iter()
         .filter(|(variable, own_value)| stored.get(*variable) != Some(own_value))
         .map(|(variable, _)| variable.as_str())
@@ -307,9 +311,9 @@ pub fn has_own_secret(
 
     // Follow the references of the variables that differ.
     let mut reached = BTreeSet::new();
-    while let Some(variable) = waiting.pop() {
+    while let Some(variable) = to_visit.pop() {
         if reached.insert(variable) {
-            waiting.extend(texts.get(variable).into_iter().flat_map(Text::uses));
+            to_visit.extend(texts.get(variable).into_iter().flat_map(Text::uses));
         }
     }
     reached.iter().any(|variable| secrets.contains(*variable))

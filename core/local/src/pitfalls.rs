@@ -104,7 +104,8 @@ impl Pitfall {
     }
 }
 
-/// Returns whether a prefix is more likely an address. A prefix such as `tenant:42` is not.
+/// Returns whether a client's key prefix looks like the address of a server, which the program has passed by mistake.
+/// `localhost:2379` does, and `tenant:42` does not.
 pub fn is_like_address(prefix: &[u8]) -> bool {
     let Ok(text) = str::from_utf8(prefix) else {
         return false;

@@ -1,7 +1,7 @@
 //! The look-ups of service discovery, as far as every language shares them.
 //!
-//! Instances are plain keys below `/services/`. A client's prefix, layers and keyring do not apply to them, so that
-//! all programs of a cluster find the same ones.
+//! Instances are plain keys below `/services/`. A client's own key prefixes and its decryption keys do not apply to
+//! them, so that all programs of a cluster find the same ones.
 
 mod random;
 mod tracker;
@@ -64,7 +64,7 @@ pub fn query_bytes(query: &Query) -> usize {
 }
 
 /// Returns the keys below the prefix of a service. Fails with [`ErrorKind::Denied`] unless the snapshot has all of
-/// them, because a part of the instances would look like an outage of the others.
+/// them, because the unreadable instances would otherwise seem to be down.
 pub fn entries<'a>(snapshot: &'a Snapshot, prefix: &'a str) -> Result<Vec<Entry<'a>>> {
     if !snapshot.covers_prefix(prefix.as_bytes()) {
         let message = format!(

@@ -25,8 +25,8 @@ pub struct Journal {
     /// The store that the revisions belong to, or 0 before the first record.
     cluster_id: u64,
     names: BTreeMap<Vec<u8>, LastRead>,
-    /// The reads that `names` lacks, each with the length of its name. Most programs never watch, so a read only
-    /// appends.
+    /// A buffer of recent reads, each with the length of its name. It is merged into `names` only when it is full or a
+    /// watch starts, so that a read costs just an append.
     new_reads: Vec<(usize, LastRead)>,
     /// The names of those reads, one after the other.
     new_names: Vec<u8>,
@@ -67,12 +67,12 @@ impl Journal {
         self.new_names.extend_from_slice(layer);
         self.new_names.extend_from_slice(name);
         if self.new_reads.len() == MAX_NAMES {
-            self.sort_in_new_reads();
+            self.merge_new_reads();
         }
     }
 
     /// Moves `new_reads` into `names`.
-    fn sort_in_new_reads(&mut self) {
+    fn merge_new_reads(&mut self) {
         let mut rest = &self.new_names[..];
         for (length, read) in self.new_reads.drain(..) {
             let name;
@@ -113,7 +113,7 @@ impl Journal {
 
     /// Returns whether the program has read this name.
     pub fn has_read(&mut self, name: &[u8]) -> bool {
-        self.sort_in_new_reads();
+        self.merge_new_reads();
         self.names.contains_key(name)
     }
 
@@ -125,7 +125,7 @@ impl Journal {
 
     /// Returns whether the program has read anything of a prefix at a revision before `after`, where a watch starts.
     pub fn has_older_reads(&mut self, prefix: &[u8], after: StoreRevision) -> bool {
-        self.sort_in_new_reads();
+        self.merge_new_reads();
         let overlaps = |other: &[u8]| other.starts_with(prefix) || prefix.starts_with(other);
         let has_name = self
             .names_below(prefix)
@@ -167,8 +167,9 @@ impl Journal {
             let is_gone = key.starts_with(&full_prefix)
                 && listing.keys.iter().all(|(other, _)| *other != key[layer.len()..]);
             // The program may have deleted the key itself, or have seen in a later read that it is gone.
-            let may_know = last_write > read.revision || self.last_whole_read_of(key) > Some(read.revision);
-            if is_gone && !may_know {
+            let may_know_of_deletion =
+                last_write > read.revision || self.last_whole_read_of(key) > Some(read.revision);
+            if is_gone && !may_know_of_deletion {
                 return Some(key[layer.len()..].to_vec());
             }
         }
@@ -176,11 +177,13 @@ impl Journal {
     }
 
     /// Returns the revision up to which the program's knowledge of a key is current, or `None` if it has read none of
-    /// it. That is the oldest read of one of its fields, unless the whole value was read later.
+    /// it. If the program read `app.a` at revision 5 and `app.b` at 9, that is 5 for the key `app`. A later read of the
+    /// whole value raises it.
     fn last_read_of(&self, key: &[u8]) -> Option<i64> {
         let start = [key, b"."].concat();
         let is_field = |name: &[u8], read: &LastRead| match read.key_length {
             Some(length) => length == key.len(),
+            // The read found no key, so it counts for each key that could have held the name.
             None => path::documents(name).any(|(document, _path)| document == key),
         };
         let fields = self

@@ -18,7 +18,8 @@ use crate::is_outage;
 
 /// The limit on a listing. A prefix with more keys gives no hint.
 const MAX_LISTED_KEYS: usize = 10_000;
-/// A process without a mirror sends at most this many requests for hints, so that correct calls do not stay slower.
+/// The limit on the requests that a process without a mirror sends for hints. They slow down correct calls too, so they
+/// must stop at some point.
 const MAX_REQUESTS: usize = 64;
 
 /// The source in which stored keys are looked up. A key that cannot be read there gives no hint.
@@ -80,7 +81,7 @@ impl Keys {
             }
             Keys::Server(client) => {
                 let request = RangeRequest {
-                    // The protocol names the first of all keys with a zero byte.
+                    // An empty prefix becomes a zero byte, which is how etcd's protocol says "from the first key".
                     key: Bytes::copy_from_slice(prefix.max(b"\0")),
                     range_end: prefix_range_end(prefix),
                     keys_only: true,

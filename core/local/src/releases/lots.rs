@@ -6,6 +6,8 @@
 //!
 //! A release proceeds in *steps*, each with a larger canary group. Its *judge* compares the failures of both groups,
 //! which the [`Counter`] reports.
+//!
+//! An [`OnHost`] is the running step of one release, as it applies to this host.
 
 use std::fmt::Write;
 use std::path::PathBuf;
@@ -94,7 +96,8 @@ impl Lots {
         self.began_ms = None;
     }
 
-    /// Sets the subject, and tells the releases for which it comes too late, so that their status can say so.
+    /// Sets the subject. A sticky step that the request has already met without one has put it into the stable group.
+    /// Such steps get a note that the subject came too late, which the release's status shows.
     pub fn set_subject(&mut self, subject: &[u8], counter: &mut Counter) {
         subject.clone_into(&mut self.subject);
         if subject.is_empty() {
@@ -164,8 +167,9 @@ impl Lots {
                 } else {
                     (Group::Stable, Share::NONE)
                 };
-                // The judge relies on chance alone having chosen a request's group, but here the host has chosen it. So
-                // the request counts only if the step gives all of this host's requests that group anyway.
+                // The judge's statistics assume that each request got its group at random, but here the host decides
+                // it. So the request is counted only if the step would give every request of this host that group
+                // anyway: its share of canary requests here is all or none, and does not depend on the user.
                 if let Some(age_ms) = age_ms
                     && step.share == share
                     && !step.is_sticky

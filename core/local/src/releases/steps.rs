@@ -72,8 +72,8 @@ pub struct Proposed<'a> {
 
 impl<'a> Proposed<'a> {
     /// Returns the entry that requests with the new values (the canary group) read in place of `stored`, or `None` for
-    /// a deletion. It has the revision of the candidate, which the stored key never has, so a write that is based on it
-    /// fails.
+    /// a deletion. The entry has the candidate's revision, which the stored key never has. So a compare-and-swap that
+    /// is based on this entry fails.
     pub fn replace(&self, stored: Option<Entry<'_>>) -> Option<Entry<'a>> {
         Some(Entry {
             key: self.key,
@@ -112,8 +112,11 @@ impl Steps {
 
     /// Returns the steps for a request that has read with `before`, and moves to `snapshot`, whose own steps are `now`.
     ///
-    /// The request must not see a part of a release. So it joins none that has begun meanwhile. Unless it
-    /// `wants_newest`, it also keeps the candidates of one that has ended, until one of its keys is written.
+    /// The request must see all of a release's values or none, so:
+    ///
+    /// - A release that has begun since the request's first read is `Late`, and gives it no candidates.
+    /// - A release that has ended keeps its candidates for the request, until one of its keys is written. With
+    ///   `wants_newest`, they are dropped at once.
     pub fn after_move(
         before: Option<&Steps>,
         now: Option<&Steps>,
@@ -165,8 +168,9 @@ impl Steps {
         self.ended().next().is_some()
     }
 
-    /// Returns whether a key has a candidate. A request that deletes such a key must ask for the newest values, because
-    /// no snapshot shows the deletion of a key that only the release has created.
+    /// Returns whether a key has a candidate. A request that deletes such a key must then move with `wants_newest`. If
+    /// the key exists only as a candidate, its deletion changes no stored key, and the request would go on reading the
+    /// candidate.
     pub fn has_key(&self, key: &[u8]) -> bool {
         let record_key = canary_key(key);
         self.releases

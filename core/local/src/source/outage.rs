@@ -1,9 +1,11 @@
 //! Keeps web requests from waiting through an outage, where they would occupy all workers of their pool.
 //!
 //! An outage is suspected if the mirror (the host's copy of the keys) has not been confirmed for a whole timeout, or if
-//! a call has waited that long. Neither proves it: writes also work while shared memory is full. So a caller first
-//! makes a *trial*, a harmless call with a short time limit, and only a failed trial makes the [`Breaker`] refuse
-//! callers. The trial is never the caller's write, whose outcome would then be unknown.
+//! a call has waited that long. Neither proves it. For example, a full shared memory stops the mirror, while writes
+//! still work. So a caller first makes a *trial*, a harmless call with a short time limit, and only a failed trial
+//! makes the [`Breaker`] refuse callers. The trial is never the caller's write, whose outcome would then be unknown.
+//!
+//! The *agent* is the cfgstore server on this host, and the *members* are the servers of the cluster.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -61,7 +63,8 @@ impl Source {
                     return client.agent_status().await.map(drop);
                 }
                 client.store_revision().await?;
-                // No lease has this id, but the request passes through the log, and so notices a hung disk.
+                // Revoking the lease 0, which never exists, changes nothing. But the request passes through the Raft
+                // log, so it notices a hung disk, which the read above does not.
                 client.lease_revoke(0).await
             })
         });
@@ -207,6 +210,8 @@ impl Source {
             .private_agent
             .as_ref()
             .map(|agent| agent.host_paths().socket());
+        // A client starts no server behind an explicit socket address, or for a data directory that belongs to a system
+        // service. The private agent, if this client has one, counts as startable.
         let is_startable = !matches!(self.options.address, Address::Unix(_))
             && !HostPaths::new(&self.data_dir).belongs_to_service();
         let is_private_agent_startable = true;

@@ -32,6 +32,8 @@ const ATTEMPT_INTERVAL: Duration = Duration::from_secs(10);
 impl Source {
     /// Returns the data directory of the host's server, as far as the settings show it.
     pub fn host_paths(&self) -> HostPaths {
+        // If the configured mirror is the link inside a server's data directory, that is the directory. Otherwise
+        // assume the folder of the socket.
         if let Some(link) = &self.options.mirror_dir
             && let Some(data_dir) = link.parent()
         {
@@ -85,6 +87,8 @@ impl Source {
         }
 
         let copy = self.saved_copy(environment);
+        // Without a copy, or once the server has answered, the caller goes on with the mirror. An error in reading the
+        // copy is returned only if the server is out of reach.
         if matches!(copy, Ok(None)) || self.try_server() {
             return Ok(None);
         }
@@ -158,32 +162,33 @@ impl Source {
 
     /// Returns the copy if it is newer than the mirror, or stands in for it.
     ///
-    /// The server lets a copy stand in until its mirror has the environment. So if this returns `None` for a snapshot
-    /// that lacks the environment, the caller must not fail at once. It calls [`Source::expect_successor`], and looks
-    /// at the newest snapshot.
+    /// The server marks a copy as a stand-in until the mirror has the environment. The mark may have been removed just
+    /// after `snapshot` was taken. So if this returns `None` and `snapshot` lacks the environment, the caller must call
+    /// [`Source::expect_successor`], and try the newest snapshot before it fails.
     pub fn saved_in_place_of(&self, snapshot: &Snapshot, environment: &Name) -> Option<SavedEnvironment> {
         let copy = self.saved_copy(environment).ok()??;
         let lacks_keyring = || !matches!(self.environment_keyring(environment), Ok(Some(_)));
 
         // The staleness is the age of the mirror's last heartbeat.
-        let is_better = match self.staleness() {
+        let is_copy_better = match self.staleness() {
             // The mirror has never been confirmed. After a power cut, a server may begin with older values, or without
             // the keys that decrypt them.
             None => !copy.is_reached_by(snapshot.cluster_id(), snapshot.revision()) || lacks_keyring(),
             Some(_) => {
                 // This process may have missed a later mirror.
                 let is_behind = !self.is_confirmed() && copy.revision > snapshot.revision();
-                // If this process's permission had been revoked, the snapshot would be withdrawn. Otherwise a missing
-                // keyring means that somebody has deleted the mirror's file of keys.
-                let has_lost_keys = !copy.keys.is_empty()
+                // The copy has decryption keys, but the mirror has none. If this process's permission had been revoked,
+                // the snapshot would be withdrawn, and the copy must not help. Otherwise, while the server is not
+                // confirming the mirror or is down, somebody has deleted the mirror's keyring file.
+                let has_lost_keyring = !copy.keys.is_empty()
                     && !snapshot.is_withdrawn()
                     && (!self.is_confirmed() || !is_bound(&self.socket))
                     && lacks_keyring();
-                copy.cluster_id == snapshot.cluster_id() && (is_behind || has_lost_keys)
+                copy.cluster_id == snapshot.cluster_id() && (is_behind || has_lost_keyring)
             }
         };
 
-        let is_newer = is_better && snapshot.covers_prefix(environment.folder().as_bytes());
+        let is_newer = is_copy_better && snapshot.covers_prefix(environment.folder().as_bytes());
         (is_newer || copy.stands_in.is_some()).then_some(copy)
     }
 }

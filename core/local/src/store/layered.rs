@@ -22,14 +22,15 @@ pub(super) struct Layered {
     pub later: Box<[KeyPrefix]>,
     /// A client without a prefix. It connects only if a later layer has to be read from the server.
     pub client: Client,
-    /// Nobody waits for this mutex, so a forked child that inherits it locked merely merges again.
+    /// The cache of merged documents. It is only taken with `try_lock`, so a forked child that inherits it locked
+    /// merges again instead of hanging.
     merged: Mutex<MergedDocuments>,
 }
 
 #[derive(Default)]
 struct MergedDocuments {
-    /// For each key, the values of its layers and their merged result. Revisions would not identify them, because a
-    /// store whose data directory was replaced by an older copy uses them again.
+    /// For each key, the values of its layers and their merged result. The values are compared, and not their
+    /// revisions, because a store that is restored from an older copy reuses revisions.
     by_key: HashMap<Bytes, (Vec<Bytes>, Bytes)>,
     /// The bytes added since the map was last emptied.
     added_bytes: usize,

@@ -16,7 +16,7 @@ use cfgstore_common::IgnorePoison;
 use super::Store;
 use super::state::Position;
 
-/// Maximum time that a release waits for the call that it has canceled. A signal handler can delay that call.
+/// How long a release waits for a canceled upgrade or downgrade to hand the lock over. A signal handler can delay that.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(10);
 const CHECK_INTERRUPT_EVERY: Duration = Duration::from_millis(100);
 
@@ -42,7 +42,8 @@ pub struct HeldLock {
     token: i64,
     key: Vec<u8>,
     shared: Arc<SharedLock>,
-    /// Declared last, so that an in-process member outlives the lock.
+    /// Declared last, so that it is dropped last. The store may run a server inside this process, which the lock's
+    /// release needs.
     store: Store,
 }
 
@@ -53,14 +54,14 @@ struct SharedLock {
     slot: Mutex<Slot>,
 }
 
-/// The place of the client's [`Lock`]. A call that waits takes the lock out, so that no thread or signal handler has to
-/// wait for the mutex.
+/// The state of the client's [`Lock`]. An upgrade or downgrade takes the lock out while it waits, so that the mutex
+/// stays free for other threads and signal handlers.
 enum Slot {
     Held(Box<Lock>),
     /// This thread has taken the lock out to upgrade or downgrade it.
     Changing(ThreadId),
-    /// The lock is released. If a call was changing it, that call sends it here, to the thread that waits to release
-    /// it.
+    /// The lock is released. `Some` means that the release came during another thread's upgrade or downgrade. That
+    /// thread sends the lock through this channel, and the releasing thread completes the release.
     Released(Option<mpsc::Sender<Box<Lock>>>),
 }
 
@@ -75,6 +76,8 @@ impl Store {
         let lock = call(self.client())?;
         match lock.granted_at() {
             Some(StoreRevision { cluster_id, revision }) => {
+                // Later reads must include the revision of the grant. So a unit of work leaves its pinned revision, and
+                // the values that it kept from gradual releases that have ended.
                 self.shared.require(Position { cluster_id, revision });
                 self.drop_ended_releases();
                 self.move_pin();
@@ -120,7 +123,8 @@ impl Store {
     }
 
     /// Ends the unit of work, if there is one: unpins, and releases the locks that were acquired in it.
-    /// `has_failed` is its result for the releases whose keys it has read.
+    /// `has_failed` is the unit's outcome, which is counted for the gradual releases (rollouts of new values) whose
+    /// keys it has read.
     pub fn end_request(&self, has_failed: bool) {
         let Some(locks) = self.pin.unit.0.lock().ignore_poison().take() else {
             return;
@@ -186,16 +190,16 @@ impl HeldLock {
 
     /// See [`Lock::upgrade`]. Later reads include everything that the other readers wrote.
     pub fn upgrade(&self, wait: Duration) -> Result<()> {
-        self.store.synced(|_| self.change(|lock| lock.upgrade(wait)))
+        self.store.synced(|_| self.change_mode(|lock| lock.upgrade(wait)))
     }
 
     /// See [`Lock::downgrade`].
     pub fn downgrade(&self) -> Result<()> {
-        self.change(Lock::downgrade)
+        self.change_mode(Lock::downgrade)
     }
 
     /// Takes the lock out of its slot, runs an upgrade or a downgrade, and puts it back.
-    fn change(&self, call: impl FnOnce(&mut Lock) -> Result<()>) -> Result<()> {
+    fn change_mode(&self, call: impl FnOnce(&mut Lock) -> Result<()>) -> Result<()> {
         let mut slot = self.shared.slot()?;
         let mut lock = match std::mem::replace(&mut *slot, Slot::Changing(thread::current().id())) {
             Slot::Held(lock) => lock,

@@ -3,6 +3,9 @@
 //! Unlike the reads that borrow from the *mirror*, the host's copy of the store in shared memory, these may ask the
 //! server, decrypt (*open*) sealed values with the keyring, take part in a gradual release, and combine the keys of
 //! several *layers* (prefixes that are tried in order).
+//!
+//! An *environment* is a set of variables for an application, whose keys are left out of ordinary listings. A *pinned*
+//! store reads one fixed revision.
 
 use std::collections::BTreeMap;
 
@@ -43,8 +46,11 @@ impl Store {
         lookup.key(key)?
     }
 
-    /// Like [`Store::get`], but a dotted name that is no key is a path into the longest key at its start. A key
-    /// that some layer may not read is skipped, unless another layer has it. The read is refused if all are skipped.
+    /// Like [`Store::get`], but a dotted name that is no key is a path into the longest key at its start. For `a.b.c`,
+    /// the keys `a.b.c`, `a.b` and `a` are tried in that order.
+    ///
+    /// A key that is unreadable in some layer, and that no readable layer has, is skipped. If all keys are skipped, the
+    /// read fails with the first refusal.
     pub fn find(&self, guard: &ReadGuard, name: &[u8]) -> Result<Option<FoundValue>> {
         let mut lookup = Lookup::new(self, guard);
         let mut first_refusal = None;
@@ -85,7 +91,7 @@ impl Store {
     /// Like [`Store::range`], but asks the server for the keys at a revision.
     pub fn range_at(&self, revision: i64, prefix: &[u8], limit: u32) -> Result<RangeResult> {
         self.combined_range(limit, |layer| {
-            settings_from_server(limit, |limit| {
+            range_without_variables(limit, |limit| {
                 let range = |start: &[u8]| Range::prefix(start).limit(limit).revision(revision);
                 self.shared.server_range(layer, prefix, range)
             })
@@ -165,17 +171,17 @@ fn at_most(limit: u32) -> usize {
 }
 
 /// Requests a range without the variables of environments, which must not use up the `limit`.
-fn settings_from_server(
+fn range_without_variables(
     limit: u32,
     mut request: impl FnMut(u32) -> Result<RangeResult>,
 ) -> Result<RangeResult> {
     let mut asked = limit;
     loop {
         let mut found = request(asked)?;
-        let mut is_setting = without_variables();
+        let mut is_not_variable = without_variables();
         let skipped = found
             .kvs
-            .extract_if(.., |kv| !is_setting(&kv.key, &kv.value))
+            .extract_if(.., |kv| !is_not_variable(&kv.key, &kv.value))
             .count();
         let has_everything = !found.more || asked == 0;
         let has_enough = skipped == 0 || found.kvs.len() > at_most(limit);
@@ -186,7 +192,8 @@ fn settings_from_server(
             return Ok(found);
         }
 
-        // Variables have taken the place of wanted keys, so ask for more. On overflow, 0 asks for all.
+        // Variables have taken the place of wanted keys, so ask for twice as many, and at least for twice the size of
+        // an environment. On overflow, 0 asks for all.
         asked = asked.max(MAX_VARIABLES as u32).checked_mul(2).unwrap_or(0);
     }
 }
@@ -219,6 +226,8 @@ impl<'a> Lookup<'a> {
     fn key(&mut self, key: &[u8]) -> Result<Result<Option<KeyValue>>> {
         let shared = &self.store.shared;
         let mut found = Vec::new();
+        // `search` visits the layers in order, and collects their entries in `found`. `is_needed` is false for a layer
+        // that an earlier one hides. It returns `None` unless an unreadable layer affects the result.
         let unreadable = search(shared.layers(), self.merges, &mut found, |layer, is_needed| {
             let read = if is_needed {
                 self.key_in(layer, key)
@@ -282,7 +291,7 @@ impl<'a> Lookup<'a> {
     /// the range or the revision, or is damaged.
     fn range_in(&mut self, layer: &KeyPrefix, prefix: &[u8], limit: u32) -> Result<RangeResult> {
         let ask_server = |lookup: &mut Self| {
-            settings_from_server(limit, |limit| {
+            range_without_variables(limit, |limit| {
                 lookup.ask_server(layer, prefix, |start| Range::prefix(start).limit(limit))
             })
         };
@@ -302,9 +311,9 @@ impl<'a> Lookup<'a> {
         let stored_entries = stored.into_iter().flatten();
         let released_entries = released.into_iter().flatten().map(Ok);
         let all_entries = stored_entries.chain(released_entries);
-        let mut is_setting = without_variables();
+        let mut is_not_variable = without_variables();
         let mut entries = all_entries.filter(|entry| match entry {
-            Ok(entry) => is_setting(entry.key, entry.value),
+            Ok(entry) => is_not_variable(entry.key, entry.value),
             Err(_damaged) => true,
         });
 

@@ -1,6 +1,9 @@
 //! Finds the [pitfalls](crate::pitfalls) in the calls of a [`Store`]: likely mistakes that deserve a hint in the log.
 //!
 //! A language's binding notes the program's reads in the store's [`Journal`], and asks here when a watch starts.
+//!
+//! A *field* is a dotted name such as `app.port` that is no key, but a part of the JSON document in the key `app`. The
+//! journal's names include the client's first key prefix, its `first_layer`.
 
 use cfgstore_client::StoreRevision;
 
@@ -8,8 +11,8 @@ use super::{ReadGuard, Store};
 use crate::pitfalls::{Journal, Keys, LayeredKeys, Pitfall};
 
 impl Store {
-    /// Runs `step` on the journal, unless that is in use. Nobody waits for the mutex, so a forked child that inherits
-    /// it locked merely gets no hint.
+    /// Runs `step` on the journal, unless that is in use. It uses `try_lock`, so a forked child that inherits the mutex
+    /// locked gets no hint instead of hanging.
     pub(super) fn with_journal<T>(&self, step: impl FnOnce(&mut Journal) -> T) -> Option<T> {
         let mut journal = self.shared.journal.try_lock().ok()?;
         Some(step(&mut journal))

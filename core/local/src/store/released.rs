@@ -4,8 +4,8 @@
 //! request or a job) draws a *lot*, a random choice that decides which of them it reads. A unit's reads see one
 //! revision, its *pin*, which may move to a newer one, for example after it takes a lock.
 //!
-//! The fast reads, which borrow from the mirror, decline such a key, and its results are not cached. So only a
-//! [`Lookup`](super::lookup) chooses between its two values, and other keys are read as usual.
+//! The fast reads, which borrow values from shared memory, refuse a key with a candidate, and its results are never
+//! cached. Only a [`Lookup`](super::lookup) chooses between its two values. Other keys are read as usual.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -20,7 +20,8 @@ use crate::environment::is_variable;
 use crate::releases::{Counter, Group, Lots, Proposed, ReleaseMode, Steps, check_subject};
 use crate::sys::coarse_now_ms;
 
-/// The running unit of work of one pin, and the counter that its units use one after the other.
+/// The state of one pin in gradual releases: its running unit of work, and the counter that reports the outcome of each
+/// unit.
 #[derive(Default)]
 pub(super) struct Requests {
     running: ArcSwapOption<Request>,
@@ -145,7 +146,8 @@ impl Store {
         self.pin.requests.running.load_full().unwrap_or_default()
     }
 
-    /// Returns the entry that a guard reads for a released key, after drawing the lot if necessary.
+    /// Returns the candidate or the stored entry, whichever this unit's lot selects for a key in a release, after
+    /// drawing the lot if necessary.
     pub(super) fn choose<'a>(
         &self,
         guard: &ReadGuard,
@@ -174,6 +176,7 @@ impl Store {
             return Ok(None);
         };
         let mut candidates = steps.candidates(snapshot, start)?;
+        // The variables of environments are left out of listings, so their candidates are too.
         candidates.retain(|candidate| !is_variable(snapshot, candidate.key));
         if candidates.is_empty() {
             return Ok(None);

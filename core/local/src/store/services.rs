@@ -2,6 +2,8 @@
 //!
 //! Each instance is a key, so a look-up usually reads the *mirror*, the host's copy of the store in shared memory. Its
 //! decoded result is cached until the service's keys change.
+//!
+//! The *agent* is the cfgstore server on this host. A *pinned* store reads one fixed revision.
 
 use std::collections::VecDeque;
 use std::os::fd::BorrowedFd;
@@ -23,8 +25,8 @@ use crate::services::{Listing, Tracker, check_query, entries, query_bytes};
 const MAX_CACHED: usize = 128;
 const MAX_CACHED_BYTES: usize = 8 << 20;
 
-/// The latest look-ups, oldest first. Nobody waits for the mutex, so a forked child that inherits it locked merely
-/// decodes again.
+/// The latest look-ups, oldest first. The mutex is only taken with `try_lock`, so a forked child that inherits it
+/// locked decodes again instead of hanging.
 #[derive(Default)]
 pub(super) struct Lookups(Mutex<VecDeque<CachedLookup>>);
 
@@ -32,8 +34,8 @@ struct CachedLookup {
     query: Query,
     /// The last [serial](super::ReadGuard::serial) of the store's state at which the listing was current.
     serial: Option<u64>,
-    /// The keys and values from which the listing was made. Revisions would not identify them, because a store that was
-    /// restored from a copy uses them again.
+    /// The keys and values from which the listing was made. They are compared, and not their revisions, because a store
+    /// that is restored from a copy reuses revisions.
     stored: Vec<(Vec<u8>, Vec<u8>)>,
     size_bytes: usize,
     listing: Arc<Listing>,
@@ -164,6 +166,7 @@ impl Store {
             cluster_id: header.cluster_id,
             revision: header.revision,
         };
+        // Later reads must not go back behind this response. A pinned revision is valid only in its own store.
         self.shared.require(newest);
         let at = pinned_at.unwrap_or(newest);
         if at.cluster_id != newest.cluster_id {

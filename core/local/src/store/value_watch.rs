@@ -1,7 +1,8 @@
 //! Follows the value of one name, as a read would return it.
 //!
 //! The watch compares states: it reads the name again, and reports the result (a *reading*) if that differs from the
-//! last report. So it has no position to lose. A server's watch, the [trigger], only wakes it, and so does a timer, the
+//! last report. Unlike a watch of events, it thus needs no history, and survives compactions and restores. A server's
+//! watch, the [trigger], only wakes it, and so does a timer, the
 //! *tick*, once a second. The tick covers the changes that no write of a key announces, such as the step of a release,
 //! a new keyring or an outage.
 
@@ -136,8 +137,9 @@ impl ValueWatch {
 
         let mut state = follower.lock();
         if state.has_news {
-            // The caller now has this value, and must also hear of a return to the reported one. So forget the last
-            // report, which makes any reading count as new, and let an immediate tick wake the event loop.
+            // Suppose that A was reported, the caller now fetches B, and the value returns to A. The caller must hear
+            // of that, although A equals the last report. So forget that report, which makes any reading count as new,
+            // and let an immediate tick wake the event loop.
             self.reported.store(None);
             follower.schedule_tick(&mut state, Duration::ZERO);
         }
@@ -220,8 +222,9 @@ impl ValueWatch {
         let previous = state.latest.clone();
         let arrived = state.trigger.collect(previous.as_deref(), &follower.wakeups);
         match (arrived, &previous) {
-            // A change often arrives before the mirror shows it, so the new value is taken from the change itself. That
-            // is safe if the change has ended a sleep, because the process has then read nothing newer.
+            // A change often arrives before the mirror shows it, so the new value is taken from the change itself. This
+            // is done only right after a sleep. At other times the program may already have read a newer value, and the
+            // watch must not report an older one.
             (Arrived::One(change), Some(previous)) if was_woken => {
                 if let Some(reading) = previous.after(&self.name, *change) {
                     self.record(follower, &mut state, reading);
@@ -242,6 +245,7 @@ impl ValueWatch {
             _ => {}
         }
 
+        // The demand is the reason for this read, which decides whether the previous reading may be reused.
         let demand = state.trigger.demand(previous.as_deref(), is_tick);
         drop(state);
         self.read(follower, &store, previous.as_ref(), demand)

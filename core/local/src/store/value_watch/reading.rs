@@ -53,7 +53,7 @@ pub(super) enum Demand {
     Unchanged,
     /// The server's watch has announced no change, and a second has passed.
     Tick,
-    /// The server's watch has announced a change, or could not have done so.
+    /// The server's watch has announced a change, or may have missed one because it was not open.
     MayHaveChanged,
     /// Only the server knows which revision of which store is current.
     ServerPosition,
@@ -75,7 +75,7 @@ pub struct ValueReading {
 /// The source of a reading, by which a repeated read can be recognised as giving the same result.
 enum Origin {
     Mirror {
-        /// The id of the mirror (the host's copy of the store), and the number of its published state.
+        /// The id of the mirror (the host's copy of the store), and its generation, which counts its updates.
         snapshot: (u64, u64),
         keyring: Option<Arc<Keyring>>,
     },
@@ -196,8 +196,9 @@ impl ValueReading {
             read => read?,
         }
 
-        // Turn off the shortcut of `after`, unless the value is one layer's and came from the mirror. A later read must
-        // be able to confirm the shortcut's result without a request.
+        // Clearing `key` keeps `after` from deriving the next reading from a change. That shortcut is allowed only
+        // without layers, where one key decides the value, and only with a mirror, where a later read can confirm its
+        // result without a request.
         if !matches!(reading.origin, Origin::Mirror { .. }) || store.shared.layered.is_some() {
             reading.key = None;
         }
@@ -228,6 +229,8 @@ impl ValueReading {
                 return Err(*error);
             }
             let key = kv.key.slice(prefix.len()..);
+            // A promotion list is cfgstore's own record of the keys that are not copied between environments, and no
+            // part of the configuration.
             if !is_promotion_list(&key, &kv.value) {
                 entries.push((key, kv.value));
             }

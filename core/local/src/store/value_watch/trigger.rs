@@ -12,10 +12,10 @@ use super::reading::{Demand, ValueReading, WatchedName, is_transient};
 use super::wakeups::Wakeups;
 use crate::{Store, Watch};
 
-/// The pause after the server has refused the watch. That happens if a process may read a document, but not the key
-/// that is named like its field, and it seldom changes.
+/// The pause after the server has refused the watch. A watch of `app.port` covers the keys `app` and `app.port`, and a
+/// process may have the permission for only the first. That seldom changes.
 const RETRY_AFTER_REFUSAL: Duration = Duration::from_secs(60);
-/// With more revisions waiting, a new watch is cheaper than the rest of them.
+/// The most revisions that are taken from the watch at once. Beyond that, a new read and a new watch are cheaper.
 const MAX_BACKLOG: usize = 1_024;
 
 /// The changes that the watch has delivered.
@@ -64,6 +64,8 @@ impl Trigger {
                 if change.revision <= read_at {
                     continue;
                 }
+                // `changed_at` is still at or below the reading's revision only if no change has arrived since that
+                // reading.
                 let is_first = self.changed_at <= read_at;
                 self.changed_at = self.changed_at.max(change.revision);
                 arrived = if is_first {

@@ -13,7 +13,7 @@ use cfgstore_os::{Epoll, Event};
 
 use crate::sys::set_event;
 
-/// A flag that a signal handler may set, because that takes no lock and no memory.
+/// The flag that stops a watch. Setting it neither locks nor allocates, so a signal handler may do it.
 #[derive(Default)]
 pub(super) struct Stop {
     is_set: AtomicBool,
@@ -32,7 +32,8 @@ impl Stop {
         }
     }
 
-    /// Makes the flag wake the sleepers of this process, whose `wakeups` must live as long as it does.
+    /// Makes [`Stop::set`] wake the threads that sleep on `wakeups`. Only the raw descriptor is stored, so `wakeups`
+    /// must live as long as this flag.
     pub fn connect(&self, wakeups: &Wakeups) {
         self.event.store(wakeups.stopped.as_fd().as_raw_fd(), SeqCst);
         self.process.store(std::process::id(), SeqCst);
