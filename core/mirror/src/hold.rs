@@ -2,9 +2,10 @@
 //! mapped file, so that the [publisher](crate::reclaim) can free the others. `core/mirror/formats/mirror.md` specifies
 //! the protocol.
 //!
-//! A *hold* is a read lock of an open file description. Usually that is the description of the mapping, so the hold
-//! lasts exactly as long as the mapping, also in forked children. A reader that *parks* keeps its mappings while it is
-//! idle, but lets the publisher free them. It locks a second description, and only while it reads.
+//! A *hold* is a read lock on an open file description, the kernel's object behind a descriptor (an OFD lock). Usually
+//! that is the description of the mapping, so the hold lasts exactly as long as the mapping, also in forked children. A
+//! reader that *parks* keeps its mappings while it is idle, but lets the publisher free them. It locks a second
+//! description, and only while it reads.
 //!
 //! A file that can be freed has two names. Readers that take holds open the second one. Whoever opens the first name
 //! may read without a hold, so the publisher never frees that file.
@@ -21,8 +22,9 @@ use crate::control::FileId;
 use crate::sys::{self, Lock};
 use crate::{ReadError, shared, trust};
 
-/// The second name of a file has this added to its number. No generation is so high, and publishers of earlier
-/// releases remove such a file like any outdated one.
+/// The offset between the numbers in a file's two names. The first name has the file's generation (its version number),
+/// and the second has that plus this offset. No real generation is so high. A publisher of an earlier release takes the
+/// second name for an outdated file, and removes it.
 const SECOND_NAME_OFFSET: u64 = 10_000_000_000_000_000_000;
 
 /// Returns the number in the name under which readers that take holds open a generation.
@@ -95,8 +97,10 @@ struct State {
 
 impl State {
     /// Opens the file again if the process has forked, and returns whether the description is now this process's alone.
-    /// Parent and child share a description, so an unlock would take the hold from both. A lock on the shared one ends
-    /// when the last of them closes it.
+    ///
+    ///
+    /// After a fork, parent and child share the description, so an unlock by one would take the hold from both. The
+    /// shared description is therefore closed without an unlock. Its lock ends when the last process has closed it.
     fn make_private(&mut self) -> bool {
         let forks = sys::forks();
         if forks != self.forks
@@ -117,7 +121,7 @@ impl State {
 
     fn unlock(&mut self) {
         if self.make_private() {
-            // A lock that remains only keeps the file's memory.
+            // A failure is harmless: the lock that remains only keeps the publisher from freeing the file.
             self.set_lock(Lock::None);
         }
     }

@@ -26,7 +26,8 @@ const MAX_REREADS: usize = 3;
 /// The limit for the content of one note.
 pub const MAX_CONTENT_BYTES: usize = SLOT_BYTES - HEADER_BYTES;
 
-/// Creates the page in the directory of a publisher with these options, or keeps the one that is there.
+/// Creates the page in a mirror's directory, with the access that the publisher's `options` give to readers, or keeps
+/// the one that is there.
 pub fn create(mirror_dir: &Path, options: &PublisherOptions) -> Result<(), PublishError> {
     let path = mirror_dir.join(PAGE_NAME);
     open_page(&path, SLOTS * SLOT_BYTES, options.reader, options.page_access()).map(drop)
@@ -58,10 +59,10 @@ impl Page {
         open_as_reader(mirror_dir, PAGE_NAME, SLOTS * SLOT_BYTES).map(Page)
     }
 
-    /// Opens the page to change it. It waits for another writer for at most the `patience`.
-    pub fn lock(mirror_dir: &Path, patience: Duration) -> io::Result<Page> {
+    /// Opens the page to change it. It waits for another writer for at most the `max_wait`.
+    pub fn lock(mirror_dir: &Path, max_wait: Duration) -> io::Result<Page> {
         let page = Page::open(mirror_dir)?;
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + max_wait;
         loop {
             match flock(&page.0, FlockOperation::NonBlockingLockExclusive) {
                 Ok(()) => return Ok(page),
@@ -93,9 +94,9 @@ impl Page {
         }
 
         let slots = self.used_slots()?;
-        let own = slots.iter().position(|slot| slot.key() == key);
-        let emptied = || slots.iter().position(|slot| slot.content().is_none());
-        let position = match own.or_else(emptied) {
+        let with_same_key = slots.iter().position(|slot| slot.key() == key);
+        let first_empty = || slots.iter().position(|slot| slot.content().is_none());
+        let position = match with_same_key.or_else(first_empty) {
             Some(position) => position,
             None if slots.len() < SLOTS => slots.len(),
             None => (0..SLOTS)

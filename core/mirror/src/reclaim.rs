@@ -3,7 +3,8 @@
 //! readers' side.
 //!
 //! A file has two names. A reader that opens the second one takes a *hold* (a read lock) while it reads. A reader that
-//! opens the first one may not, so inotify reports such opens, and that file is never freed. Once a file has lost both
+//! opens the first one may read without a hold, so inotify reports such opens, and that file is never freed. Once a
+//! file has lost both
 //! names and has no hold, it is marked in its first byte and truncated.
 //!
 //! Whatever fails here, the file merely lives until its last mapping ends.
@@ -78,8 +79,8 @@ impl Reclaimer {
         let opened = trust::open_file_writable(&self.files[index].second, cfgstore_os::effective_user_id());
         remove_if_exists(&self.files[index].second)?;
         match opened {
-            // The file was opened while it had only its second name. A further link is somebody's copy, which must not
-            // be truncated, so such a file is forgotten.
+            // `metadata` is from before the second name was removed, so one link is expected. A further one is
+            // somebody's hard link, which must not be truncated, so such a file is never freed.
             Ok((file, metadata)) if metadata.nlink() == 1 => self.files[index].removed = Some(file),
             _ => drop(self.files.remove(index)),
         }
@@ -94,7 +95,8 @@ impl Reclaimer {
         let mut events = inotify::Reader::new(opens, &mut buffer);
         loop {
             let event = events.next();
-            let name = match &event {
+            // `None` means that any file may have been opened.
+            let opened_name = match &event {
                 Ok(event) if event.events().contains(inotify::ReadFlags::OPEN) => {
                     Some(event.file_name().map_or(&b""[..], |name| name.to_bytes()))
                 }
@@ -103,7 +105,8 @@ impl Reclaimer {
                 _ => None,
             };
             for file in &mut self.files {
-                file.is_unguarded |= name.is_none() || name == file.first.file_name().map(OsStrExt::as_bytes);
+                file.is_unguarded |=
+                    opened_name.is_none() || opened_name == file.first.file_name().map(OsStrExt::as_bytes);
             }
             if event.is_err() {
                 return;
@@ -118,6 +121,8 @@ impl Reclaimer {
             let Some(file) = self.files[index].removed.take() else {
                 continue;
             };
+            // The three steps are: take the exclusive lock, test for readers without holds, and write the mark.
+            // `may_free` runs them in the order that is safe against a concurrent open.
             let is_unused = shared::may_free(
                 || sys::lock_file(&file, Lock::Exclusive).is_ok(),
                 || {
@@ -144,7 +149,7 @@ impl Reclaimer {
             .is_ok_and(|metadata| metadata.len() <= MAX_INLINE_BYTES);
         let close = move || {
             if is_unused {
-                // The mark stays, and with it one page.
+                // Keep the first byte, so that a reader that returns to its mapping can still read the mark.
                 let _ = file.set_len(1);
             }
         };

@@ -56,6 +56,8 @@ impl AppendableCopy {
             items.push(Item::change(change, 0));
         }
 
+        // The count of live entries includes the base's hidden entry, which records the key ranges that the copy
+        // covers.
         let newest = Header {
             live_count: u32::try_from(snapshot.len()).ok()? + snapshot.base().hidden_entries(),
             ..*snapshot.newest().header()
@@ -107,6 +109,7 @@ impl Snapshot {
         // Only the base is mapped. Its size comes from a header that is still unchecked, and that `map` validates.
         let stated = read_header(&file).map_or(size, |header| header.file_size as usize);
         let base = SnapshotFile::map(&file, stated.max(HEADER_BYTES).min(size), path)?;
+        // The number in the error is the offset at which the damage is reported.
         if base.header().is_delta() {
             return Err(ReadError::damaged(
                 path,

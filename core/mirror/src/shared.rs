@@ -33,6 +33,7 @@ pub(crate) struct ControlWords {
     /// When the publisher last showed that it runs, which it does even while its data may be stale.
     pub alive_boot_ms: AtomicU64,
     _pad_heartbeat: [u64; 5],
+    /// The generations below this number must no longer be read, as after a loss of permissions.
     pub withdrawn_before: AtomicU64,
 }
 
@@ -97,8 +98,9 @@ fn add_to_sum(sum: u64, word: u64) -> u64 {
     sum.rotate_left(7).wrapping_add(word)
 }
 
-/// Overwrites the copy of a generation's file. The first word works as a seqlock, because no generation is published
-/// twice.
+/// Overwrites the copy of a generation's file. The first word works as a seqlock: it is 0 during the write, and the
+/// generation afterwards. No generation is published twice, so a reader that sees the same one before and after its
+/// read has a whole copy.
 pub(crate) fn write_copy(words: &[AtomicU64], generation: u64, file: &[u8]) {
     words[0].store(0, Relaxed);
     fence(Release);
@@ -157,9 +159,9 @@ pub(crate) fn may_use(lock_shared: impl FnOnce() -> bool, is_marked: impl FnOnce
 /// Returns whether the publisher may free an outdated file, which has lost its names, by truncating it. `mark` writes
 /// the mark that turns away readers that come back to the file.
 ///
-/// A file is *unguarded* if a reader that takes no holds has opened it. The first check of that keeps the mark out of
-/// the files that such readers use. One of them may still be inside `open`. If the second check misses it too, it finds
-/// the mark when it validates the file.
+/// A file is *unguarded* if a reader that takes no holds has opened it. That is checked twice. The first check keeps
+/// the mark out of a file that such a reader already uses. The second catches a reader that has opened the file in
+/// between. A reader that opens it even later finds the mark when it validates the file.
 pub(crate) fn may_free(
     lock_exclusive: impl FnOnce() -> bool,
     mut is_unguarded: impl FnMut() -> bool,

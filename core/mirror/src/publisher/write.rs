@@ -24,8 +24,9 @@ use crate::{PublishError, PublisherOptions, Snapshot, directory};
 pub(super) struct Written {
     pub file: Held,
     temporary: Temporary,
-    /// Whether the [`Reclaimer`] may free the file once it is outdated. The file must be so large that readers map it
-    /// instead of copying it, and the publisher's own mapping must have a hold (a read lock).
+    /// Whether the [`Reclaimer`] may free the file once it is outdated. That needs two things. The file must be large,
+    /// because readers copy a small one instead of mapping it. And the publisher must have got a hold (a read lock) on
+    /// it, which protects its own mapping.
     may_be_freed: bool,
 }
 
@@ -129,7 +130,8 @@ impl Rebase {
         dir: &Path,
         options: PublisherOptions,
     ) -> Option<Rebase> {
-        // After a crash, a publisher of any release removes a file with this name.
+        // The temporary name looks like that of an outdated generation. So after a crash, the next publisher removes
+        // the file, even if it is of an older release.
         let temporary = generation_path(dir, second_number(0));
         let write = move || {
             let items = source.items()?;
@@ -151,8 +153,8 @@ impl Rebase {
         self.0.as_ref().is_none_or(JoinHandle::is_finished)
     }
 
-    /// Waits for the base. A failure is ignored here. If its cause lasts, it is reported by the first publish that
-    /// cannot do without a new base.
+    /// Waits for the base. Returns `None` if the thread has failed. The error is dropped: if its cause lasts, the first
+    /// publish that needs a new base reports it.
     pub fn finish(&mut self) -> Option<Written> {
         self.0.take()?.join().ok()?.ok()
     }

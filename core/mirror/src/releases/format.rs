@@ -15,8 +15,8 @@ pub(super) const SLOTS: usize = 1024;
 /// A slot lies within one page of memory, so a worker that is killed writes all of it or nothing.
 pub(super) const SLOT_BYTES: usize = 2048;
 pub(super) const PAGE_BYTES: usize = SLOTS * SLOT_BYTES;
-/// The most rows in a slot. A worker does not learn that a step has ended, so there are spare rows, which let ended
-/// steps be evicted before a running one.
+/// The most rows in a slot. A worker is not told when a step ends, and just evicts its least recently used row. With
+/// twice as many rows as releases, that is the row of an ended step.
 pub(super) const ROWS: usize = 2 * MAX_RELEASES;
 const ROW_WORDS: usize = 11;
 const ROW_BYTES: usize = ROW_WORDS * 8;
@@ -76,6 +76,7 @@ pub(super) struct Row {
 
 impl Row {
     fn encode(&self) -> [u64; ROW_WORDS] {
+        // The state word has the state in bits 0 and 1, `HAS_SUBJECT` in bit 2, and the subject in its high half.
         let state = match self.state {
             State::Idle => 0,
             State::Open(group) => 1 + group as u64,
@@ -140,8 +141,10 @@ pub(super) fn encode<'a>(rows: &[Row], marks: &[RowMark], slot: &'a mut [u8; SLO
     &slot[..end]
 }
 
-/// Returns the series under which a mark is stored, and also reverses that. Older publishers know only failed and slow
-/// marks, and would misread the other two kinds. So those get an inverted series: a mark without a row is skipped.
+/// Converts between a mark's series and its stored form, in either direction.
+///
+/// Older publishers know only the marks `Failed` and `Slow`, and would misread the other two. So those are stored with
+/// the bits of their series inverted. An older publisher then finds no row with that series, and skips the mark.
 fn stored_series(series: u64, trouble: Trouble) -> u64 {
     match trouble {
         Trouble::Failed | Trouble::Slow => series,

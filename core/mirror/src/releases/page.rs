@@ -25,8 +25,8 @@ use crate::workers::{open_page, restore_size};
 use crate::{PublishError, PublisherOptions, sys};
 
 const SLOTS_PER_READ: usize = 32;
-/// A worker can slow down the test of a lock by taking very many. After this time, a scan assumes that the owners of
-/// the remaining slots are alive.
+/// The time limit for testing the slots' locks. A worker could make each test slow by taking very many locks on the
+/// file. After this time, a scan assumes that the owners of the remaining slots are alive.
 const MAX_LOCK_TEST_TIME: Duration = Duration::from_millis(100);
 
 /// Reads what the workers count. It never maps the file, which a worker may truncate at any time.
@@ -123,7 +123,7 @@ impl Page {
 
     /// Makes later scans omit everything that has been counted so far.
     pub fn skip(&mut self) {
-        // Only a second scan recognises dead workers.
+        // A dead worker is recognized only when a second scan finds its request still open, so scan twice.
         for _ in 0..2 {
             self.scan(|_| true);
         }
@@ -152,17 +152,18 @@ impl Page {
             // Both lists of the slot are rebuilt from the rows that it has now.
             let seen = self.slots.entry(slot).or_default();
             let previous = std::mem::take(seen);
-            let accounted = self.marks.entry(slot).or_default();
-            let previous_marks = std::mem::take(accounted);
-            let mut grown = Vec::new();
+            let seen_marks = self.marks.entry(slot).or_default();
+            let previous_marks = std::mem::take(seen_marks);
+            let mut rows_with_gains = Vec::new();
 
             for row in rows {
                 let is_of_row = |(series, _): &&RowMark| *series == row.series;
                 let before = previous.iter().find(|before| before.row.series == row.series);
                 if !is_wanted(row.id) {
-                    // A worker may learn of a step before the caller does, so its gains are left for a later scan.
+                    // The caller may not know of this step yet. Keep the row's previous state, so that a later scan
+                    // that wants the step reports all of its gains.
                     seen.extend(before);
-                    accounted.extend(previous_marks.iter().filter(is_of_row));
+                    seen_marks.extend(previous_marks.iter().filter(is_of_row));
                     continue;
                 }
 
@@ -173,7 +174,7 @@ impl Page {
                 if gain != Tally::default() {
                     let sum = gains.entry(row.id).or_default();
                     *sum = *sum + gain;
-                    grown.push(row);
+                    rows_with_gains.push(row);
                 }
 
                 for mark in marks.iter().filter(is_of_row).copied().chain(after.marks()) {
@@ -181,13 +182,13 @@ impl Page {
                         let (_series, new_mark) = mark;
                         self.new_marks.push((row.id, new_mark));
                     }
-                    accounted.push(mark);
+                    seen_marks.push(mark);
                 }
                 seen.push(after);
             }
 
-            if !grown.is_empty() {
-                self.rings.read(slot, &grown, &mut self.new_responses);
+            if !rows_with_gains.is_empty() {
+                self.rings.read(slot, &rows_with_gains, &mut self.new_responses);
             }
         }
         gains

@@ -1,8 +1,8 @@
 //! The responses page: a shared file in which workers record the HTTP responses of requests in a gradual release.
 //!
-//! Each worker has a ring of its latest responses there, at the same offset as its slot in the releases page. A worker
-//! that outruns the publisher overwrites records of the canary and the stable group alike, so the rest is a fair
-//! sample.
+//! Each worker has a ring of its latest responses there, at the same offset as its slot in the releases page. If a
+//! worker writes faster than the publisher reads, it overwrites old records. That hits the canary group (new values)
+//! and the stable group (old values) alike, so the remaining records are a fair sample.
 //!
 //! A [`Row`] has a worker's counters for one step of a release. It is *open* while a request runs, and its *series* is
 //! the number that identifies it. A *subject* stands for the request's user.
@@ -60,6 +60,8 @@ pub(super) fn write(file: &File, offset: u64, rows: &[Row], class: Class) -> io:
 
 /// Returns the response in a record, unless the record is damaged or belongs to none of `rows`.
 fn decode(record: &Record, rows: &[Row]) -> Option<(StepId, Response)> {
+    // The low byte of `kind` has the class and `HAS_SUBJECT`. The lowest bit of `subject` is the group, with or without
+    // a real subject.
     let [series, subject, kind, crc] =
         [0, 1, 2, 3].map(|index| u32::from_le_bytes(record.as_chunks().0[index]));
     let row = rows.iter().find(|row| row.series as u32 == series)?;

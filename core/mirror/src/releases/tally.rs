@@ -81,8 +81,9 @@ impl Tally {
     /// Counts as failed the requests that the last owner of the slot left open.
     fn close_inherited(&mut self, now_boot_ms: u64) {
         for row in &mut self.rows {
-            // The publisher may have counted the open request as slow, and would mistake a later slow one for it. So
-            // such a row counts no further request.
+            // The publisher may already have counted an overdue request as slow, but the row records it only as failed.
+            // The next slow request in this row would then seem to be counted already. So the row is retired, and later
+            // requests get a new one.
             let is_overdue = now_boot_ms > row.slow_after_boot_ms;
             let has_failed = true;
             let is_slow = false;
@@ -126,8 +127,9 @@ impl Tally {
             .rows
             .iter()
             .position(|row| row.id == id && row.state != State::Retired);
-        // Nothing is to be done if the step's row is open already, or if there is no room for a new one. The open rows
-        // come first, so all are open if the last possible one is.
+        // Do nothing in a forked child, if the step's row is open already, or if a new row would evict an open one.
+        // Without a known row, the last possible position is tested: open rows come first, so it is open only if all
+        // are.
         if !self.is_own() || self.rows.get(known.unwrap_or(ROWS - 1)).is_some_and(is_open) {
             return;
         }
@@ -152,6 +154,7 @@ impl Tally {
         // An idle row goes behind the open ones.
         if state == State::Idle {
             self.rows.insert(self.rows.partition_point(is_open), row);
+            // A late mark belongs to no user, so its subject is a dummy.
             add_mark(&mut self.marks, (series, (Subject(0), Trouble::Late)));
         } else {
             self.rows.insert(0, row);
