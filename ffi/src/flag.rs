@@ -1,4 +1,11 @@
 //! The C library's functions that evaluate feature flags. A flag that cannot be evaluated gives the caller's fallback.
+//!
+//! A flag has several possible values, its *variants*, and rules that choose one from the caller's *context*. *Layers*
+//! are the key prefixes that a store searches in order.
+//!
+//! `reading` runs a function's body, and turns an error or a panic into a status and the caller's `error`. `unfailing`
+//! runs a body that has no status, and returns its first argument after a panic. `handle` borrows the object behind a
+//! pointer, and `out` prepares an out-parameter, to which `give` hands a new object.
 
 use std::ffi::c_char;
 
@@ -83,6 +90,7 @@ fn evaluate<T>(
     (context, length): (*const c_char, usize),
     convert: impl FnOnce(FlagOutcome) -> T,
 ) -> Result<T> {
+    // No limit on the length applies here. `parse_context` reports a context that is too long as a fault of the flag.
     let context = parse_context(bytes(
         context.cast(),
         length,

@@ -1,4 +1,9 @@
 //! The list of a service's instances that the C library's look-ups return, and the functions that read and free it.
+//!
+//! An *instance* is one running copy of a service. It has one weight for when it is passing, and a second one for a
+//! warning. The *agent* is the cfgstore server on this host.
+//!
+//! `unfailing` runs a body that has no status, and returns its first argument after a panic.
 
 use std::ffi::c_char;
 use std::ptr;
@@ -44,6 +49,7 @@ pub struct cfgstore_instance_t {
 /// An immutable list of instances. Free it with cfgstore_instances_free().
 pub struct cfgstore_instances_t {
     items: Vec<cfgstore_instance_t>,
+    /// Owns the strings to which `items` point.
     _texts: Vec<String>,
 }
 

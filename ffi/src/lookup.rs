@@ -1,4 +1,9 @@
 //! The C library's functions for service discovery that find, pick and watch the instances of a service.
+//!
+//! The *mirror* is the host's copy of the store in shared memory. The *agent* is the cfgstore server on this host.
+//!
+//! `reading` runs a function's body, and turns an error or a panic into a status and the caller's `error`. `handle`
+//! borrows the object behind a pointer, and `out` prepares an out-parameter, to which `give` hands a new object.
 
 use std::ffi::{c_char, c_int};
 use std::os::fd::AsRawFd;

@@ -1,5 +1,11 @@
 //! The C library's functions that read and write a field inside a key's JSON document, and that read all keys with a
 //! prefix as one document.
+//!
+//! *Layers* are the key prefixes that a store searches in order. A *view* reads one fixed revision.
+//!
+//! `reading` and `writing` run a function's body, and turn an error or a panic into a status and the caller's `error`.
+//! `handle` borrows the object behind a pointer, and `out` prepares an out-parameter, to which `give` hands a new
+//! object. `set` writes an out-parameter unless it is NULL.
 
 use std::ffi::{c_char, c_void};
 

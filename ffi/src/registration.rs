@@ -1,4 +1,9 @@
 //! The C library's functions for service discovery that register this host's instances and report on their health.
+//!
+//! The *agent* is the cfgstore server on this host. The *members* are the servers of the cluster.
+//!
+//! `reading` and `writing` run a function's body, and turn an error or a panic into a status and the caller's `error`.
+//! `set` writes an out-parameter unless it is NULL.
 
 use std::ffi::{c_char, c_void};
 
@@ -18,6 +23,7 @@ fn change(
     call: impl AsyncFnOnce(Client) -> Result<ServiceChange>,
 ) -> Result<()> {
     let change = handle(store, "store")?.store.change_service(call)?;
+    // `pending` is the reason for a delay, and is empty once the store has the change.
     set(is_pending, !change.pending.is_empty());
     Ok(())
 }

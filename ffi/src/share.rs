@@ -1,5 +1,11 @@
 //! The C library's functions for shared work: workers divide a fixed number of parts among themselves, and hold a lock
 //! for each part that they own.
+//!
+//! A *standby* of a part is a worker that is next in line to own it.
+//!
+//! `reading` runs a function's body, and turns an error or a panic into a status and the caller's `error`. `unfailing`
+//! runs a body that has no status, and returns its first argument after a panic. `handle` borrows the object behind a
+//! pointer, and `out` prepares an out-parameter, to which `give` hands a new object.
 
 use std::collections::BTreeMap;
 use std::ffi::c_char;
@@ -90,8 +96,8 @@ pub unsafe extern "C" fn cfgstore_share_rebalance(
         let handle = handle(share, "share")?;
         let rebalancing_guard = handle.rebalancing.try_lock();
         if matches!(rebalancing_guard, Err(TryLockError::WouldBlock)) {
-            // A forked child can inherit the mutex locked. In a child, this call fails with the proper error for an
-            // inherited worker, and its result is not needed otherwise.
+            // The mutex is locked either by another thread, or because a forked child has inherited it locked.
+            // `standby_parts` is called only for its error: in a forked child, it fails and says so.
             handle.share.standby_parts()?;
             let message = "another call is rebalancing this worker; wait until it returns";
             return Err(invalid(message));

@@ -1,4 +1,7 @@
 //! The C library's reads of a string, a number or a boolean, for programs without a JSON library.
+//!
+//! `reading` runs a function's body, and turns an error or a panic into a status and the caller's `error`. `set` writes
+//! an out-parameter unless it is NULL.
 
 use std::ffi::c_char;
 

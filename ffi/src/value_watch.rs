@@ -1,4 +1,10 @@
 //! The C library's functions that watch one value. They wrap [`ValueWatch`], which does the work.
+//!
+//! A *pin* fixes the revision that a store's reads see. A *candidate* is a new value that a gradual release gives to
+//! some requests.
+//!
+//! `reading` runs a function's body, and turns an error or a panic into a status and the caller's `error`. `handle`
+//! borrows the object behind a pointer, and `out` prepares an out-parameter, to which `give` hands a new object.
 
 use std::ffi::{c_char, c_int};
 use std::time::{Duration, Instant};

@@ -1,4 +1,12 @@
 //! The C library's views, whose reads all see one revision, and return pointers to values without copying them.
+//!
+//! The *mirror* is the host's copy of the store in shared memory. A *snapshot* is one state of it. A value is *sealed*
+//! if it is encrypted, *merged* if it combines the documents of several key prefixes, and *released* if a gradual
+//! release decides it.
+//!
+//! `reading` runs a function's body, and turns an error or a panic into a status and the caller's `error`. `handle`
+//! borrows the object behind a pointer, and `out` prepares an out-parameter, to which `give` hands a new object. `set`
+//! writes an out-parameter unless it is NULL.
 
 use std::collections::HashMap;
 use std::ffi::c_char;
@@ -23,8 +31,8 @@ use crate::store::{cfgstore_t, key_argument, not_found, prefix_argument};
 /// Once a permission of this process is withdrawn, its reads fail with CFGSTORE_DENIED.
 pub struct cfgstore_view_t {
     guard: ReadGuard,
-    /// The values that were found at a path, by name. They point into the snapshot. Nobody waits for this mutex,
-    /// because a forked child may inherit it locked.
+    /// The values that were found at a path, by name. They point into the snapshot. This mutex is only taken with
+    /// `try_lock`, because a forked child may inherit it locked.
     paths: Mutex<HashMap<Box<[u8]>, *const [u8]>>,
     /// The values that had to be copied, by name. None is ever removed.
     copies: Mutex<HashMap<Box<[u8]>, Bytes>>,
@@ -78,7 +86,8 @@ pub unsafe extern "C" fn cfgstore_view_get(
     value_length: *mut usize,
     error: *mut cfgstore_error_t,
 ) -> cfgstore_status_t {
-    // The usual case comes first, so that it builds no `Result`.
+    // The fast path, for valid arguments and a key whose value can be borrowed from the snapshot. It builds no
+    // `Result`, and leaves every other case to `get_otherwise`.
     if let Some(view) = optional(view)
         && !(value.is_null() || value_length.is_null() || view.guard.is_withdrawn())
         && let Some(name) = valid_bytes(name.cast(), name_length, MAX_KEY_BYTES)
