@@ -2,6 +2,9 @@
 //!
 //! [`cfgstore_local::pitfalls`] lists and words these mistakes. The lines go straight to PHP's error log, because a
 //! framework would turn a warning into an exception.
+//!
+//! A *field* is a dotted name such as `app.port` that is no key, but a part of the JSON document in the key `app`. A
+//! pitfall is *due* until this process has logged it. The *journal* records the script's reads.
 
 use cfgstore_client::StoreRevision;
 use cfgstore_local::pitfalls::{Cures, Keys, LayeredKeys, Pitfall};
@@ -84,8 +87,8 @@ pub fn check_lock_is_kept(name: &[u8]) -> Result {
     Ok(())
 }
 
-/// Returns the keys in the mirror (the host's copy of the store), if that is available at once. A hint must neither
-/// wait nor fix the revision of the request, so this does not read as the script does.
+/// Returns the keys in the mirror (the host's copy of the store), if that is available at once. This bypasses the
+/// normal read path, which could wait, and would fix the revision that the request reads.
 fn keys_of(scope: &Scope) -> Option<LayeredKeys> {
     Some(LayeredKeys {
         keys: Keys::Mirror(scope.store.source().glance()?),

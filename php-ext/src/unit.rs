@@ -3,8 +3,9 @@
 //! Like a web request, each unit reads one revision, draws its own *lots* (its groups in gradual releases), and
 //! releases its locks at its end.
 //!
-//! A script marks them with `beginRequest()` and `endRequest()`. FrankenPHP's worker mode starts no PHP request for
-//! them either, but activates the SAPI for each, which its source recommends extensions to hook.
+//! A script marks them with `beginRequest()` and `endRequest()`. FrankenPHP's worker mode also serves many HTTP
+//! requests within one PHP request. It calls the `activate` and `deactivate` hooks of the SAPI (PHP's interface to its
+//! server) for each, so this file replaces those hooks.
 
 use std::cell::Cell;
 use std::ffi::c_int;
@@ -29,9 +30,9 @@ enum State {
     /// A worker is between units.
     Between,
     /// The script has begun a unit.
-    Called,
+    ScriptUnit,
     /// FrankenPHP's worker serves a request.
-    Served,
+    ServerUnit,
 }
 
 /// The unit of work that this thread is in.
@@ -56,7 +57,7 @@ impl Unit {
     /// Returns whether reads stay at the revision of the first one.
     #[inline(always)]
     pub fn stays_at_revision(&self) -> bool {
-        globals().settings.revision_per_request.get() || self.state.get() == State::Called
+        globals().settings.revision_per_request.get() || self.state.get() == State::ScriptUnit
     }
 
     /// Returns `cfgstore.fail_fast`, with "auto" resolved. A queue's worker waits, because it would otherwise fail
@@ -69,7 +70,7 @@ impl Unit {
                 |mode| mode == "http",
             )
         });
-        let automatic = || is_web_request() || (self.state.get() == State::Called && *SERVES_HTTP);
+        let automatic = || is_web_request() || (self.state.get() == State::ScriptUnit && *SERVES_HTTP);
         globals().settings.fail_fast.get().unwrap_or_else(automatic)
     }
 
@@ -90,25 +91,26 @@ impl Unit {
     pub fn draws_lots(&self) -> bool {
         match self.state.get() {
             State::Idle | State::Between => false,
-            State::Called | State::Served => true,
+            State::ScriptUnit | State::ServerUnit => true,
             State::Request => {
                 is_web_request() || self.stays_at_revision() || self.release_mode() == ReleaseMode::Request
             }
         }
     }
 
-    /// Implements `beginRequest()`. Frameworks call it under every server, so it leaves a web request whole.
+    /// Implements `beginRequest()`. Frameworks call it under every server. Inside a real web request it does nothing,
+    /// because that request already is the unit.
     pub fn begin(&self) {
         match self.state.get() {
-            State::Idle | State::Served => {}
+            State::Idle | State::ServerUnit => {}
             State::Request if is_web_request() => {}
-            _ => self.open(State::Called),
+            _ => self.open(State::ScriptUnit),
         }
     }
 
     /// Implements `endRequest()`.
     pub fn end(&self, has_failed: bool) {
-        if self.state.get() == State::Called {
+        if self.state.get() == State::ScriptUnit {
             self.close(has_failed);
         } else if has_failed && self.draws_lots() {
             self.reported_failure.set(true);
@@ -117,7 +119,8 @@ impl Unit {
 
     /// Begins a unit. Whatever ran before it ends as a success, unless the script has reported a failure.
     fn open(&self, state: State) {
-        self.close(false);
+        let has_failed = false;
+        self.close(has_failed);
         self.state.set(state);
         globals().lottery.begin();
         globals().stats.begin();
@@ -129,11 +132,11 @@ impl Unit {
         let globals = globals();
         let has_failed = self.reported_failure.take() || has_failed;
         match self.state.get() {
-            State::Served => globals.lottery.end(has_failed),
+            State::ServerUnit => globals.lottery.end(has_failed),
             _ => globals.lottery.end_without_response(has_failed),
         }
         let previous = self.state.replace(State::Between);
-        if matches!(previous, State::Called | State::Served) {
+        if matches!(previous, State::ScriptUnit | State::ServerUnit) {
             globals.stats.set_outcome(has_failed);
             globals.stats.end();
             globals.locks.end_unit();
@@ -161,15 +164,15 @@ pub fn hook_server() {
     }
 }
 
-/// Begins a unit for a request of FrankenPHP's worker. PHP itself calls both hooks outside of its own requests, so a
-/// call inside one comes from a worker.
+/// Begins a unit for a request of FrankenPHP's worker. PHP also calls this hook before each of its own requests, when
+/// the state is still `Idle`. Only a call in another state comes from a worker.
 extern "C" fn activate() -> c_int {
     let status = call_replaced(ACTIVATE);
     ignore_panic(|| {
         let globals = globals();
         if globals.unit.state.get() != State::Idle {
             sys::cfg_reset_exit_status();
-            globals.unit.open(State::Served);
+            globals.unit.open(State::ServerUnit);
             let is_serving = true;
             globals.settings.follow_request(is_serving);
         }

@@ -2,6 +2,8 @@
 //! at once or as a gradual release.
 //!
 //! Its properties are readonly, so each step returns a new object.
+//!
+//! `method` runs the body of a PHP method, and turns an error into a PHP exception.
 
 #![expect(
     non_snake_case,
@@ -31,7 +33,8 @@ use release::{Release, ReleaseArguments};
 pub struct ChangeSet {
     // `None` if a client did not create the object.
     session_and_id: Option<(Session, i64)>,
-    /// The step that its release had reached, or 0 if it had none.
+    /// The step that its release had reached when the object was made, or 0 without a release. `advance()` ends exactly
+    /// this step, so that a repeated call does not skip the next one.
     release_step: u32,
 }
 
@@ -112,7 +115,8 @@ pub fn get(session: &Session, id: i64) -> Result<Object<ChangeSet>> {
         if set.state != Releasing {
             return Ok(set);
         }
-        // Only this call has the counts of the running step. It lacks the differences, which never change.
+        // During a release, only `release_status` has the request counts of the running step. Its result lacks the
+        // differences, so those are taken from the first response.
         Ok(client::ChangeSet {
             differences: set.differences,
             ..client.release_status(id).await?

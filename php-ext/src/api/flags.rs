@@ -2,6 +2,9 @@
 //!
 //! Like the [getters](super::getters), `flag()` first tries a fast path that uses only the cache of compiled flags. A
 //! flag that cannot be evaluated throws nothing: the caller gets its default, and `flagDetails()` says why.
+//!
+//! An [`Origin`] is the object that is read from, a client or a view. A *fault* is the reason why a flag cannot be
+//! evaluated.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -46,7 +49,7 @@ impl FlagDetails {
 }
 
 pub fn signatures<O: Origin>() -> [FunctionBuilder<'static>; 2] {
-    let complete = |builder: FunctionBuilder<'static>, returned: Type| {
+    let with_parameters = |builder: FunctionBuilder<'static>, returned: Type| {
         builder
             .arg(Arg::new("name", DataType::String))
             .not_required()
@@ -55,8 +58,8 @@ pub fn signatures<O: Origin>() -> [FunctionBuilder<'static>; 2] {
             .returns(returned.data_type(), false, false)
     };
     [
-        complete(FunctionBuilder::new("flag", flag::<O>), Type::of(Type::MIXED)),
-        complete(
+        with_parameters(FunctionBuilder::new("flag", flag::<O>), Type::of(Type::MIXED)),
+        with_parameters(
             FunctionBuilder::new("flagDetails", read::<O, true>),
             FlagDetails::TYPE,
         ),
@@ -74,13 +77,16 @@ pub fn complete(class: Class) {
 /// Passes the optional arguments `$default` and `$context` to `body`. They are false and null if they were not given.
 #[inline(always)]
 fn with_optional<T>(given: &[Zval], body: impl FnOnce(&Zval, &Zval) -> T) -> T {
-    let no = zval::simple(ffi::IS_FALSE);
+    let default_false = zval::simple(ffi::IS_FALSE);
     let null = zval::simple(ffi::IS_NULL);
-    body(given.first().unwrap_or(&no), given.get(1).unwrap_or(&null))
+    body(
+        given.first().unwrap_or(&default_false),
+        given.get(1).unwrap_or(&null),
+    )
 }
 
 extern "C" fn flag<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
-    if cached::<O>(frame, result).is_none() {
+    if try_fast_path::<O>(frame, result).is_none() {
         read::<O, false>(frame, result);
     }
 }
@@ -88,7 +94,7 @@ extern "C" fn flag<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
 /// The fast path. It sets `result` and returns `Some` if the flag's cache entry (its *slot*) is current, and otherwise
 /// returns `None`. The [getters](super::getters) explain the three ways in which a slot can be current.
 #[inline(always)]
-fn cached<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) -> Option<()> {
+fn try_fast_path<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) -> Option<()> {
     let origin = origin::<O>(frame);
     let (name, rest) = arguments::of_frame(frame)
         .split_first()
@@ -98,6 +104,8 @@ fn cached<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) -> Option<()> {
     // SAFETY: the same holds.
     let slot = unsafe { scope.slot(zval::as_string(name)?) }?;
     let view = slot.view.get();
+    // `view` numbers the snapshot in which the slot was current. The slot is usable if reads are fixed at that
+    // snapshot, if that is still the newest, or if a gradual release has chosen its value for this request.
     let is_current = origin.is_fixed_at(scope, view)
         || (O::FOLLOWS && scope.store.is_newest(view))
         || origin.has_chosen(scope, view);
@@ -143,6 +151,8 @@ extern "C" fn read<O: Origin, const HAS_DETAILS: bool>(frame: &mut ExecuteData, 
 
     boundary(|| {
         let details = with_optional(rest, |default, context| {
+            // Converting a `Stringable` object runs PHP code, which must not happen during an evaluation. So `resolve`
+            // converts the objects that the closure has asked for, and runs the closure again.
             let evaluated = Stringables::resolve(|strings| details(origin, name, default, context, strings));
             // A failure of the read becomes the flag's fault. Only what PHP itself has raised is passed on.
             let message = match evaluated {

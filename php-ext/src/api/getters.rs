@@ -1,13 +1,14 @@
 //! The PHP methods that read one value: `get()`, the typed getters, `has()`, `getBytes()`, `revision()`, and the
-//! function `cfgstore_get()`. They are the extension's hottest code, so they are raw handlers.
+//! function `cfgstore_get()`. They are the extension's hottest code, so they are *raw handlers*, which take their
+//! arguments straight from PHP's call frame.
 //!
 //! A [`Scope`] caches each name that was read in a [`Slot`], with the number of the *view* (the snapshot of the store)
 //! in which the value was current. A slot may be used in three cases:
 //!
 //! - Reads are *fixed* at its view, as during a web request.
 //! - Reads follow the newest revision, and its view is still the newest.
-//! - Its key is in a gradual release, and it holds the value that the request's lot has *chosen*. Such a slot has a
-//!   *stamp* in place of a view's number.
+//! - Its key is in a gradual release, which gives some requests a new value, and the slot holds the value that was
+//!   *chosen* for this request. Such a slot has a *stamp*, the number of that choice, in place of a view's number.
 //!
 //! A getter first tries the slot, which calls no function and cannot fail. Everything else is in separate functions, so
 //! that the fast path needs no stack frame. `TYPE` is the mask of the returned type.
@@ -103,8 +104,8 @@ pub fn signatures<O: Origin>() -> [FunctionBuilder<'static>; 9] {
     ]
 }
 
-/// Lets the getters of a class take null as their default. If it were declared nullable, ext-php-rs would give
-/// `$default` the default value null.
+/// Adds null to the type of each getter's `$default`, after the class is registered. Declaring the parameter nullable
+/// would make ext-php-rs give it the default value null, but an omitted `$default` must mean "throw".
 pub fn complete(class: Class) {
     for getter in [
         "getInt",
@@ -181,7 +182,7 @@ pub fn with_fixed<T>(
 ) -> Option<T> {
     // SAFETY: nothing that could change the scope runs before the callback returns.
     let (scope, slot) = unsafe { cached(origin, name) }?;
-    // The view is checked last, so that the lookup has enough registers without a stack frame.
+    // For speed, the view is checked after the look-up. In this order, the compiler needs no stack frame.
     if origin.is_fixed_at(scope, slot.view.get()) {
         deliver(scope, slot, present, absent)
     } else {
@@ -245,7 +246,7 @@ fn answer<const TYPE: u32>(
 extern "C" fn get<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: &mut Zval) {
     /// The second try, for a slot that is not of the fixed view.
     #[inline(never)]
-    extern "C" fn unless_fixed<O: Origin, const TYPE: u32>(
+    extern "C" fn get_from_unfixed_slot<O: Origin, const TYPE: u32>(
         frame: &mut ExecuteData,
         result: &mut Zval,
         scope: *const c_void,
@@ -276,7 +277,7 @@ extern "C" fn get<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: &
                 return;
             }
         } else {
-            return unless_fixed::<O, TYPE>(
+            return get_from_unfixed_slot::<O, TYPE>(
                 frame,
                 result,
                 ptr::from_ref(scope).cast(),
@@ -316,6 +317,7 @@ extern "C" fn read<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: 
             .or(default)
             .ok_or_else(|| reader.not_found(name, key_length))?;
 
+        // A getter whose default is null also accepts a stored null, and `getFloat()` converts an integer.
         if Type::allows(TYPE, value) || (value.is_null() && default.is_some_and(Zval::is_null)) {
             zval::copy(result, value);
         } else if TYPE == Type::FLOAT

@@ -59,7 +59,8 @@ const READER_METHODS: [&str; 12] = [
     "entry",
 ];
 
-/// The methods that `ClientInterface` adds. A fake cannot return the final classes, so those get a wider type.
+/// The methods that `ClientInterface` adds. The extension's classes are final, so a fake could not return them. Methods
+/// that return one get an interface or `object` as their type.
 const CLIENT_METHODS: [(&str, Option<Type>); 28] = [
     ("withPrefix", Some(Type::class(CLIENT))),
     ("view", Some(Type::class(READER))),
@@ -209,7 +210,8 @@ fn register_extended_interfaces() -> Result<()> {
 
 /// Lets each interface extend its parents, and each class implement its interfaces.
 fn link_to_parents() {
-    // The engine checks return types at once, so each type comes before those whose methods return it.
+    // The order matters. PHP checks a class's return types as soon as it implements an interface. So `View` must
+    // implement its interface before `Client`, whose `view()` returns it, and so on.
     for (class, parent) in [
         (CLIENT, READER),
         (CLIENT, "ArrayAccess"),

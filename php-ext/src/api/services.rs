@@ -1,4 +1,8 @@
 //! `Cfgstore\Services`, which registers the instances of this host and looks up those of all hosts.
+//!
+//! An *instance* is one running copy of a service. It is registered with the *agent*, the cfgstore server on this host.
+//!
+//! `method` and `boundary` run the body of a call from PHP, and turn an error or a panic into a PHP exception.
 
 #![expect(
     non_snake_case,
@@ -133,8 +137,8 @@ impl Services {
     }
 
     /// Makes a call that changes an instance of this host, and returns the instance's id. The agent answers once the
-    /// host's copy of the store shows the change. So later reads need not wait, and only have to leave the revision at
-    /// which they are fixed.
+    /// host's copy of the store shows the change. So later reads need not wait. But a request's reads stay at one
+    /// revision, so `release_view` lets them move to the newest.
     fn change(&self, call: impl AsyncFnOnce(Client) -> ClientResult<ServiceChange>) -> Result<String> {
         let session = self.session()?;
         let ServiceChange { id, pending } = session.ask_agent(call)?;

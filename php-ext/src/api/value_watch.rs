@@ -2,6 +2,8 @@
 //!
 //! [`cfgstore_local::ValueWatch`] does the watching. It reads through a [`Store`] of its own, so it never moves the
 //! revision at which a request reads.
+//!
+//! A *reading* is the name's value at one revision.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -33,6 +35,7 @@ use crate::interrupts;
 use crate::module::globals;
 use crate::read::{Reader, describe, nest};
 
+// `Missing::Throws` is the sentinel for "no default", with which a missing name throws.
 /// The default of `$default`. PHP cannot skip a parameter that has none, as in `watchValue('a', timeout: 1.0)`.
 #[php_enum]
 #[php(name = "Cfgstore\\Missing")]
@@ -66,7 +69,8 @@ struct OpenWatch {
 pub fn register() -> ext_php_rs::error::Result<()> {
     register_enum::<Missing>()?;
     let class = Class::register_native::<ValueWatch>(|_| ())?;
-    // The default can be any value. In a property, the cycle collector sees it.
+    // The default can be any PHP value, even one that refers to the watch. It is kept in a PHP property and not in
+    // Rust, so that the cycle collector sees it.
     class.declare(
         "default",
         Type::of(Type::MIXED),
@@ -207,8 +211,8 @@ impl OpenWatch {
         }
     }
 
-    /// Makes the script's later reads at least as new as a reading. Each reading counts only once, because an old one
-    /// says nothing about the present store.
+    /// Makes the script's later reads at least as new as a reading. A repeated reading is not passed on again, because
+    /// the store may have been replaced since it was made.
     fn record(&self, reading: &ValueReading) {
         let read_at = reading.revision();
         let previous = self.recorded.replace(Some(read_at));
@@ -232,8 +236,8 @@ impl OpenWatch {
         if reading.value.clone()?.is_some() || own_default().is_some() {
             return Ok(());
         }
-        // Prefer the error of `get()`, which suggests a similar key. But a request that stays at one revision does
-        // without, because that read could fix its revision.
+        // Prefer the error of `get()`, which suggests a similar key. This is skipped if the request's reads stay at the
+        // revision of the first one, because this read could be the first, and would then fix that revision.
         if !globals().unit.stays_at_revision() {
             Reader::of(self.session.scope.clone())?.check_exists(self.watch.name())?;
         }

@@ -4,6 +4,8 @@
 //!
 //! In the methods of that trait, `view` is the number of the snapshot in which a cached value was current. A `stamp`
 //! takes its place if a gradual release has decided the value.
+//!
+//! [`Frozen`] holds the snapshot, and a [`Scope`] is the cache of the values below the client's prefix.
 
 use bytes::Bytes;
 use ext_php_rs::builders::ClassBuilder;

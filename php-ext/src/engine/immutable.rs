@@ -3,6 +3,9 @@
 //! PHP counts no references to an immutable string or array, so such a value can outlive a request, and processes can
 //! share it. A [`ValueLayout`], the *plan*, first lists the parts of a value and adds up their size. The caller then
 //! chooses the memory, and [`ValueLayout::place`] fills it. A *table* is PHP's structure for an array.
+//!
+//! For example, `{"a": [1, 2]}` has five parts: a table with one element, the string `a`, a list with two elements, and
+//! the integers 1 and 2.
 
 use std::fmt;
 use std::hash::BuildHasher;
@@ -23,8 +26,9 @@ const RECENT_STRINGS: usize = 1 << u8::BITS;
 /// One part of a value. A table precedes its elements, and a key its value.
 #[derive(Clone, Copy)]
 enum Part {
-    /// The type and the content of a value that needs no memory of the block.
-    Ready(u32, ffi::zend_value),
+    /// The type and the content of a value that needs no memory of the block: a scalar, or a string or array that is
+    /// immutable already.
+    Inline(u32, ffi::zend_value),
     /// A string, which is the next `length` bytes of the plan's text. `recent` is its index among the recent strings.
     String { length: usize, recent: u8 },
     /// A repetition of the last string with this index among the recent ones.
@@ -58,13 +62,14 @@ impl ValueLayout {
 
     /// Plans what `json_decode($bytes, true)` returns, without the engine's allocation for each string and table.
     ///
-    /// Returns `None` for invalid JSON, and for the little that PHP reads differently, such as `TRUE`, `-0` and deep
-    /// nesting.
+    /// Returns `None` for invalid JSON, and for the few inputs that PHP reads differently from serde, such as `TRUE`,
+    /// `-0` and deep nesting.
     pub fn of_json(bytes: &[u8]) -> Option<ValueLayout> {
         let mut reader = serde_json::Deserializer::from_str(str::from_utf8(bytes).ok()?);
         let is_utf8 = true;
         let mut plan = ValueLayout::new(is_utf8);
-        // Growing these vectors step by step would copy and fault in much more memory.
+        // Reserve an estimate of one part for every 6 bytes of JSON. Growing the vectors step by step would copy and
+        // touch much more memory.
         plan.parts.reserve(bytes.len() / 6);
         plan.text.reserve(bytes.len());
         plan.deserialize(&mut reader).and_then(|()| reader.end()).ok()?;
@@ -102,8 +107,8 @@ impl ValueLayout {
         ManuallyDrop::into_inner(value)
     }
 
-    fn add_ready(&mut self, value: &Zval) {
-        self.parts.push(Part::Ready(zval::type_of(value), value.value));
+    fn add_inline(&mut self, value: &Zval) {
+        self.parts.push(Part::Inline(zval::type_of(value), value.value));
     }
 
     #[inline(always)]
@@ -131,7 +136,7 @@ impl ValueLayout {
     ) -> Result<(), E> {
         // The number of elements is known only at the end, so an empty array holds the place until then.
         let position = self.parts.len();
-        self.add_ready(&ManuallyDrop::new(zval::empty_array()));
+        self.add_inline(&ManuallyDrop::new(zval::empty_array()));
         let mut elements = 0;
         while add_element(self)? {
             elements += 1;
@@ -157,18 +162,18 @@ impl ValueLayout {
                     match key {
                         Ok(name) => plan.add_string(name),
                         Err(_) if is_list => {}
-                        Err(index) => plan.add_ready(&zval::integer(index)),
+                        Err(index) => plan.add_inline(&zval::integer(index)),
                     }
                     plan.add_value(element);
                     Ok(true)
                 });
             }
-            _ => self.add_ready(value),
+            _ => self.add_inline(value),
         }
     }
 
     fn add_scalar<E>(&mut self, kind: u32, value: ffi::zend_value) -> Result<(), E> {
-        self.parts.push(Part::Ready(kind, value));
+        self.parts.push(Part::Inline(kind, value));
         Ok(())
     }
 }
@@ -256,7 +261,7 @@ impl Placer<'_> {
     #[inline(always)]
     unsafe fn place_next(&mut self, value: &mut Zval) {
         match *self.parts.next().expect("a table has all its elements") {
-            Part::Ready(kind, content) => {
+            Part::Inline(kind, content) => {
                 value.u1.type_info = kind;
                 value.value = content;
             }

@@ -1,8 +1,8 @@
 //! The cache of the PHP values that a process has decoded from one store, by their full keys.
 //!
 //! All scopes (key prefixes) of the store share it, so a value is decoded only once until its key changes. A read
-//! replaces only the value of its own key, and nobody reads an expired key again. So from time to time, a *sweep* drops
-//! the values of keys that are gone or have changed.
+//! replaces the outdated value of its own key, but a key that nobody reads again would stay for ever. So from time to
+//! time, a *sweep* drops the values of keys that are gone or have changed.
 //!
 //! A *view* is a snapshot of the store, and views are numbered in order. Each scope refers to the values from its
 //! *slots*, its own entries for the names that it has read.
@@ -22,8 +22,8 @@ use super::value::Value;
 use super::version::Version;
 use crate::module::globals;
 
-/// The most values that one key has at a time. A gradual release gives it a second one. Three merged layers that are in
-/// different releases give it eight.
+/// The most values that one key has at a time. A gradual release gives it a second one. If a value merges the documents
+/// of three layers (key prefixes), each in another release, there are 2 × 2 × 2 combinations.
 const MAX_VERSIONS: usize = 8;
 /// A sweep is due once this many bytes were decoded, or after its pause.
 const MAX_DECODED_BYTES: u64 = 8 << 20;
@@ -82,8 +82,8 @@ impl Decoded {
         self.is_dropped.get()
     }
 
-    /// Returns whether all keys of the value still have its revisions, so that a read may need it. Such a read makes
-    /// the exact comparison.
+    /// Returns whether all keys of the value still have the revisions from which it was decoded. This cheap test
+    /// suffices for a sweep, because a read checks the value exactly with [`Decoded::is_of`].
     fn is_stored(&self, snapshot: &Snapshot) -> bool {
         let mut all = self.keys.iter().zip(self.version.revisions());
         all.all(|(key, revision)| is_stored(snapshot, key, revision))
@@ -154,7 +154,8 @@ impl Cache {
         self.retain(|decoded| !decoded.value.has_request_values());
     }
 
-    /// Drops the values that no scope holds, if the cache is large. Merged layers can make many of a small store.
+    /// Drops the values that no scope holds, if the cache is large. Even a small store can fill the cache, because each
+    /// combination of merged layers is a value of its own.
     pub fn trim(&self) {
         // This `retain` drops nothing, and only measures the cache.
         let load = self.retain(|_| true);

@@ -32,7 +32,8 @@ impl CompiledFlag {
             flag,
         };
         if compiled.flag.as_ref().is_ok_and(Flag::is_constant) {
-            // Evaluate it once, with null as the default, which accepts every type, and as the context.
+            // Evaluate it once now. The default is null, which accepts a variant of any type, and the context is null
+            // too.
             let outcome = compiled.evaluate(&Zval::new(), &Zval::new(), |_| None);
             if outcome.fault().is_none() {
                 compiled.constant = Some(outcome.variant.map(|variant| variant.index));
@@ -84,6 +85,7 @@ impl CompiledFlag {
             .variant
             .map_or(default, |variant| &self.variants[variant.index].zval);
         zval::copy(result, value);
+        // A caller with a float as its default gets a float, even if the variant is an integer.
         if let (VariantKind::Float, Some(integer)) = (kind(default), value.long()) {
             result.value.dval = integer as f64;
             result.u1.type_info = ffi::IS_DOUBLE;
@@ -136,7 +138,8 @@ impl<'a, F: Fn(&Zval) -> Option<&'a [u8]> + Copy> Context<'a> for Attribute<'a, 
             return Shape::Text(zval::bytes(text).into());
         }
         match zval::as_array(value) {
-            // The test for a list may visit every item. An array that is this long exceeds the limit anyway.
+            // Testing whether an array is a list may visit every item. A very long array skips that test and counts as
+            // a list, because it exceeds the limit on a context in either case.
             Some(array) if array.len() > MAX_CONTEXT_BYTES / 16 || sys::cfg_is_list(array) => {
                 Shape::List(zval::entries(array).map(|(_, item)| Attribute { value: item, ..*self }))
             }

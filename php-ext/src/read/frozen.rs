@@ -26,12 +26,13 @@ pub struct Frozen {
     choice: Option<Rc<Choice>>,
     /// The *stamp* of `choice`, the number that marks the slots whose values it has chosen, or [`NO_VIEW`] without one.
     stamp: u64,
-    /// The shared word below which the mirror's generations are *withdrawn* (unreadable after a loss of permissions),
-    /// and the snapshot's generation. They are copied from the snapshot, which keeps the word mapped, so that the fast
-    /// path is short.
+    /// A pointer to the mirror's `withdrawn_before` in shared memory, and the snapshot's generation (its version
+    /// number). When the process loses a permission, that word rises above the generation, and the view becomes
+    /// unreadable. Both are copied here to keep the fast path short. `snapshot` keeps the word mapped.
     validity: (*const AtomicU64, u64),
-    /// The scope for reads after the store has moved on, which must not replace the newer values of the store's view.
-    left_behind: OnceCell<Rc<Scope>>,
+    /// The scope for reads after the store has moved on. It keeps this view's old values from replacing the newer ones
+    /// in `scope`.
+    private_scope: OnceCell<Rc<Scope>>,
 }
 
 impl Frozen {
@@ -53,7 +54,7 @@ impl Frozen {
             stamp: choice.as_ref().map_or(NO_VIEW, |choice| choice.stamp),
             choice,
             scope,
-            left_behind: OnceCell::new(),
+            private_scope: OnceCell::new(),
         })
     }
 
@@ -81,7 +82,7 @@ impl Frozen {
         let scope = if store.view() == self.view {
             &self.scope
         } else {
-            self.left_behind.get_or_init(|| {
+            self.private_scope.get_or_init(|| {
                 let is_kept = false;
                 let mut scope = Scope::new(store.clone(), layers.clone(), is_kept);
                 scope.origin = Some(self.scope.clone());

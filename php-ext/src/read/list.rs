@@ -5,6 +5,9 @@
 //!
 //! A *scope* is a client's key prefix, or several that are read as *layers*. A *view* is a numbered snapshot of the
 //! store. During a gradual release, a key may have a *candidate*, a new value that only one *group* of requests reads.
+//!
+//! The *variables* of an environment (an application's environment variables) are keys too, but listings leave them
+//! out.
 
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::rc::Rc;
@@ -57,8 +60,8 @@ pub struct Listing {
     view: u64,
     /// See [`Reader::digest`].
     digest: Option<u64>,
-    /// The result. It is `None` until the same values have been listed twice, because an array that is replaced still
-    /// occupies memory for a minute.
+    /// The result. It is kept only once the same values have been listed twice, and is `None` before. A kept array
+    /// still occupies memory for a minute after it is replaced, which would be wasted on keys that change all the time.
     array: Option<Value>,
     values: Vec<Rc<Decoded>>,
 }
@@ -212,8 +215,11 @@ impl Reader {
     }
 
     /// Returns the request's group in the release of each released key below `prefix`, so that each group gets a
-    /// listing of its own. The result is empty with layers, where a hidden key must draw no lot, and once a release has
-    /// ended during the request.
+    /// listing of its own.
+    ///
+    /// The result is empty in two cases, in which such a listing is not kept. With layers, asking for the group of a
+    /// key that another layer hides would enrol the request in a release that does not affect it. And the values of a
+    /// release that has ended during the request are valid for that request alone.
     fn groups(&self, prefix: &[u8]) -> Result<Vec<(i64, Group)>> {
         let choice = self.choice().filter(|choice| !choice.steps.has_ended());
         let (Some(choice), [layer]) = (choice, self.scope.layers.prefixes()) else {
@@ -249,8 +255,9 @@ impl Reader {
         (newest.is_unchanged_since(self.view, prefix) || is_equal()).then_some(newest)
     }
 
-    /// Returns a hash of the keys below `prefix`, or `None` if none is available, as during a release. It shows that
-    /// they are unchanged where the mirror does not list its changes, as after the release of a lock.
+    /// Returns a hash of the keys below `prefix`, or `None` if none is available, as during a release. It is the
+    /// fallback for proving that the keys are unchanged when the mirror has no list of its changes, as after the
+    /// release of a lock.
     fn digest(&self, prefix: &[u8]) -> Option<u64> {
         let snapshot = self.held_snapshot()?;
         if self.choice().is_some() {
@@ -310,11 +317,11 @@ impl Reader {
             candidates.retain(|candidate| !is_variable(snapshot, candidate.key));
 
             // The stored keys.
-            let mut is_listed = without_variables();
+            let mut is_not_variable = without_variables();
             for entry in snapshot.iter_prefix(start) {
                 let entry = entry.map_err(|error| from_mirror(&error))?;
                 let key = &entry.key[layer[0].len()..];
-                if !is_listed(entry.key, entry.value) {
+                if !is_not_variable(entry.key, entry.value) {
                     continue;
                 }
                 if layers.len() > 1 {

@@ -2,8 +2,9 @@
 //! *candidate*. Each request draws a *lot* for that, a choice of its group, once for each release.
 //!
 //! A cached value (a slot) usually carries the number of the view, or snapshot, in which it is current. The slot of a
-//! released key instead carries the *stamp* of a [`Choice`], which lasts for one view in one request at most. So each
-//! request misses that slot once and draws its lot, and other slots are unaffected.
+//! released key instead carries the *stamp* of a [`Choice`], which lasts for one view in one request at most. So a
+//! request's first read of such a key finds a foreign stamp, takes the slow path, and draws the lot. Its later reads
+//! find their own stamp. The slots of other keys are unaffected.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -38,8 +39,8 @@ pub struct Choice {
     pub stamp: u64,
     pub steps: Rc<Steps>,
     lots: Rc<RefCell<Lots>>,
-    /// The mode when the choice was made. It applies outside of a request, where a `View` must not change with the
-    /// settings.
+    /// The setting `cfgstore.release` when the choice was made. It is used outside of a request, so that the values of
+    /// a PHP `View` do not change with that setting.
     mode: ReleaseMode,
 }
 

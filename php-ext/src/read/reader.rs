@@ -39,7 +39,7 @@ pub struct Reader {
     pub(super) view: u64,
     /// The snapshot and the choice of a reader that stays at one view. If `None`, the view is that of the store, whose
     /// snapshot is fetched only when a slot is outdated.
-    frozen: Option<(Arc<Snapshot>, Option<Rc<Choice>>)>,
+    fixed_snapshot: Option<(Arc<Snapshot>, Option<Rc<Choice>>)>,
 }
 
 /// The snapshot in which one read looks its keys up, and the request's groups in gradual releases.
@@ -64,7 +64,7 @@ impl Reader {
         Ok(Reader {
             view: scope.store.view(),
             scope,
-            frozen: None,
+            fixed_snapshot: None,
         })
     }
 
@@ -74,12 +74,16 @@ impl Reader {
         snapshot: Arc<Snapshot>,
         choice: Option<Rc<Choice>>,
     ) -> Reader {
-        let frozen = Some((snapshot, choice));
-        Reader { scope, view, frozen }
+        let fixed_snapshot = Some((snapshot, choice));
+        Reader {
+            scope,
+            view,
+            fixed_snapshot,
+        }
     }
 
     pub(super) fn snapshot(&self) -> Result<Arc<Snapshot>> {
-        match &self.frozen {
+        match &self.fixed_snapshot {
             Some((snapshot, _)) => Ok(snapshot.clone()),
             None => self.scope.store.snapshot(),
         }
@@ -87,7 +91,7 @@ impl Reader {
 
     /// Returns the view's snapshot if it is at hand. Unlike [`Reader::snapshot`], this runs no PHP code.
     pub(super) fn held_snapshot(&self) -> Option<Arc<Snapshot>> {
-        match &self.frozen {
+        match &self.fixed_snapshot {
             Some((snapshot, _)) => Some(snapshot.clone()),
             None => {
                 let snapshot = self.scope.store.held_snapshot()?;
@@ -97,7 +101,7 @@ impl Reader {
     }
 
     pub(super) fn choice(&self) -> Option<Rc<Choice>> {
-        match &self.frozen {
+        match &self.fixed_snapshot {
             Some((_, choice)) => choice.clone(),
             None => self.scope.store.choice(),
         }
@@ -111,7 +115,7 @@ impl Reader {
     }
 
     fn stamp(&self) -> u64 {
-        match &self.frozen {
+        match &self.fixed_snapshot {
             Some((_, choice)) => choice.as_ref().map_or(NO_VIEW, |choice| choice.stamp),
             None => self.scope.store.stamp(),
         }
@@ -119,7 +123,7 @@ impl Reader {
 
     #[inline(always)]
     pub fn revision(&self) -> i64 {
-        self.frozen.as_ref().map_or_else(
+        self.fixed_snapshot.as_ref().map_or_else(
             || self.scope.store.revision(),
             |(snapshot, _)| snapshot.revision(),
         )
@@ -179,6 +183,7 @@ impl Reader {
             let slot = self.key_slot(key)?;
             stamp = stamp.max(match &slot {
                 Some(slot) => slot.view.get(),
+                // The key is unreadable, and has no slot that could tell. So assume that a running release matters.
                 None => self.choice().map_or(0, |choice| choice.stamp),
             });
             Result::Ok(slot)
@@ -212,8 +217,9 @@ impl Reader {
         if let Some((key, path, source)) = &document {
             let step = |value, segment: std::borrow::Cow<[u8]>| zval::find(zval::as_array(value)?, &segment);
             let part = path::segments(path).try_fold(&*source.value.zval, step);
-            // A missing part, or an object, may be an artefact of a document that is still encrypted, which is then an
-            // error. This is the rule of `sealed::hides`, for decoded values.
+            // An encrypted document looks like `{"$sealed": …}`. If the path finds nothing, or finds an object, that
+            // may be the reason, and the read must fail with a clear error. `sealed::hides` has the same rule for
+            // undecoded JSON.
             let is_map = |part| zval::as_array(part).is_some_and(|array| !sys::cfg_is_list(array));
             if part.is_none_or(is_map) {
                 Reader::refuse_sealed(key, &source.value.zval)?;
@@ -279,7 +285,8 @@ impl Reader {
         let mut stamp = self.view;
         let mut entries = ArrayVec::<_, MAX_LAYERS>::new();
         let read = |layer: &'a [Vec<u8>], is_needed: bool| {
-            // A candidate that an earlier layer hides cannot affect the request, so it draws no lot.
+            // `is_needed` is false for a layer that an earlier one hides. A release of the key in that layer cannot
+            // affect the request, so the request is not assigned a group in it.
             let choice = if is_needed {
                 content.choice.as_deref()
             } else {
@@ -388,7 +395,9 @@ impl Reader {
                 } else {
                     None
                 };
-                // The values of an earlier view must not replace newer ones in the cache.
+                // A scope that is kept for later requests always caches its values. Any other may belong to a PHP
+                // `View` of an older snapshot. Its value is cached only if the entries are still current, so that it
+                // cannot replace a newer one.
                 let are_current = |newest: Arc<Snapshot>| {
                     entries
                         .iter()
@@ -460,7 +469,8 @@ impl Reader {
         }
     }
 
-    /// Returns the failure for a name that may not be read. A role for `/shop/` does not cover the prefix `/shop`.
+    /// Returns the failure for a name that may not be read. It adds a hint for a common cause: the client's prefix is
+    /// `/shop`, and its permission is for `/shop/`.
     #[cold]
     fn unreadable(&self, name: &[u8]) -> Failure {
         let layers = self.scope.layers.prefixes();

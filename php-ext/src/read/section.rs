@@ -2,14 +2,21 @@
 //! configuration.
 //!
 //! The keys of a section, such as `mail/from.name`, are nested by their slashes and dots. The result has two arrays of
-//! that shape: `values`, and `keys` with the name of each value's key. `keys` also marks the branches that the
-//! package's PHP code has to merge itself, so that a request merges only those, and the ones that Laravel's own files
-//! also have:
+//! that shape: `values`, and `keys` with the name of each value's key. The package's PHP code merges the result with
+//! Laravel's own files in each request. To keep that cheap, it descends only into the branches that those files also
+//! have, and into those that `keys` marks:
 //!
 //! - `/own` is the key of a branch that has a value as well as children.
 //! - `/unmerged` lists the children that need such a merge.
 //!
 //! No part of a name contains a slash, so these cannot clash with one.
+//!
+//! For example, the key `mail/from.name` with the value `Shop` gives the section `mail` these arrays:
+//!
+//! ```text
+//! values: {"from": {"name": "Shop"}}
+//! keys:   {"from": {"name": "mail/from.name"}}
+//! ```
 
 use std::collections::BTreeMap;
 

@@ -8,8 +8,9 @@
 //! - Its creator gives it the mode 0700 when it is complete, and no worker uses it before.
 //! - Only the creator's unix user can attach it, and a worker uses only those of its own user.
 //!
-//! Workers find segments through a table of hints. Every pool can write there, so a hint is never trusted: the segment
-//! itself says what it holds. If anything fails, the worker keeps a private copy.
+//! Workers find segments through a table of hints. Every pool of php-fpm can write there, even under another unix user,
+//! so a hint is never trusted: the segment itself says what it holds. If anything fails, the worker keeps a private
+//! copy.
 //!
 //! A *hint* is one word that says where a value's segment may be. The *label* in a segment says which value it holds.
 //!
@@ -51,8 +52,9 @@ const GROUP: usize = 4;
 const TAG_MASK: u64 = 0xfff << 20;
 /// Segments begin at multiples of the largest page size.
 const UNIT_BYTES: usize = 64 << 10;
-/// Segments take turns in a range of addresses of 64 GiB. That range lies its own size below the table, because the
-/// kernel places a process's other mappings downwards from the table.
+/// The number of units in the range of addresses for segments, which has 64 GiB. New segments get the next units, and
+/// wrap around at the end. The range ends 64 GiB below the table, which leaves room for the process's other mappings:
+/// the kernel places those downwards from the table.
 const UNITS: usize = 1 << 20;
 const SHM_INFO: c_int = 14;
 
@@ -76,8 +78,8 @@ pub fn share_values() {
     STARTUP.store(now_ns(), Relaxed);
 }
 
-/// An attached segment: the value, the length of its label, its own address, the label, and then the value's strings
-/// and tables.
+/// An attached segment. It holds, in this order: the value's zval, the length of the label, the segment's own address,
+/// the label, and the value's strings and tables.
 ///
 /// It stays writable, because PHP makes harmless writes to immutable values. Opcache counts a reference to the path of
 /// an included file, and `ldap_search()` rewinds an array.
@@ -102,7 +104,7 @@ pub struct SharedPlace {
     hint: &'static AtomicU64,
     tag: u64,
     /// The hint when it was last tried.
-    seen: u64,
+    last_seen_hint: u64,
     /// The label that the value's segment must have: the master's start, the unix user and the value's name.
     label: Vec<u8>,
 }
@@ -135,7 +137,7 @@ impl SharedPlace {
             table,
             hint,
             tag,
-            seen: 0,
+            last_seen_hint: 0,
             label,
         })
     }
@@ -143,7 +145,7 @@ impl SharedPlace {
     /// Returns the value if another worker has built it.
     pub fn find(&mut self) -> Option<(Zval, Rc<Segment>)> {
         let hint = self.hint.load(Relaxed);
-        self.seen = hint;
+        self.last_seen_hint = hint;
         if hint & TAG_MASK != self.tag {
             return None;
         }
@@ -155,7 +157,7 @@ impl SharedPlace {
         });
         let segment = known.or_else(|| self.attach_complete(hint))?;
 
-        let label = self.label_at(&segment);
+        let label = self.stored_label(&segment);
         // SAFETY: the segment has these bytes, and no longer changes.
         let stored =
             || unsafe { std::slice::from_raw_parts(segment.start.add(LABEL_LENGTH_AT), label.len()) };
@@ -184,7 +186,7 @@ impl SharedPlace {
         let value_at = (LABEL_AT + size_of::<usize>() + self.label.len()).next_multiple_of(8);
         let (hint, segment) = self.create(value_at + plan.size_bytes())?;
         let start = segment.start;
-        let label = self.label_at(&segment);
+        let label = self.stored_label(&segment);
         // SAFETY: the new segment is writable, and has room for all three parts.
         let value = unsafe {
             // One call is cheaper than a fault for each page. Older kernels refuse it.
@@ -204,7 +206,9 @@ impl SharedPlace {
         // Announce the segment. If another worker has changed the hint first, prefer its copy, so that workers which
         // read a change at the same time agree on one.
         if is_complete {
-            let announced = self.hint.compare_exchange(self.seen, hint, Relaxed, Relaxed);
+            let announced = self
+                .hint
+                .compare_exchange(self.last_seen_hint, hint, Relaxed, Relaxed);
             if announced.is_err() {
                 return self.find().or(Some((value, segment)));
             }
@@ -214,7 +218,7 @@ impl SharedPlace {
 
     /// Returns the bytes that a segment of this value has from [`LABEL_LENGTH_AT`] on: the length of the label, the
     /// segment's own address, and the label.
-    fn label_at(&self, segment: &Segment) -> Vec<u8> {
+    fn stored_label(&self, segment: &Segment) -> Vec<u8> {
         let numbers = [self.label.len(), segment.start.addr()].map(usize::to_ne_bytes);
         [numbers.as_flattened(), &self.label].concat()
     }

@@ -155,7 +155,8 @@ impl Store {
         (self.is_fixed_at(view) || self.is_newest(view)).then_some(&*lookup.instances)
     }
 
-    /// Looks up a service in the view, which moves first unless it is fixed. Only a changed service is decoded.
+    /// Looks up a service. Unless the request's reads are fixed at one view, the store first moves to the newest. Only
+    /// a changed service is decoded.
     pub fn instances(&self, query: &Query) -> Result<Rc<Instances>> {
         self.ensure_view()?;
 
@@ -186,7 +187,8 @@ impl Store {
         let listing = Listing::select(query, entries.iter().map(|entry| (entry.key, entry.value)));
         let outlives_request = true;
         let instances = Rc::new(Instances::decode(listing, outlives_request)?);
-        // A refcounted list lives in request memory after all, so the end of the request must drop it.
+        // `decode` may fall back to request memory, which a refcounted list reveals. The end of the request must then
+        // drop it.
         if zval::is_refcounted(instances.list()) {
             globals().registry.has_request_values.set(true);
         }

@@ -24,10 +24,10 @@ pub fn for_key(snapshot: &Snapshot, layers: &[Vec<u8>], name: &[u8]) -> Option<S
         return Some(advice);
     }
 
-    // The name may repeat the client's prefix.
+    // The script may have included the client's prefix in the name by mistake, so the search leaves it out.
     let mut prefixes = layers.iter().filter(|layer| !layer.is_empty());
-    let short = prefixes.find_map(|layer| name.strip_prefix(&layer[..]));
-    let wanted = str::from_utf8(short.unwrap_or(name)).ok()?;
+    let without_prefix = prefixes.find_map(|layer| name.strip_prefix(&layer[..]));
+    let wanted = str::from_utf8(without_prefix.unwrap_or(name)).ok()?;
 
     // If the client's prefix has no keys at all, the mistake is more likely in that prefix.
     if list(snapshot, layers, "", 1).is_empty() {
@@ -51,6 +51,7 @@ pub fn for_open_prefix(snapshot: &Snapshot, layers: &[Vec<u8>], name: &[u8]) -> 
     if name.starts_with(b"/") {
         return None;
     }
+    // An open-ended layer lacks the final slash. It is suspect if there are keys below the layer plus a slash.
     let mut open_layers = layers.chunks(1).filter(|layer| is_open_ended(&layer[0]));
     let layer = open_layers.find(|layer| !list(snapshot, layer, "/", 1).is_empty())?;
     let meant = quoted_key(&[&layer[0][..], b"/"].concat());

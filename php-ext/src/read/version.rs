@@ -8,17 +8,17 @@ use foldhash::fast::FixedState;
 
 /// Identifies a value by the entries that make it up: none if the key is absent, and several if layers are merged.
 ///
-/// The revisions of the entries nearly suffice. But a restored etcd keeps its cluster id and assigns revisions a second
-/// time. The agent then publishes a new *base* (a complete file of the mirror), so the hash of the bytes is compared
-/// once for each base.
+/// The entries' revisions nearly suffice. The exception is an etcd that was restored from a backup, which keeps its
+/// cluster id and reuses revisions. After a restore, the host's server rewrites its copy of the store in shared memory
+/// as a new *base* file. So the hash of the bytes is also compared, but only once for each base.
 pub struct Version {
     cluster_id: u64,
     /// The revision of the first entry, or 0 if there is none.
     first_revision: i64,
     /// The revisions of the entries in further layers (the key prefixes whose documents are merged).
     later_revisions: Box<[i64]>,
-    /// One transaction gives two layers the same revision, so the hash of the keys says which layers the entries are
-    /// of.
+    /// The hash of the entries' keys. Revisions cannot tell which layers have the entries, because one transaction can
+    /// give two layers the same revision.
     keys_hash: u64,
     values_hash: u64,
     /// The last base in which the values had that hash.

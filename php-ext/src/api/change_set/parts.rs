@@ -1,5 +1,7 @@
 //! The PHP enum and data classes that appear in the properties of a `Cfgstore\ChangeSet` (a proposal to change several
 //! keys), and their conversion from the Rust client's types.
+//!
+//! `data_class!` declares a PHP class with one readonly property for each field.
 
 use bytes::Bytes;
 use cfgstore_client::{self as client, NotificationKind};
@@ -47,6 +49,7 @@ impl ToPhp for client::ChangeSetState {
 }
 
 data_class! {
+    // `base` is the value when the change set was proposed, and `current` is the value now.
     /// The three values of one key.
     pub struct ProposedChange {
         r#type: DifferenceType,

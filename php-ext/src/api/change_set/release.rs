@@ -1,5 +1,8 @@
 //! The PHP side of a gradual release, which gives a change set to a growing share of requests: the arguments of
 //! `ChangeSet::release()`, and the data classes that describe its progress.
+//!
+//! Each *step* of a release compares two groups of requests: the *canary* group reads the new values, and the *stable*
+//! group the old ones. The *verdict* says whether the step has passed, has failed, or is still waiting.
 
 use std::time::Duration;
 

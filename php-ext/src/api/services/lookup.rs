@@ -1,7 +1,8 @@
 //! The PHP methods `Services::find()`, which lists the instances of a service, and `pick()`, which chooses one.
 //!
-//! They are as hot as the getters, so they are raw handlers too, and convert no argument if the result is cached. One
-//! implementation serves both: `PICKS` is true for `pick()`.
+//! They are called as often as `get()`, so they are *raw handlers*, which take their arguments straight from PHP's call
+//! frame. They convert no argument if the result is cached. One implementation serves both: `PICKS` is true for
+//! `pick()`.
 
 use std::rc::Rc;
 
@@ -88,6 +89,7 @@ impl LookupArguments<'_> {
         Some(LookupArguments {
             name: next(given, EMPTY)?,
             tags: next(given, EMPTY_LIST)?,
+            // `pick()` has no such parameter, so no argument is consumed for it.
             all: has_all && next(given, false)?,
             datacenter: next(given, EMPTY)?,
             fallback: next(given, false)?,

@@ -20,9 +20,10 @@ use crate::failure::{Failure, Result};
 #[php(name = "Cfgstore\\ServiceWatch", implements(ce = ce::iterator, stub = "\\Iterator"))]
 #[derive(Default)]
 pub struct ServiceWatch {
-    /// `None` if `Services::watch()` did not create the object.
+    /// The watch of the service's keys, and the tracker that turns their changes into lists. `None` if
+    /// `Services::watch()` did not create the object.
     open: Option<Box<(Changes, RefCell<Tracker>)>>,
-    /// The duration of each loop in seconds.
+    /// The duration of each `foreach` loop in seconds, or `None` for no limit.
     timeout: Option<f64>,
     // The end of the running loop, or `None` if it has none.
     deadline: Cell<Option<Instant>>,
