@@ -4,7 +4,7 @@
 //! then makes the call on a gRPC channel like any other client. The format is that of etcd 3.5 (grpc-gateway v1),
 //! plus the `code` field of 3.6. 64-bit numbers are strings, bytes are base64, and default values are omitted.
 //!
-//! It knows nothing of the server, and checks neither `Host` nor `Origin`: whoever listens must do that.
+//! The gateway checks neither `Host` nor `Origin`. The server that embeds it must do that.
 //!
 //! Requests may also have numbers for 64-bit integers and enums, and field names in camel case. The calls of
 //! `cfgstore.v1` refuse unknown fields, so that a misspelt `dry_run` cannot cause a write. A request that reaches no
@@ -15,9 +15,13 @@
 //! is open. A watch ignores a request without `create_request`.
 //!
 //! The token is in `Authorization` or `Token`, with or without `Bearer`. `Grpc-Timeout` has gRPC's format, such as `5S`
-//! or `200m` (milliseconds). `Grpc-Metadata-NAME` carries any other metadata. The server treats a request over HTTP/2
-//! with `Cfgstore-Native` and without `Origin` like gRPC, which also exempts it from `--host-whitelist`. Any other
-//! request with a named client certificate must be a login or have a token; etcd refuses even those.
+//! or `200m` (milliseconds). `Grpc-Metadata-NAME` carries any other metadata.
+//!
+//! Two related rules are enforced by the server:
+//!
+//! - A request over HTTP/2 that has the header `Cfgstore-Native` and no `Origin` is treated like gRPC. That also
+//!   exempts it from `--host-whitelist`, the check of `Host`.
+//! - Any other request whose client certificate has a name must be a login or have a token. etcd refuses even those.
 
 mod codec;
 mod discard;
@@ -63,7 +67,8 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 type Channel = BoxCloneSyncService<http::Request<Body>, Response<Body>, Status>;
 
-/// Sets the number of bytes that a request occupies, or refuses them. Dropping it releases the bytes.
+/// A request's share of the memory budget. Calling it sets the number of reserved bytes, and fails if the budget lacks
+/// them. Dropping it releases them.
 pub type Reservation = Box<dyn Fn(usize) -> Result<(), Status> + Send + Sync>;
 
 /// The memory and the threads that a program lets its gateway use.
@@ -198,6 +203,7 @@ impl Gateway {
 /// Returns the error for a successful call whose response cannot be converted. A write must not appear
 /// rejected, because the client would repeat it.
 fn conversion_failure(rpc: &Rpc, status: Status) -> Status {
+    // A call that is safe to repeat, such as a read, keeps the original error.
     if rpc.retryable {
         return status;
     }

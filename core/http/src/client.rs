@@ -120,7 +120,7 @@ pub async fn send(
         let (mut sender, connection) = http1::Builder::new()
             .max_buf_size(MAX_HEAD_BYTES)
             .max_headers(MAX_HEADERS)
-            // The callers need the status, which a careless header must not hide.
+            // Tolerate malformed headers, because the callers mainly need the status.
             .allow_obsolete_multiline_headers_in_responses(true)
             .allow_spaces_after_header_name_in_responses(true)
             .ignore_invalid_headers_in_responses(true)

@@ -63,8 +63,8 @@ pub enum EventKind {
 }
 
 impl EventKind {
-    /// Returns whether this kind is about the end of a temporary change set. A version of the server without that
-    /// feature cannot read a notification rule that names it.
+    /// Returns whether this kind is about the end of a temporary change set. Servers from before that feature do not
+    /// know these kinds, and cannot read a notification rule that names one.
     pub fn is_of_period(self) -> bool {
         matches!(self, Self::Ended | Self::Conflict)
     }

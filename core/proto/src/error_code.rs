@@ -1,4 +1,7 @@
 //! Stable codes for the errors and warnings that a gRPC status code does not identify.
+//!
+//! A *member* is a server of the cluster, and an *agent* is the server on an application's host, which forwards to the
+//! members. A *change set* is a reviewed proposal to change keys, and a *release* rolls one out gradually.
 
 use tonic::Status;
 use tonic::metadata::{MetadataMap, MetadataValue};
@@ -11,7 +14,8 @@ macro_rules! codes {
     ($($(#[$doc:meta])* $variant:ident $(($detail:ty))? = $name:literal,)*) => {
         /// Identifies an error regardless of its wording. etcd's errors have none, because their messages are fixed.
         ///
-        /// A released error keeps its code: older clients would not recognise a more specific one.
+        /// Once an error has shipped with a code, it keeps that code, because older clients would not recognise a new
+        /// one.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum ErrorCode { $($(#[$doc])* $variant $(($detail))?,)* }
 

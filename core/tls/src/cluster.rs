@@ -95,11 +95,12 @@ impl PublicKey<'_> {
     fn as_authority(self) -> Result<CertificateParams, IssueError> {
         let name = format!("{AUTHORITY_NAME}{}", &self.fingerprint()[..16]);
         let mut parameters = Authority::parameters(&name, AUTHORITY_YEARS)?;
-        // Join tokens pin this certificate, so it cannot be issued again once a wrong clock has been corrected. Its
-        // validity therefore does not depend on the clock.
+        // The tokens with which hosts join the cluster pin this exact certificate, so it cannot be reissued if it was
+        // made with a wrong clock. It is therefore valid from 1970 until at least 2070, whatever the clock says.
         parameters.not_before = rcgen::date_time_ymd(1970, 1, 2);
         parameters.not_after = parameters.not_after.max(rcgen::date_time_ymd(2070, 1, 1));
-        // Hosts that have missed a rotation verify the later CAs as intermediates.
+        // The length of the chain is unlimited. Each CA signs its successor, and a host that has missed rotations
+        // verifies all later CAs as intermediates.
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         Ok(parameters)
     }

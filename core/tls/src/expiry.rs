@@ -1,7 +1,10 @@
 //! Finds out when the TLS certificates in use expire, and words the warning that a server gives in the last 30 days.
 //!
-//! `cfgctl status` also checks its own `--cert` and `--cacert`. At an agent's socket, it shows the warnings of the
-//! agent and of one member. Only root sees the warning about a certificate that a client has presented.
+//! The command `cfgctl status` shows these warnings, and also checks its own `--cert` and `--cacert`. If it talks to an
+//! agent (a host's forwarding server), it shows the warnings of that agent and of one server of the cluster. Only root
+//! sees the warning about a certificate that a client has presented.
+//!
+//! A *side* is one end of a TLS connection, a client or a server.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -62,7 +65,8 @@ impl Expiry {
 
     pub(crate) fn of_identity(identity: Option<&Reloading<Identity>>) -> Option<Expiry> {
         let identity = identity?.last_valid().ok()?;
-        // rustls's trait for choosing a client certificate gives access to the chain.
+        // `resolve` is rustls's way to choose a client certificate. It is called without hints, only to get at the
+        // chain.
         let certified_key = identity.resolve(&[], &[])?;
         Expiry::first_of(&certified_key.cert)
     }
