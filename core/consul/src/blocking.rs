@@ -118,8 +118,8 @@ mod tests {
 
     fn waiting() -> (Waiting, watch::Sender<bool>) {
         let (stop, is_stopping) = watch::channel(false);
-        let places = Arc::new(Semaphore::new(1));
-        (Waiting { places, is_stopping }, stop)
+        let permits = Arc::new(Semaphore::new(1));
+        (Waiting { permits, is_stopping }, stop)
     }
 
     async fn seconds(waiting: &Waiting, seen: i64, index: &watch::Sender<i64>) -> Result<u64, Refusal> {
