@@ -39,7 +39,8 @@ pub(crate) struct Claims {
 }
 
 impl Claims {
-    /// Reads `all` claims of a source, of which `other` are those that are not standard.
+    /// Reads the name and the groups from one source. `all` has every claim, `other` has only the non-standard ones,
+    /// and `groups_claim` is the name or path of the claim that the operator has chosen for the groups.
     pub fn read(all: &impl Serialize, other: &OtherClaims, groups_claim: &str) -> Claims {
         let all = json!(all);
         let names = ["name", "preferred_username", "email"].map(|claim| all[claim].as_str());
@@ -53,7 +54,8 @@ impl Claims {
             _ => groups_at(&other.by_name, groups_claim),
         };
 
-        // If there are too many groups, a provider may only hint at them, in one of these two ways.
+        // A provider signals an overage in one of two ways: `_claim_names` says that the groups must be fetched from
+        // elsewhere, or the claim `hasgroups` stands in for `groups`.
         let refers_to_groups = !all["_claim_names"][groups_claim].is_null();
         let mentions_groups = groups_claim == "groups" && !all["hasgroups"].is_null();
         Claims {
@@ -64,9 +66,10 @@ impl Claims {
     }
 }
 
-/// Returns the groups at a path with dots, such as `realm_access.roles`, or `None` if there is no such claim. A last
-/// `*` stands for the names of an object's members. A name may contain dots itself, as a URL does, and the longest name
-/// that fits has priority.
+/// Returns the groups at a path with dots, such as `realm_access.roles`, or `None` if there is no such claim.
+///
+/// A final `*` selects the names of an object's members: `roles.*` finds `admin` in `{"roles": {"admin": {}}}`. A
+/// claim's name may contain dots itself, as `https://example.com/groups` does, so the longest name is tried first.
 fn groups_at(claims: &Map<String, Value>, path: &str) -> Option<Vec<String>> {
     if let Some(claim) = claims.get(path) {
         return texts(claim);

@@ -61,8 +61,9 @@ impl<'a> AsyncHttpClient<'a> for Http {
     }
 }
 
-/// The client for the token endpoint. It drops the fields that a login does not use, because the library refuses a
-/// whole response for the form of one, such as `expires_in` as a string.
+/// The HTTP client for the token endpoint. It reduces a successful response to the two tokens that a login uses. The
+/// library would otherwise refuse the whole response if an unused field has the wrong type, such as `"expires_in":
+/// "3600"` instead of a number.
 pub(crate) struct OnlyTokens<'h>(pub &'h Http);
 
 impl<'a> AsyncHttpClient<'a> for OnlyTokens<'_> {
@@ -89,6 +90,7 @@ impl<'a> AsyncHttpClient<'a> for OnlyTokens<'_> {
 }
 
 impl Http {
+    /// Sends one request over a new connection, and reads at most [`MAX_RESPONSE_BYTES`] of the response's body.
     async fn send(
         &self,
         url: &Url,
@@ -99,6 +101,7 @@ impl Http {
         let authority = &url[Position::BeforeHost..Position::AfterPort];
         request.headers_mut().insert(HOST, authority.parse()?);
 
+        // A URL has an IPv6 address in brackets, as in `[::1]`, but the connection needs the bare address.
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
         let port = url.port_or_known_default().unwrap_or_default();
         let tls = (url.scheme() == "https").then_some(Tls::Settings(&self.0));

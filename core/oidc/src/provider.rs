@@ -1,7 +1,11 @@
 //! The two steps of a login at an OpenID Connect provider.
 //!
 //! [`Provider::start`] returns the provider's page, to which the browser goes. The browser comes back with a code,
-//! which [`Provider::finish`] exchanges for an ID token with the person's name and groups.
+//! which [`Provider::finish`] exchanges for an ID token with the person's name and groups. *UserInfo* is an endpoint of
+//! the provider that can supply the claims which the token lacks.
+//!
+//! The login is for cfgstore's web console. The provider's *metadata*, its endpoints and signing keys, is cached: the
+//! last argument of `discovery.get` is the maximum age of the cached copy.
 
 use std::time::Duration;
 
@@ -24,7 +28,7 @@ use crate::error::{Error, cause, shortened};
 use crate::http::{Http, OnlyTokens, protected_url};
 use crate::id_token::{self, IdToken};
 
-/// A key that the provider has withdrawn is accepted for at most this time.
+/// The maximum age of the cached signing keys. A key that the provider has withdrawn is accepted for at most this time.
 const MAX_KEY_AGE: Duration = Duration::from_secs(60);
 /// At most this many logins are finished at the same time. Further ones are refused.
 const MAX_EXCHANGES: usize = 32;
@@ -45,7 +49,7 @@ pub struct Settings {
     pub issuer: String,
     /// The console's id at the provider.
     pub client_id: String,
-    /// `None` for a public client.
+    /// The console's password at the provider, or `None` if it is registered without one, as a *public client*.
     pub client_secret: Option<String>,
     /// The console's address, to which the provider returns the browser.
     pub redirect_url: String,
@@ -165,7 +169,7 @@ impl Provider {
             id_token::verify(token, metadata, &self.client_id, nonce, &self.trusted_audiences)
         };
         let verified = match verify_with(metadata) {
-            // The provider may have a new key, also under the id of an old one.
+            // The provider may have rotated its signing key, and may even have reused the old key's id.
             Err(ClaimsVerificationError::SignatureVerification(_)) => {
                 let fresh_metadata = self.discovery.get(&self.http, Duration::ZERO).await?;
                 verify_with(&fresh_metadata)
@@ -197,7 +201,8 @@ impl Provider {
                 Ok(claims) => of_user_info = claims,
                 // Unknown groups must not count as none, which would revoke the person's roles.
                 Err(error) if of_token.groups.is_none() && !of_token.has_overage => return Err(error),
-                // Otherwise only the name is missing, or the overage below refuses the login.
+                // The failure is harmless if only the name is missing. If the token has left the groups out because
+                // there are too many (an *overage*), the check below refuses the login with a better message.
                 Err(error) => tracing::warn!(reason = error.to_string(), "cannot use UserInfo"),
             }
         }

@@ -1,7 +1,7 @@
 //! Single sign-on: gives a person whom a provider has identified a user, roles and a token.
 //!
-//! The user is stored, and does not only exist in the token, because the store checks the roles of those who have
-//! approved a change when it is published. It never has a password, and the store adds none to such a user.
+//! The user is stored, instead of existing only in the token. A person may approve a proposed change, and the store
+//! checks the approver's roles later, when the change is published. Such a user never has a password.
 
 pub(crate) mod names;
 
@@ -33,7 +33,7 @@ pub struct Person {
     pub name: String,
     /// The roles for the person's groups.
     pub roles: BTreeSet<String>,
-    /// The reason of the refusal if there are no roles.
+    /// The error message for the person if `roles` is empty.
     pub without_roles: String,
 }
 
@@ -45,7 +45,8 @@ pub struct Session {
     pub author: String,
 }
 
-/// The logins of one member. They have limits of their own, so that a provider that hangs delays no password.
+/// The rate limiter for the single sign-ons at one member of the cluster. It is separate from that for passwords, so
+/// that a provider that hangs does not delay those logins.
 pub struct SignOn(LoginLimits);
 
 impl Default for SignOn {
@@ -112,6 +113,7 @@ async fn admit(ctx: &Context, caller: &mut Caller, person: Person) -> Result<Ses
     }
     admission::prepare_tokens(ctx).await?;
 
+    // This also runs for a person without roles, so that those from an earlier login are revoked.
     let auth = update_user(ctx, (caller, CALL), &user, &person.roles).await?;
     if auth.user(&user).is_none_or(|user| user.roles.is_empty()) {
         if person.roles.is_empty() {
