@@ -6,10 +6,12 @@
 //! may have the size of a healthy one, and then shows only in the page that has disappeared. The *evidence* is the mean
 //! likelihood ratio of all tests, so their number adds no false alarms.
 //!
-//! The test uses the observed share of the canary, because the responses are a sample. Ville's inequality therefore
-//! holds only approximately, and `tests/judge/responses.rs` measures the false alarms. Each step is tested alone.
+//! The test uses the observed share of the canary, because the responses are a sample. The judge's bound on false
+//! alarms (Ville's inequality) therefore holds only approximately, and `tests/judge/responses.rs` measures them. A
+//! release proceeds in *steps*, which reach more and more requests, and each step is tested alone.
 //!
-//! A set of response classes is a `u32` with one bit for each class. An array of two counts is `[stable, canary]`.
+//! A response's *class* is its status or, for a success, the *bucket* of its size. A set of classes is a `u32` with one
+//! bit for each class. An array of two counts is `[stable, canary]`.
 
 use crate::judge::{ENOUGH_EVIDENCE, Limits, Observations, RATIOS, TOLERATED_RATIO, log_likelihood_ratio};
 use crate::records::Group;
@@ -32,7 +34,8 @@ pub(crate) enum Selection {
     Sizes(u8, u8),
 }
 
-/// Returns the set of the size buckets from `first` to `last`, which has exactly those bits set.
+/// Returns the set of the size buckets from `first` to `last`, which has exactly those bits set. For example,
+/// `buckets(1, 3)` is `0b1110`.
 fn buckets(first: u8, last: u8) -> u32 {
     (2 << last) - (1 << first)
 }
@@ -56,12 +59,13 @@ impl Selection {
             .chain(sizes.map(|(first, last)| Selection::Sizes(first, last)))
     }
 
-    /// Returns three sets of classes: `selected`, the `similar` ones that count as the same response in the other
-    /// group, and the `hiding` ones that may stand in for a selected response there.
+    /// Returns the three sets of classes `[selected, similar, hiding]`. A test compares the selected responses of one
+    /// group with the similar and hiding ones of the other, so that a harmless shift is no difference.
     ///
-    /// Neighbouring buckets are similar, because a few bytes can move a page into the next one. A 304 hides a page,
-    /// because a changed ETag replaces it with a body. A failure hides any response, because a change that repairs it
-    /// replaces it with any. Failures have their own test.
+    /// - `similar` adds the neighbouring size buckets, because a few bytes can move a page into the next bucket.
+    /// - `hiding` has the responses that may have been selected ones in other circumstances. A 304 becomes a full page
+    ///   if the change alters the ETag, and a failure becomes any response if the change repairs it. Failures have
+    ///   their own test.
     fn classes(self) -> [u32; 3] {
         match self {
             Selection::Status(classes, _) => [classes, classes, Class::FAILED.bit()],
@@ -106,7 +110,8 @@ pub fn compare(responses: &Responses, by_user: bool) -> Option<Difference> {
             let other = 1 - own;
             // Multiplying by `scale` converts a count of this group to the size of the other.
             let scale = totals[other] as f64 / totals[own] as f64;
-            // The other group's surplus of hiding responses may stand for the selected ones.
+            // For example, if the other group has 30 more failures than this one at equal size, these may be 30 of the
+            // selected responses, so they are added to its count.
             let hidden = (hiding[other] as f64 - hiding[own] as f64 * scale).max(0.0);
             let in_own = selected[own] as f64;
             let in_other = similar[other] as f64 + hidden;
@@ -142,7 +147,9 @@ pub fn compare(responses: &Responses, by_user: bool) -> Option<Difference> {
 
 /// How many requests with the change have reported their response.
 pub(crate) struct Coverage {
+    /// The canary requests whose response is known.
     pub recorded: u64,
+    /// All canary requests of the step.
     pub requests: u64,
 }
 

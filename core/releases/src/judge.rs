@@ -5,15 +5,16 @@
 //! the group of each request or user, so that the groups are comparable. A step *follows users* (is *sticky*) if each
 //! user, called a *subject*, stays in one group.
 //!
-//! [`judge`] is the entry point. The rules below can withdraw a release. So can a step's own limit of failures, a lost
-//! host, and the [`comparison`] of responses.
+//! [`judge`] is the entry point. The four rules below can withdraw a release. So can too many failures over a whole
+//! step, a host that stays silent, and the [`comparison`] of responses.
 //!
 //! The module `wording` explains each decision. A request is *bad* if it has failed or was slow.
 //!
-//! **The test.** Chance decides the group of a request. If the candidates make requests bad `r` times as often, a bad
-//! request is therefore a canary request with the probability `q(r) = rp / (rp + 1 - p)`, where `p` is the share. The
-//! evidence is the mean likelihood ratio of some larger `r` to the tolerated one. By Ville's inequality, a tolerated change
-//! reaches [`ENOUGH_EVIDENCE`] in at most 1 of 1,000 releases, however often the judge looks.
+//! **The test.** Let `p` be the canary's share of the requests. If the candidates make requests bad `r` times as often,
+//! a bad request is a canary request with the probability `q(r) = rp / (rp + 1 - p)`. With `p` = 10% and `r` = 4, that
+//! is 31% instead of 10%. The *evidence* says how much better some large `r` explains the bad requests than the
+//! tolerated `r` does: it is the mean of their likelihood ratios. By Ville's inequality, a tolerated change reaches
+//! [`ENOUGH_EVIDENCE`] in at most 1 of 1,000 releases, however often the judge looks.
 //!
 //! The tolerated `r` is 1.25. Failed and slow requests are tested separately, and the evidence of the steps with a lot
 //! adds up. The bound also holds if one host is worse than the others, but assumes that one request's failure does not
@@ -72,7 +73,8 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Returns whichever counts have the lower upper bound on their failure rate.
+    /// Returns the counts that show a low failure rate more convincingly, by their upper confidence bound. So 0
+    /// failures in 1,000 requests are healthier than 0 in 10.
     pub fn healthier(self, other: Counts) -> Counts {
         std::cmp::min_by_key(self, other, |counts| upper_bound(*counts).0)
     }
@@ -92,7 +94,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Returns whether requests fail far more often without the change.
+    /// Returns whether the change is a repair: without it, the failure rate is more than twice as high, plus 5 points.
     fn is_repair(self) -> bool {
         self.stable.failure_rate() > 2.0 * self.canary.failure_rate() + 0.05
     }
@@ -166,8 +168,8 @@ pub struct Observations {
     /// If the running step follows users, this counts the [subjects](crate::subjects) who have had failed or slow
     /// requests, each as one request.
     pub subjects: Tally,
-    /// Those of `subjects` whom a host reports by their hash, so that none of them counts twice. Hosts only count the
-    /// rest.
+    /// The part of `subjects` that hosts have *listed*, which means reported by hash. A listed user counts once even if
+    /// several hosts have served them. For the other users, hosts report only totals.
     pub listed: Tally,
     /// All users whom a host lists, with or without trouble, at the index of their [`Group`].
     pub users: [u64; 2],
@@ -183,7 +185,7 @@ pub struct Observations {
     pub overdue: [u64; 2],
     /// For how long canary requests have been overdue while none has ended.
     pub stalled: Duration,
-    /// Who may have counted requests that have not arrived, such as `host web1`.
+    /// A host or a member of the cluster whose counts may not have arrived, as text such as `host web1`.
     pub missing: Option<String>,
     /// The hosts whose reports are overdue.
     pub silent: Vec<SilentHost>,
@@ -223,8 +225,8 @@ impl Observations {
     /// Returns the counts that the test uses. A user keeps their group, so the steps that follow users are not
     /// independent, and each is tested alone.
     pub fn tested(&self) -> Vec<(Target, Tally)> {
-        // If the change is a repair, failed stable requests count as slow too. They might have been as slow as the
-        // repaired ones, had they not failed early.
+        // A repair must not look like a slowdown. A stable request that fails at once is never slow, while the repaired
+        // request does its whole work. So for a repair, failed stable requests count as slow too.
         let comparable = |mut counted: Tally, all: &Tally| {
             if all.is_repair() {
                 counted.stable.slow = counted.stable.slow.saturating_add(counted.stable.failed);
@@ -473,7 +475,9 @@ fn by_users<'a>(facts: &Observations, limits: &Limits) -> Option<Harm<'a>> {
         return None;
     }
 
-    // A group is down if more users have failed than requests have succeeded, which no amount of reloading causes.
+    // An outage is a canary group that is down, while the stable group is either healthy or down too. A group is down
+    // if more users have failed than requests have succeeded. Each user counts as one failure, so reloading a broken
+    // page cannot cause that.
     let is_down = |counted: Counts| counted.failure_rate() > 0.5;
     let counted = facts.counted();
     let is_stable_healthy = all.stable.failure_rate() <= limits.max_errors.fraction();
@@ -481,6 +485,7 @@ fn by_users<'a>(facts: &Observations, limits: &Limits) -> Option<Harm<'a>> {
 
     // Trouble is widespread if several canary users have it, and its share of the canary requests is above the limit.
     let is_widespread = |symptom: Symptom| {
+        // `is_above` looks only at `failed`, so the count of either symptom goes there.
         let bad_requests = Counts {
             failed: symptom.count(&all.canary),
             ..all.canary
@@ -508,7 +513,9 @@ fn by_users<'a>(facts: &Observations, limits: &Limits) -> Option<Harm<'a>> {
     })
 }
 
-/// Returns the likelihood ratio of "the change decides who is affected" to chance. The arrays are by group.
+/// Returns the likelihood ratio of "the change decides who is affected" to "chance does". It is high if the affected
+/// users are mostly in the canary group, and the unaffected ones mostly in the stable group. It is the mean for a
+/// strong effect (16 times) and a very strong one (256 times). The arrays are `[stable, canary]`.
 fn evidence_of_users(share: Share, affected: [u64; 2], users: [u64; 2]) -> f64 {
     let share = share.fraction();
     let unaffected = [0, 1].map(|group| users[group].saturating_sub(affected[group]));
@@ -536,9 +543,10 @@ fn by_ceiling(facts: &Observations, max_errors: Share) -> Option<Harm<'_>> {
         });
     }
 
-    // Failures of the stable group count only in two cases. Either they began during the release: the group was once
-    // within the limit, and now fails over three times as often as then. Or both groups have them, and the change is no
-    // repair.
+    // The candidates can also harm the stable group, for example by overloading a shared database. Its failures are
+    // blamed on the release in two cases:
+    // - They began during the release: the group was once within the limit, and now fails over three times as often.
+    // - The canary fails too, and the change is no repair.
     let earlier_steps = facts.steps.iter().rev().skip(1);
     let best = earlier_steps.fold(facts.best_stable, |best, (_, all)| best.healthier(all.stable));
     let began_in_release = best.failure_rate() <= max_errors.fraction()
@@ -576,10 +584,11 @@ fn by_responses<'a>(facts: &'a Observations, limits: &Limits) -> Option<Harm<'a>
 /// Approximates the upper 95 % confidence bound for the rate of failures, which is 3 in `n` if none of `n` requests has
 /// failed. 1.645 is the 95 % quantile of the normal distribution.
 fn upper_bound(counts: Counts) -> Share {
+    // This is the bound for a Poisson count. Without failures, the numerator is 1 + 1.645 + 0.35, or about 3.
     let next = counts.failed as f64 + 1.0;
     let rate = (next + 1.645 * next.sqrt() + 0.35) / counts.requests.max(1) as f64;
     let millionths = (rate.min(1.0) * 1e6).ceil() as u32;
     // The result is rounded up to two significant digits.
-    let two_digits = 10_u32.pow(millionths.max(10).ilog10() - 1);
-    Share(millionths.next_multiple_of(two_digits))
+    let rounding_unit = 10_u32.pow(millionths.max(10).ilog10() - 1);
+    Share(millionths.next_multiple_of(rounding_unit))
 }

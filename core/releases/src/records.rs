@@ -1,8 +1,9 @@
 //! The records of a running release, in the store and in a host's *mirror*, the copy of the store that its programs
 //! read. Their formats belong to feature levels 5 and 6 (versions of the stored data), and must not change.
 //!
-//! A release tries new values on a part of the requests. The store has a [`Candidate`] for each new value, and the
-//! [`Running`] step. Each host turns the latter into an [`OnHost`], by which its readers choose a request's [`Group`].
+//! A release tries the new values of a *change set*, a reviewed proposal, on a part of the requests. That part grows in
+//! *steps*. The store has a [`Candidate`] for each new value, and a [`Running`] record for the present step. Each host
+//! turns that record into an [`OnHost`], by which its programs choose a request's [`Group`].
 
 use cfgstore_common::namespace::{CANARY_PREFIX, RELEASE_PREFIX};
 use serde::{Deserialize, Serialize};
@@ -27,9 +28,9 @@ pub fn release_key(id: i64) -> Vec<u8> {
 /// The group of a request in a release. The discriminants index arrays of two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Group {
-    /// They get the stored values.
+    /// These requests get the stored values.
     Stable = 0,
-    /// They get the candidates.
+    /// These requests get the candidates.
     Canary = 1,
 }
 
@@ -38,8 +39,8 @@ pub enum Group {
 pub struct Candidate<'a> {
     /// The id of the release, which is that of its change set.
     pub release: i64,
-    /// `None` if the release deletes the key. An encrypted value is sealed for the real key, not for the candidate's
-    /// key.
+    /// The new value, or `None` if the release deletes the key. An encrypted value is bound to the name of its key,
+    /// which is the real key, and not the one that holds the candidate.
     pub value: Option<&'a [u8]>,
 }
 
@@ -74,7 +75,8 @@ pub struct Host {
 }
 
 impl Host {
-    /// Derives the identity from the name and the data directory, in which two servers on one machine differ.
+    /// Creates a host whose identity is a hash of its name and its data directory. The directory tells two servers on
+    /// one machine apart.
     pub fn new(name: &str, data_dir: &str, labels: Vec<String>) -> Host {
         let bytes = name.bytes().chain([0]).chain(data_dir.bytes());
         let identity = bytes.fold(0, |hash, byte| mix(hash ^ u64::from(byte))).max(1);
@@ -96,8 +98,9 @@ fn rank(release: i64, identity: u64) -> u64 {
     mix(mix(release as u64) ^ identity)
 }
 
-/// Returns the highest rank that gets the candidates, so that `share` of the hosts with these identities do, and at
-/// least one. A host that appears later compares its own rank with it.
+/// Returns the highest rank that gets the candidates, so that `share` of the hosts with these identities get them,
+/// rounded up. For 10% of 25 hosts, that is the third lowest rank. A host that appears later compares its own rank with
+/// this cutoff.
 pub fn cutoff(release: i64, share: Share, identities: impl IntoIterator<Item = u64>) -> u64 {
     let mut ranks = Vec::from_iter(identities.into_iter().map(|identity| rank(release, identity)));
     ranks.sort_unstable();
@@ -147,7 +150,8 @@ impl Running {
         if self.cluster_id != cluster_id {
             return None;
         }
-        // Even a step for a share of the requests chooses hosts, for the programs that follow their host.
+        // A step for a share of the requests or users chooses hosts too, because some programs use one group for the
+        // whole host. See `OnHost::is_host_chosen`.
         let is_host_chosen = match &self.target {
             Target::Label(label) => host.labels.contains(label),
             Target::Requests(_) | Target::Hosts(_) | Target::Users(_) => {
@@ -217,6 +221,7 @@ impl OnHost {
     /// Returns the user with this hash, and their group. The hash takes the place of the random number, so a user keeps
     /// the candidates as the share grows.
     pub fn subject(&self, hash: u32) -> Subject {
+        // `draw` decides by the high bits of a `u64`, so the hash goes there.
         Subject::new(hash, self.draw(u64::from(hash) << 32))
     }
 }

@@ -14,6 +14,7 @@ const CLASSES: usize = Class::FAILED.0 as usize + 1;
 pub const MAX_USERS: usize = 128;
 
 /// Returns the least size in bytes of a bucket. From bucket 1 on, that is 96, 128, 192, 256 and so on, up to 512 KiB.
+/// Bucket 0 has all smaller bodies, whatever this returns for it.
 pub(crate) fn bucket_start(bucket: u8) -> u64 {
     (64 + 32 * u64::from(bucket % 2)) << (bucket / 2)
 }
@@ -39,6 +40,7 @@ impl Class {
             (304, _) => Class::NOT_MODIFIED,
             (300.., _) => Class::REDIRECT,
             (_, None) => Class::HEAD,
+            // The size's bucket is the last one that starts at or below it.
             (_, Some(bytes)) => Class(
                 (1..SIZES)
                     .take_while(|bucket| bucket_start(*bucket) <= bytes)
@@ -79,9 +81,9 @@ pub struct Response {
 pub struct Responses {
     /// The number of responses in each class.
     counts: [[u64; CLASSES]; 2],
-    /// A sorted sample of users, each with the set of classes that they have received. It has the [`MAX_USERS`] lowest
-    /// [`Subject`]s. A user who is among the lowest of all hosts together is so on each host too, so merging the hosts'
-    /// samples gives that user's complete set.
+    /// A sorted sample of users, each with the set of classes that they have received. A [`Subject`] is a hash of the
+    /// user, and the sample keeps the [`MAX_USERS`] lowest. Every host samples by this rule, so a user in the merged
+    /// sample was also sampled by each host that served them, and none of their classes is missing.
     users: [Vec<(Subject, u32)>; 2],
 }
 
@@ -94,6 +96,7 @@ impl Responses {
         }
     }
 
+    /// Adds `classes` to the set of a user, and drops the highest user if the sample has become too large.
     fn add_user(&mut self, subject: Subject, classes: u32) {
         let users = &mut self.users[subject.group() as usize];
         match users.binary_search_by_key(&subject, |(known, _)| *known) {
@@ -131,6 +134,7 @@ impl Responses {
                 let users = self.users[group].iter();
                 return users.filter(|(_, received)| received & classes != 0).count() as u64;
             }
+            // Only the bits from the lowest to the highest set one are visited. `CLASSES` is 32, the width of a set.
             let lowest_to_highest =
                 classes.trailing_zeros() as usize..CLASSES - classes.leading_zeros() as usize;
             let selected = lowest_to_highest.filter(|class| (classes >> class) & 1 == 1);

@@ -40,7 +40,7 @@ impl Share {
     pub fn parse(text: &str) -> Option<Share> {
         let number = text.strip_suffix('%')?.trim_end();
         let (whole, decimals) = number.split_once('.').unwrap_or((number, ""));
-        // With exactly four decimals, the digits of a percentage are its millionths.
+        // With exactly four decimals, the digits of a percentage are its millionths: `0.5%` becomes `05000`.
         let digits = format!("{whole}{decimals:0<4}");
         let is_plain = decimals.len() <= 4 && digits.bytes().all(|byte| byte.is_ascii_digit());
         if !is_plain {
@@ -67,13 +67,15 @@ pub enum Target {
     Label(String),
     /// All requests of a share of the hosts.
     Hosts(Share),
-    /// All requests of a share of the users. It needs feature level 6, and older agents cannot read it.
+    /// All requests of a share of the users. It needs feature level 6 (a version of the stored data), and older hosts
+    /// cannot read it.
     Users(Share),
 }
 
 impl Target {
     /// Returns the step's *lot*: the probability that a request or user gets the candidates, if chance alone splits
-    /// them into two groups. Only then can the groups be compared.
+    /// them into two groups. Only then can the groups be compared. It is `None` for a step that chooses hosts, and for
+    /// 100%, which leaves no second group.
     pub fn lot(&self) -> Option<Share> {
         match self {
             Target::Requests(share) | Target::Users(share) if *share < Share::ALL => Some(*share),
@@ -81,7 +83,7 @@ impl Target {
         }
     }
 
-    /// Returns the share of requests, hosts or users.
+    /// Returns the share of requests, hosts or users, or `None` for a label.
     pub fn share(&self) -> Option<Share> {
         match self {
             Target::Requests(share) | Target::Hosts(share) | Target::Users(share) => Some(*share),

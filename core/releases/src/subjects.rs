@@ -1,14 +1,16 @@
-//! Counts each user once in a step that follows users, because one who reloads a broken page is no new evidence.
+//! Counts the users with failed or slow requests during a gradual release, which tries new values on a share of the
+//! users. Each user counts once, because reloading a broken page is no new evidence against the values.
 //!
-//! In such a step of a release, a user keeps their group, with or without the new values. A [`Subject`] is such a user.
+//! A user stays in one group, with the new values (canary) or without (stable). A [`Subject`] is such a user. The
+//! release proceeds in *steps*, and each is counted alone.
 //!
 //! A host's worker processes report a [`Mark`] for each request: its subject, and how it went. The host counts each
 //! distinct mark once, and *lists* the lowest subjects in its report. The subjects are hashes, so the union of all
 //! hosts' lists is a fair sample without duplicates. The statistical test of the [judge](crate::judge) sees only that
 //! sample.
 //!
-//! The judge's limit on the failure rate uses the hosts' counts instead, so beyond that sample one subject may count on
-//! several hosts. The status of a release counts every request.
+//! The judge's limit on the failure rate adds up the hosts' totals instead. There, a subject outside the sample counts
+//! once for each host that has served it. The status of a release counts every request.
 
 use std::collections::BTreeSet;
 
@@ -25,8 +27,9 @@ const MAX_COUNTED: usize = 1 << 16;
 pub struct Subject(pub u32);
 
 impl Subject {
-    /// Creates the subject for a user's `hash`, whose high bits have decided the group. The bits are reversed so that
-    /// they hardly affect the order, and the lowest one holds the group.
+    /// Creates the subject for a user's `hash`. The hash's high bits have decided the group, so the lowest hashes would
+    /// all be in one group. Reversing the bits makes the lowest subjects a fair sample of both. The lowest bit of the
+    /// result is then replaced by the group.
     pub fn new(hash: u32, group: Group) -> Subject {
         Subject(hash.reverse_bits() & !1 | group as u32)
     }
@@ -68,6 +71,7 @@ impl Marks {
         let subjects = &mut self.subjects[trouble as usize];
         let is_new = subjects.insert(subject);
         let is_counted = matches!(trouble, Trouble::Failed | Trouble::Slow);
+        // The other subjects are only listed and never counted, so a small set is enough.
         let limit = if is_counted { MAX_COUNTED } else { MAX_LISTED };
         // A full set keeps its lowest subjects, and the tally stops growing.
         if subjects.len() > limit {
@@ -107,7 +111,8 @@ impl Marks {
     pub fn listed(&self) -> [Vec<u32>; 3] {
         let [failed, slow, mut served, _] = (self.subjects.each_ref())
             .map(|all| Vec::from_iter(all.iter().take(MAX_LISTED).map(|subject| subject.0)));
-        // A report has room for two full lists, and the third matters only if there are few users.
+        // A report has room for `2 * MAX_LISTED` subjects. The successful ones get the room that is left, because the
+        // judge needs them only if there are few users.
         served.truncate(2 * MAX_LISTED - failed.len() - slow.len());
         [failed, slow, served]
     }
@@ -115,6 +120,7 @@ impl Marks {
     /// Returns the number of subjects that have taken part, by [`Group`].
     pub fn users(&self) -> [u64; 2] {
         let mut users = [0; 2];
+        // A subject can have several outcomes, so the sets are united. `Late`, the last one, is left out.
         for subject in BTreeSet::from_iter(self.subjects[..Trouble::Late as usize].iter().flatten()) {
             users[subject.group() as usize] += 1;
         }

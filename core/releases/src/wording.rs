@@ -1,7 +1,7 @@
 //! Explains the decisions of the [judge](crate::judge) in sentences with the counts.
 //!
-//! People read these in the status of a release. They call the canary group "with the change", and the stable group
-//! "without it". A text that begins with a space is appended to another sentence.
+//! People read these sentences in the status of a release. The sentences call the canary group "with the change", and
+//! the stable group "without it". A text that begins with a space is appended to another sentence.
 //!
 //! A release gives new values to the canary group of requests, in steps. A *subject* is a user in a step that keeps
 //! each user in one group.
@@ -111,7 +111,8 @@ fn failures_in_step(facts: &Observations) -> String {
     compared_requests(facts.running_tally(), Symptom::Failed, "failed")
 }
 
-/// Returns a clause such as "3 of 100 requests with the change failed, and 0 of 900 without it".
+/// Returns a clause such as "3 of 100 requests with the change failed, and 0 of 900 without it". `predicate` is the
+/// verb for the symptom, here "failed".
 fn compared_requests(tally: Tally, symptom: Symptom, predicate: &str) -> String {
     let [canary, stable] = [tally.canary, tally.stable].map(|counts| {
         let bad = symptom.count(&counts);
@@ -198,6 +199,7 @@ fn about_doubt(doubt: &Doubt<'_>, limits: &Limits) -> String {
     }
 }
 
+/// Returns the sentence that is appended to a passed step whose responses were compared.
 fn equal_responses(Coverage { recorded, requests }: &Coverage) -> String {
     format!(
         " The responses show no clear difference; {recorded} of {requests} requests with the change have reported one."
@@ -220,6 +222,7 @@ pub(crate) fn difference(
     )
 }
 
+/// Names the responses that a test has counted, such as "a body of 96 bytes to 192 bytes".
 fn selected_responses(selection: Selection) -> String {
     let start = |bucket: u8| match bucket_start(bucket) {
         bytes @ ..1024 => format!("{bytes} bytes"),

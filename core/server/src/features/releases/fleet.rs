@@ -43,7 +43,7 @@ const SKEW: Duration = Duration::from_secs(1);
 #[derive(PartialEq, Eq, Hash)]
 struct Reporter {
     identity: u64,
-    /// This is 0 outside of a container, and where all containers of a host count as one.
+    /// The id of the run. It is 0 outside of a container, and when reports are grouped by host.
     container: u64,
 }
 
@@ -188,8 +188,8 @@ impl Fleet {
             hosts += 1;
         }
 
-        // After a restart, a host reports its earlier requests again, unless its machine has restarted too. So the
-        // counts of a replaced process are not added, but are a lower bound.
+        // A restarted server usually reports the earlier requests again, but not if its machine has restarted too.
+        // Adding the counts of the replaced process could thus count them twice, so the higher of the two is taken.
         for entry in &self.replaced {
             let Some(counts) = counts_of(entry, id, step) else {
                 continue;
@@ -221,8 +221,9 @@ impl Fleet {
         overdue
     }
 
-    /// Counts the subjects of a step. Several hosts may have counted one subject, so those that a host lists are taken
-    /// out of its numbers, and are counted here instead.
+    /// Counts the subjects of a step. Each host reports its totals, and *lists* a sample of the subjects by their hash.
+    /// One subject may have used several hosts. So the listed ones are subtracted from each host's totals, and are
+    /// counted once for all hosts instead.
     fn subjects(&self, id: i64, step: usize) -> SubjectCounts {
         let mut listed = Marks::default();
         let mut has_late_subjects = false;
@@ -283,7 +284,7 @@ impl Fleet {
         }
 
         facts.silent = self.silent_hosts(&facts);
-        // Each host must have reported since the step's least time ran out.
+        // Each host must have reported since the step's minimum time ran out. That was `elapsed - wait` ago.
         facts.missing = self.missing(&facts, elapsed.saturating_sub(plan.limits.wait));
         facts
     }
@@ -316,6 +317,7 @@ impl Fleet {
             .filter(|entry| !self.is_alive(entry, ALIVE))
             .map(|entry| SilentHost {
                 name: printable(&entry.report.name).into_owned(),
+                // Silence counts only for the time during which this member could have heard the host.
                 silence: (self.now - entry.received).min(self.listened),
                 has_candidates: self.has_candidates(entry),
             })
@@ -331,8 +333,9 @@ impl Fleet {
             .filter(move |entry| counts_of(entry, id, step).is_some() || !entry.report.pools.is_empty())
     }
 
-    /// Says whose counts are missing, or returns `None` if nobody's are. That is a live host of the running step whose
-    /// last report is older than `max_age`, or any host that this member may not know yet.
+    /// Names the sender whose counts are missing, or returns `None` if all have arrived. Counts are missing if a live
+    /// host of the running step has not reported within `max_age`, or if this member has not listened for long enough
+    /// to know every host.
     pub fn missing(&self, facts: &Observations, max_age: Duration) -> Option<String> {
         let is_late = |entry: &&ReceivedReport| self.is_alive(entry, ALIVE) && !self.is_alive(entry, max_age);
         if let Some(entry) = self.awaited(facts).find(is_late) {
@@ -433,7 +436,7 @@ fn split_replaced(
     })
 }
 
-/// Returns what a host has reported for one step of the release `id`.
+/// Returns a host's counts for one step of the release `id`, if its report has any.
 fn counts_of(entry: &ReceivedReport, id: i64, step: usize) -> Option<&pb::ReleaseCounts> {
     let mut all = entry.report.releases.iter();
     all.find(|counts| (counts.id, counts.step as usize) == (id, step))

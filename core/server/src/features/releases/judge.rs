@@ -33,17 +33,18 @@ const RESTORED: &str = "The store was restored from a backup.";
 struct StepMemory {
     /// The number of the step, from 1. It is 0 before the first look.
     step: usize,
-    /// The sums of the step's counts at each look during the last `CEILING_PERIOD`, the time window of the limit on the
-    /// failure rate. The oldest sample is the last one from before that period. A new leader begins with zeros, so it
-    /// counts the whole step.
+    /// Samples of the step's total counts, one for each look, oldest first. The limit on the failure rate applies to
+    /// the last `CEILING_PERIOD`, so the samples reach back just beyond that period, and the newest minus the oldest
+    /// gives its counts. The first sample is all zeros, so a new leader at first takes the whole step for recent.
     samples: VecDeque<(Instant, Tally)>,
     /// The healthiest counts that the stable group has had during the step.
     best_stable: Counts,
     stall: Option<Stall>,
-    /// Since when the step has had its least time and its least number of requests. Every host must report after that,
-    /// before the step can pass.
+    /// The time at which the step first had both its minimum duration and its minimum number of requests. Every host
+    /// must report after that time before the step can pass.
     ready_since: Option<Instant>,
-    /// The revision of the users and roles at which no role could read a candidate without its key.
+    /// The last revision of the users and roles for which it was checked that no role can read a candidate without the
+    /// right to read its key.
     checked_auth_revision: u64,
     /// Whether a decision has failed, which is logged only once.
     has_warned: bool,
@@ -100,7 +101,8 @@ impl StepMemory {
         sum.since(before_period)
     }
 
-    /// Remembers the facts of this look, and adds those that only several looks can show.
+    /// Remembers the facts of this look, and fills in those that need earlier looks: `recent`, `best_stable`, `stalled`
+    /// and perhaps `missing`.
     fn complete(&mut self, facts: &mut Observations, fleet: &Fleet, plan: &ReleasePlan) {
         let canary_requests = facts.steps.last().map_or(0, |(_, sum)| sum.canary.requests);
         let is_canary_overdue = facts.overdue[Group::Canary as usize] > 0;
@@ -124,8 +126,8 @@ pub(super) async fn run(releases: Arc<Releases>) {
     let worker = Workers::new(1);
     let mut memories = HashMap::new();
     loop {
-        // Only the leader has a mandate. It is read before the state, so that a decision never rests on a state from
-        // before the leader's term.
+        // A mandate is the right to propose as the leader of one Raft term. It is read before the state, so that a
+        // decision never rests on a state from before that term.
         let Some(mandate) = ctx.member.mandate() else {
             memories.clear();
             tokio::time::sleep(IDLE_INTERVAL).await;
@@ -208,7 +210,8 @@ fn decide(
     }
     let mut release = view.set.release.clone().unwrap_or_default();
     let plan = ReleasePlan::read(&release.plan)?;
-    // A running release cannot be approved, so waiting would only serve the unapproved values for longer.
+    // A rule of protection may have been tightened, or an approver may have lost the role. A running release cannot get
+    // further approvals, so waiting would only serve the unapproved values for longer.
     if let Err(status) = planner.check_rules(&plan) {
         return withdraw(&because("It no longer satisfies a rule", &status));
     }
@@ -252,8 +255,8 @@ fn advance_or_withdraw(
         planner.advance(running_step, reason)
     };
     match advance() {
-        // Such a refusal does not mend itself. It comes, for example, from a schema that was bound just as the release
-        // began.
+        // Retrying would not help with these errors. One example is a schema that was bound to the keys just as the
+        // release began.
         Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::InvalidArgument) => {
             planner.withdraw(&because("It passed, but cannot be published", &status))
         }

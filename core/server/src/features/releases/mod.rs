@@ -1,9 +1,10 @@
 //! The `cfgstore.v1.Releases` service, which tries a *change set*, a proposal to change several keys, on a growing
 //! share of the requests before it is published.
 //!
-//! A release keeps its plan and its results in the record of its change set. Its [`steps`] write the new values as
-//! *candidates* beside the real keys, and the running step, which hosts publish to their readers. The hosts' counts of
-//! failed and slow requests stay in memory ([`fleet`]), and the leader's [`judge`] decides on them.
+//! A release keeps its plan and its results in the record of its change set. The module [`steps`] writes the new values
+//! as *candidates* beside the real keys, and a record that tells the hosts which requests get them. The hosts report
+//! their counts of failed and slow requests, which stay in memory ([`fleet`]). From those, the leader's [`judge`]
+//! decides whether to advance or to withdraw the release.
 //!
 //! Each method plans one command on a *worker*, a thread for costly work, and proposes it through [`ChangeSets::run`].
 
@@ -37,7 +38,8 @@ use steps::ReleasePlanner;
 
 type Reply = Result<Response<pb::ChangeSetResponse>, Status>;
 
-/// The three operations that a publication has for each key take at most this much, besides the key and its value.
+/// A publication has three operations for each key: it compares the key, deletes its candidate, and writes it. Together
+/// they take at most this much, besides the key and its value.
 const OPERATIONS_BYTES: usize = 100;
 /// The record of a change set takes at most this much.
 const RECORD_BYTES: usize = 256 << 10;
@@ -86,6 +88,7 @@ impl Releases {
         let plan = self.start_planner(id, &request.get_ref().plan)?;
         let caller = request.caller();
         request.describe(|_| format!("release {id}, start"));
+        // The start stores values, so it takes the cluster-wide lock that keeps roles from changing meanwhile.
         let stored = self.change_sets.run_in_turn(&caller, plan).await?;
         self.confirm(&request, stored).await
     }
@@ -103,8 +106,8 @@ impl Releases {
 
     pub async fn advance(self: &Arc<Self>, request: Request<pb::AdvanceReleaseRequest>) -> Reply {
         let pb::AdvanceReleaseRequest { id, step } = *request.get_ref();
-        // The step 0 means the running one. The first attempt pins its number: if the judge then ends that step first,
-        // the second attempt must not end a further one.
+        // The step 0 means the running one. The plan may run several times, so its first run replaces 0 with the actual
+        // number. Otherwise, if the judge ended that step in between, the retry would end the next step too.
         let step = AtomicU32::new(step);
         let advance = move |planner: &ReleasePlanner<'_>| {
             planner.view.check_writer()?;

@@ -22,7 +22,9 @@ const DEFAULT_MAX_ERRORS: f64 = 0.05;
 
 /// A valid plan in which every setting has a value.
 pub struct ReleasePlan {
+    /// Who gets the new values in each step, such as 1%, 10%, 50% and 100% of the requests.
     pub steps: Vec<Target>,
+    /// The conditions under which a step passes, or the release is withdrawn.
     pub limits: Limits,
     /// Whether a step that has passed waits for a person to advance the release.
     pub is_manual: bool,
@@ -74,6 +76,7 @@ impl ReleasePlan {
             ));
         }
         // Responses can only be compared in a step that leaves a random part of the requests without the new values.
+        // `lot` is `Some` for such a step.
         let has_baseline = steps.iter().any(|step| step.lot().is_some());
         if compares_responses && !has_baseline {
             return Err(invalid(
@@ -86,6 +89,7 @@ impl ReleasePlan {
             limits: Limits {
                 wait: Duration::from_millis(wait_ms),
                 min_requests,
+                // A `Share` is in millionths.
                 max_errors: Share((max_errors * f64::from(Share::ALL.0)).round() as u32),
                 slow: Duration::from_millis(slow_ms),
                 compares_responses,

@@ -6,7 +6,8 @@
 //! still holds.
 //!
 //! A change set is a reviewed proposal to change several keys. The *judge* is the leader's task that advances or
-//! withdraws a release according to the hosts' counts of failed and slow requests.
+//! withdraws a release according to the hosts' counts of failed and slow requests. A *rule of protection* says which
+//! approvals and what kind of release the keys below a prefix need.
 
 use bytes::Bytes;
 use cfgstore_common::namespace::RELEASE_PREFIX;
@@ -97,7 +98,8 @@ impl ReleasePlanner<'_> {
         Ok(planned)
     }
 
-    /// Checks that the release may start, and returns the comparisons on which that rests.
+    /// Checks that the release may start. Returns the comparisons that make the command fail if the keys or the running
+    /// releases have changed since.
     fn check_start(&self, plan: &ReleasePlan) -> Result<Vec<Compare>, Status> {
         let view = self.view;
         steps::check_open(&view.set)?;
@@ -153,8 +155,9 @@ impl ReleasePlanner<'_> {
             .map_err(|error| errors::of_command(error.into()))
     }
 
-    /// Plans the end of the step `step`, or of the running one for 0. The next step follows, or after the last one the
-    /// publication. `reason` is that of the judge, and is empty if a person advances the release.
+    /// Plans the end of the step with the number `step`, counted from 1, where 0 means the running step. The next step
+    /// follows, or after the last one the publication. `reason` is the judge's explanation, and is empty if a person
+    /// advances the release.
     pub fn advance(&self, step: u32, reason: &str) -> Result<PlannedStep, Status> {
         let view = self.view;
         let begun = self.begun();
@@ -272,6 +275,7 @@ impl ReleasePlanner<'_> {
         {
             return Ok(release.clone());
         }
+        // A closed change set gets the error of `check_open`, and an open one simply has no release yet.
         steps::check_open(set)?;
         Err(not_started(set.id))
     }
@@ -282,7 +286,8 @@ impl ReleasePlanner<'_> {
         let plan = ReleasePlan::read(&release.plan)?;
         let facts = self.fleet.observe(self.view.set.id, &mut release, &plan);
         self.fleet.judge(&mut release, &facts, &plan);
-        // The statistical evidence is stored with the counts, but a verdict holds only for the moment, so it is unset.
+        // `judge` has filled in the statistical evidence, which is stored with the counts. Its verdict and reason hold
+        // only for the moment, so they are cleared. The verdict 0 means none.
         release.verdict = 0;
         release.reason.clear();
         Ok((release, plan))
