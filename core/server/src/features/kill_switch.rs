@@ -1,11 +1,13 @@
 //! `ChangeSets/KillFlag`, which turns a protected feature flag off in an emergency, without the review that it usually
 //! needs.
 //!
-//! A protected key is normally written only by publishing a *change set*, a proposal that others have approved. Here
-//! the caller sends no value, so nothing else can change this way. One command does three things. It writes the flag.
-//! It stores a published change set as the record, which also keeps earlier change sets from turning the flag on later.
-//! And it withdraws a gradual release whose *candidate*, the value that it tries on a part of the requests, would keep
-//! the flag on for those.
+//! A protected key is normally written only by publishing a *change set*, a proposal that others have approved. The
+//! caller of a kill switch sends no value, so it can do nothing but turn the flag off. One command does three things:
+//!
+//! - It writes the flag.
+//! - It stores a published change set as a record, which also keeps earlier change sets from turning the flag on later.
+//! - It withdraws a gradual release that has a *candidate* for the flag: a new value that it tries on a part of the
+//!   requests, which would otherwise not see the flag go off.
 
 use std::sync::Arc;
 
@@ -65,6 +67,7 @@ impl KillSwitch {
 
         let this = self.clone();
         let plan = move |state: &State, caller: &Caller| this.plan(state, caller, &asked.key, &asked.reason);
+        // This plans and commits the command under the same lock as any proposal, and retries after a conflict.
         let set = self.change_sets.run_in_turn(&caller, plan).await?;
 
         // A caller on the unix socket reads from this host's mirror, and must find its own write there.
@@ -91,10 +94,12 @@ impl KillSwitch {
         let candidate_value = candidate.as_ref().and_then(|candidate| candidate.value);
         let difference = forecast.difference(key, off_value(state, key, candidate_value)?);
         let stopped_ids = could_turn_on(&forecast, key);
+        // A flag is on if turning it off changes it.
         let is_candidate_on =
             candidate_value.is_some_and(|value| turned_off(key, value).is_some_and(|off| off != value));
 
-        // A repetition stores nothing, which bounds what a full store has to take.
+        // If the flag is off already and nothing could turn it on, nothing is stored. A kill switch ignores the store's
+        // quota, so repeated calls must not fill the store.
         if difference.base == difference.proposed && !is_candidate_on && stopped_ids.is_empty() {
             return Ok(PlannedStep::unchanged(pb::ChangeSet {
                 revision: state.revision(),
@@ -107,7 +112,7 @@ impl KillSwitch {
         let effects = describe_effects(release_id, &stopped_ids);
         let name = one_line(&String::from_utf8_lossy(key), EXCERPT_CHARS);
         let description = format!("Kill switch: turn off {name}\n{}", effects.join(" "));
-        let bases = [
+        let flag_and_candidate_unchanged = [
             records::unchanged(key.clone(), difference.base_revision),
             records::unchanged(
                 canary_key(key).into(),
@@ -132,9 +137,9 @@ impl KillSwitch {
         set.set_state(pb::change_set::State::Published);
         set.steps.push(steps::step(Kind::Emergency, caller, reason));
 
-        // Write the flag, withdraw the release, and store the record. The record comes last, because a notification has
-        // only the last event of its revision, which must not be the withdrawal.
-        txn.compare.extend(bases);
+        // Write the flag, withdraw the release, and store the record. A notification reports only the last event of a
+        // revision, so the record comes last: people should hear of the kill switch, not of the withdrawal.
+        txn.compare.extend(flag_and_candidate_unchanged);
         txn.success.extend(steps::writes(&differences));
         if let Some(id) = release_id {
             let reason = format!("The kill switch turned off {name}.");
@@ -154,7 +159,8 @@ impl KillSwitch {
         })
     }
 
-    /// Adds a withdrawal to `txn`. The whole release goes, because nobody has approved its other keys without the flag.
+    /// Adds the withdrawal of the release `id` to `txn`. All its keys are withdrawn, because nobody has approved the
+    /// others without the flag.
     fn withdraw(
         &self,
         state: &State,
@@ -263,7 +269,8 @@ fn off_value(state: &State, key: &[u8], candidate: Option<&[u8]>) -> Result<Opti
 /// Returns the ids of the newest change sets that could still turn the flag on: by their publication, or if they are
 /// temporary, by the end that restores the earlier value. Those that an earlier kill switch has stopped are left out.
 fn could_turn_on(forecast: &Forecast<'_>, key: &[u8]) -> Vec<i64> {
-    // Without a stored flag, the kill switch makes no write with which they would conflict.
+    // A kill switch stops change sets by writing the flag's key, with which they then conflict. If the key is missing,
+    // it stays missing, so none is stopped.
     if forecast.state.get(key).is_none() {
         return Vec::new();
     }

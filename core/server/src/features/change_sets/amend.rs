@@ -18,6 +18,7 @@ use super::proposal::{ChangeSetDraft, Checks};
 use super::view::ChangeSetView;
 use super::{PlannedStep, period, records, revert, steps};
 
+/// The end of an amendment is at most 366 days from now.
 const MAX_AHEAD_MS: i64 = 366 * 24 * 3_600_000;
 
 /// Plans the amendment of the change set in `view`. In the request, `values_from` is the id of an open change set that
@@ -29,6 +30,7 @@ pub fn plan(
 ) -> Result<PlannedStep, Status> {
     let forecast = Forecast::of(view.state);
     view.check_writer()?;
+    // This fails unless the change set is running and may be amended.
     steps::amendable(&forecast, view.set.id)?;
     steps::check_comment(&request.comment)?;
     let period = new_period(view, request)?;
@@ -68,17 +70,18 @@ pub fn plan(
         view.caller,
         &description.join("\n"),
         differences,
+        // Unlike an ordinary proposal, an amendment may delete the variables of an environment.
         Intent::Deleting,
     )?;
     draft.set.amends = view.set.id;
     draft.set.period = Some(period);
-    period::check_alone(&revert::view_of(&draft, view), &draft.differences, |other| {
-        period::is_during(period, other)
-    })?;
+    let is_concurrent = |other: &pb::ChangeSet| period::is_during(period, other);
+    period::check_alone(&revert::view_of(&draft, view), &draft.differences, is_concurrent)?;
     if let Some(source) = source_of_values {
         discard_source(view, source, &mut draft);
     }
 
+    // As with a revert, the amendment is published at once unless it needs approvals or `propose` is set.
     let mut plan = revert::publish_or_propose(draft, view, request.propose)?;
     plan.command = plan.command.map(mark_as_amendment);
     Ok(plan)

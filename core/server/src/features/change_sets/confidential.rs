@@ -56,8 +56,10 @@ pub fn check_candidates(state: &State, differences: &[pb::Difference]) -> Result
     Ok(())
 }
 
-/// Proposes a change of users or roles, unless it would expose a value. A grant can also take a right away, because it
-/// replaces the one on the same range.
+/// Proposes a change of users or roles to Raft, unless it would expose a value.
+///
+/// Both grants and revocations can expose one, in two ways: the role gains the right to read a copy, or it loses the
+/// right to read the key. Even a grant can take a right away, because it replaces the permission on the same range.
 pub(crate) async fn change_auth(ctx: &Context, caller: Caller, command: AuthCommand) -> Result<Done, Status> {
     let (AuthCommand::RoleGrantPermission { role, .. } | AuthCommand::RoleRevokePermission { role, .. }) =
         &command
@@ -65,8 +67,9 @@ pub(crate) async fn change_auth(ctx: &Context, caller: Caller, command: AuthComm
         return ctx.propose(caller, Command::Auth(command)).await;
     };
 
-    // The check and the change must not overlap with a proposal, so they run under the cluster-wide lock of `turn`.
-    // This read keeps others than root from waiting for that lock, and fails at once if there is no quorum.
+    // A proposal could store a value between the check and the change, so both run under the cluster-wide lock of
+    // `turn::take`. Before that, `read_as_root` refuses callers other than root, so that they never queue for the lock.
+    // It also fails at once if there is no quorum.
     ctx.read_as_root(&caller).await?;
     let change = async {
         check_role_change(ctx, &caller, role, &command).await?;
@@ -94,7 +97,8 @@ async fn check_role_change(
         }
         Ok(())
     };
-    // A client that keeps the workers busy must not make its own revocation fail.
+    // The check waits for a free worker thread instead of failing. Otherwise a client could prevent the revocation of
+    // its own rights by keeping all workers busy.
     ctx.short_work.run_when_free(check).await?
 }
 
@@ -158,9 +162,11 @@ fn retained_records<'a>(state: &'a State, access: Access<'_>, prefix: &[u8]) -> 
     records
 }
 
-/// Returns the error for a change that would let a role read the value of `key` in the `place` of the change set `id`.
+/// Returns the error for a change that would let a role read the copy of `key`'s value in the change set `id`. `place`
+/// names the copies, such as "proposals below /_cfgstore/change/".
 fn refuse_role_change(state: &State, place: &str, key: &[u8], id: i64) -> Status {
     let removal = match records::get(state, id) {
+        // The change set is still stored. Otherwise only old revisions of its records remain.
         Some(_) => {
             "discard or withdraw the change set, erase it, and compact the store up to its newest revision"
                 .to_owned()
@@ -190,10 +196,8 @@ fn caller_with_only(role: &str) -> Caller {
     }
 }
 
-/// Returns the first key that `may_expose` rejects, as text for a message.
-fn first_hidden(differences: &[pb::Difference], may_expose: impl Fn(&Bytes) -> bool) -> Option<String> {
-    let hidden = differences
-        .iter()
-        .find(|difference| !may_expose(&difference.key))?;
+/// Returns the first key for which `is_safe` is false, as text for a message.
+fn first_hidden(differences: &[pb::Difference], is_safe: impl Fn(&Bytes) -> bool) -> Option<String> {
+    let hidden = differences.iter().find(|difference| !is_safe(&difference.key))?;
     Some(auth::keys_text(KeyRange::Single(&hidden.key)))
 }

@@ -10,8 +10,9 @@
 //! sets too, whose fields `reverts` and `amends` have the other's id, or else 0. Everywhere, the value `None` is a
 //! missing key.
 //!
-//! The leader takes one step from the present state, and a [timeline](super::timeline) takes all that are pending. Both
-//! get their values here, so a preview cannot differ from what is published.
+//! A *step* is a start or an end. A [`Forecast`] can *assume* steps: it applies them in memory, on top of the store.
+//! The Raft leader computes one step from the present state, and a [timeline](super::timeline), the preview of future
+//! values, assumes all that are pending. Both get their values here, so a preview cannot differ from what is published.
 
 use std::cell::{OnceCell, RefCell};
 use std::cmp::Reverse;
@@ -28,9 +29,10 @@ use pb::timeline_step::Outcome;
 
 use super::records;
 
-/// A merge looks at no more earlier steps, to bound its work. A field that only an older step has set is a conflict.
+/// The most earlier steps that a merge considers, to bound its work. A field that only an older step has set is a
+/// conflict.
 const MAX_EARLIER_STEPS: usize = 16;
-/// The search for a kill switch looks at no more writes of a flag.
+/// The most writes of a flag that the search for a kill switch examines.
 const MAX_EXAMINED_WRITES: usize = 100;
 
 /// The two values of the last argument of [`replay`], which makes a change in a value field by field. They say who
@@ -109,7 +111,8 @@ pub struct Forecast<'a> {
     last_held: RefCell<Option<(EndInEnvironment, HashSet<Bytes>)>>,
 }
 
-/// Returns whether two change sets may have a common key. It only compares the common prefixes of their keys.
+/// Returns whether two change sets may have a common key. It only compares the common prefixes of their keys. For
+/// example, change sets below `/app/` and `/app/db/` are *neighbours*, but those below `/app/` and `/web/` are not.
 pub fn are_neighbours(one: &pb::ChangeSet, other: &pb::ChangeSet) -> bool {
     one.id != other.id && (one.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&one.prefix))
 }
@@ -145,6 +148,7 @@ pub fn have_same_author(sets: [&pb::ChangeSet; 2]) -> bool {
 /// `change`, and a temporary one has undone it.
 pub fn left_by(set: &pb::ChangeSet, change: &pb::Difference, value: &Option<Bytes>) -> Option<Bytes> {
     match records::end_unix_ms(set) {
+        // A change set without an end is permanent.
         0 => replay(&change.key, before_and_after(change), value, CHANGE_WINS).value,
         _ => undo(&change.key, before_and_after(change), value).value,
     }
@@ -208,7 +212,8 @@ impl<'a> Forecast<'a> {
             .map(|set| self.assumed.get(&set.id).map_or(set, |assumed| &assumed.set))
     }
 
-    /// Returns a change set whose end has yet to restore its fields. A revert or an amendment takes that task over.
+    /// Returns the change set `id` if its end has yet to restore its fields. Returns `None` once a published revert or
+    /// amendment has taken that task over.
     pub fn running(&self, id: i64) -> Option<&pb::ChangeSet> {
         let set = self.sets().find(|set| set.id == id && set.awaits_end)?;
 
@@ -270,7 +275,8 @@ impl<'a> Forecast<'a> {
         proposed: &[pb::Difference],
         is_wanted: impl Fn(&pb::ChangeSet) -> bool,
     ) -> Option<i64> {
-        // An amendment also holds the fields of the change set that it replaces.
+        // An amendment's end also restores the fields of the change set that it replaces, so it is compared from the
+        // values before both.
         let held = self.without(set.amends, proposed);
         self.sets()
             .filter(|other| are_neighbours(set, other) && other.id != set.amends && is_wanted(other))
@@ -278,8 +284,9 @@ impl<'a> Forecast<'a> {
             .find(|id| shares_field(&held, &self.common(&held, *id)))
     }
 
-    /// Returns `differences` with the bases that their keys would have without the change set `id`. They stay as they
-    /// are unless that is running, so the id 0 changes nothing.
+    /// Returns `differences` with the bases that their keys would have without the running change set `id`. For
+    /// example, if that has temporarily changed 1 to 2, the difference 2 -> 3 becomes 1 -> 3. If `id` is 0 or is not
+    /// running, the differences stay as they are.
     pub fn without(&self, id: i64, differences: &[pb::Difference]) -> Vec<pb::Difference> {
         let mut restated = differences.to_vec();
         if let Some(running) = self.running(id) {
@@ -306,8 +313,8 @@ impl Forecast<'_> {
         }
     }
 
-    /// Returns the merged differences that a publication writes. An amendment leaves the values alone that it only
-    /// takes over, because writing a flag that is off counts as a kill switch.
+    /// Returns the merged differences that a publication writes. An amendment skips the keys that have its value
+    /// already, because writing a flag that is off again would count as a kill switch.
     pub fn to_write(&self, set: &pb::ChangeSet, merged: &[pb::Difference]) -> Vec<pb::Difference> {
         let is_written = |difference: &&pb::Difference| {
             set.amends == 0 || self.get(&difference.key).value != difference.proposed
@@ -321,6 +328,7 @@ impl Forecast<'_> {
         let differences = self.without(set.amends, merged);
 
         self.write(self.to_write(&set, merged).iter());
+        // The amended or reverted change set needs no end any more. The id 0 matches none.
         self.close(set.amends);
         self.close(set.reverts);
 
@@ -362,6 +370,7 @@ impl Forecast<'_> {
         }
 
         // Collect, for each key, what the schedule does to it before this start, oldest first.
+        // The steps arrive newest first, so each is inserted at the front.
         let mut earlier_changes = vec![Vec::new(); differences.len()];
         let mut examined_bytes = self.stored_bytes(set.id);
         let earlier_steps = self
@@ -405,6 +414,7 @@ impl Forecast<'_> {
             .sets()
             .filter(|other| are_neighbours(set, other) && precedes_start(other, set, period, proposed_at))
             .collect();
+        // A pending end is later than every step that has been taken.
         earlier.sort_by_key(|other| Reverse((other.awaits_end, other.revision)));
         earlier
     }
@@ -448,13 +458,15 @@ impl Forecast<'_> {
     ) -> Option<MergedValues> {
         let key = &mine.key;
         let change = before_and_after(mine);
-        // This is a three-way merge: first compute the value that the author wants, and then carry the fields in which
-        // it differs from `expected` over to `current`.
+        // This is a three-way merge. `replay(key, [from, to], value, _)` makes the change from `from` to `to` in
+        // `value`. First compute the value that the author wants, and then carry the fields in which it differs from
+        // `expected` over to `current`. For example, if `expected` is {a: 1, b: 1}, the change sets a to 2, and
+        // `current` is {a: 1, b: 5}, the result is {a: 2, b: 5}.
         let wanted = replay(key, change, expected, CHANGE_WINS).value;
         let merged = replay(key, [expected, &wanted], current, EDIT_WINS);
 
-        // The end also restores a field to which somebody has given the new value ahead of the start, unless that was
-        // a kill switch.
+        // Compute the base, which the end will restore. If somebody has set a to 2 ahead of the start, the base still
+        // has a: 1. The exception is a flag that is off now, which `keep_off` leaves off.
         let without_change = replay(key, [&wanted, expected], current, EDIT_WINS).value;
         let base = keep_off(key, current, without_change);
 
@@ -472,8 +484,8 @@ impl Forecast<'_> {
     /// Returns whether a kill switch has turned a flag off after the proposal `id`, and no later change set has turned
     /// it on again.
     pub fn is_killed_since(&self, key: &[u8], id: i64) -> bool {
-        // The change sets are ordered newest first. That of a kill switch has only the flag's key, which is thus its
-        // prefix.
+        // `sets` yields the newest first. A kill switch is stored as a change set with the flag as its only key, so its
+        // `prefix` is that key.
         let published_after = |id: i64| {
             let later = self.sets().take_while(move |set| set.id > id);
             later.filter(move |set| set.state() == Published && key.starts_with(&set.prefix))
@@ -552,6 +564,7 @@ impl Forecast<'_> {
             .into_iter()
             .map(|record| Bytes::copy_from_slice(record.key()));
         let keys = stored_keys.chain(self.written.keys().cloned());
+        // In this map, the value `None` is a variable that does not exist after the end.
         let mut after_end: HashMap<_, _> = keys.map(|key| (key.clone(), self.get(&key).value)).collect();
         after_end.retain(|key, _| is_variable(key));
 
@@ -568,8 +581,9 @@ impl Forecast<'_> {
             after_end.insert(published.key, value);
         }
 
-        // Hold each variable whose earlier value refers to a deleted one. A variable that cannot return may itself be
-        // referred to, so each round follows one link of such a chain.
+        // Hold each variable whose earlier value refers to a deleted one. This can cascade: if A cannot be restored and
+        // stays deleted, then B, whose earlier value refers to A, cannot be restored either. Each round follows one
+        // link of such a chain.
         let mut held = HashSet::new();
         loop {
             let is_gone =
@@ -615,6 +629,7 @@ impl Forecast<'_> {
             && self.was_turned_off(key, records::published_revision(set));
         let outcome = if stays_off {
             value = keep_off(key, &current, value);
+            // `state` is the field of a flag that says whether it is on.
             conflicts.push("state".to_owned());
             Outcome::StaysOff
         } else if conflicts.is_empty() {
@@ -642,6 +657,7 @@ impl Forecast<'_> {
             let mut newer = versions.next()?;
             while newer.revision > after {
                 let older = versions.next()?;
+                // The newer write has either turned the flag off, or repeated the value of a flag that was off.
                 if !is_off(key, &older.value) || is_same(&older.value, &newer.value) {
                     return Some(true);
                 }

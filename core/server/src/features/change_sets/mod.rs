@@ -53,8 +53,9 @@ pub(crate) struct ChangeSets {
     ctx: Arc<Context>,
     /// This host's copy of the store in shared memory, from which local programs read.
     mirror: Mirror,
-    /// Serializes the proposals of this member, which compete for the next id. So at most one of them waits for the
-    /// lock of [`turn`], and a change of a role does not have to queue behind many.
+    /// Lets this member of the cluster make one proposal at a time, because proposals compete for the next id. A
+    /// proposal also needs the cluster-wide lock of [`turn`], as changes of roles do. With this mutex, at most one
+    /// proposal of each member queues for that lock, so a change of a role never waits behind many.
     proposing: Mutex<()>,
 }
 
@@ -83,7 +84,7 @@ pub(super) struct PlannedStep {
     pub command: Option<Command>,
     /// The size that the step adds to the store. It is 0 for a step that the quota must not stop.
     pub cost_bytes: usize,
-    /// Replaces the caller's comment in the history.
+    /// The comment for the history of the written keys. `None` keeps the caller's comment.
     pub comment: Option<String>,
 }
 
@@ -98,7 +99,7 @@ impl PlannedStep {
         }
     }
 
-    /// Returns the plan that stores a change set's new state, also in a full store.
+    /// Returns the plan that stores a change set's new state, even if the store has reached its quota.
     pub fn even_if_full(state: &State, set: pb::ChangeSet) -> PlannedStep {
         PlannedStep {
             command: Some(steps::even_if_full(state, records::rewrite(set.clone()))),
@@ -173,7 +174,7 @@ impl ChangeSets {
                 self.step(&request, review.id, Kind::Rejected, &review.comment)
                     .await
             }
-            // The plan refuses this with the error for a missing verdict.
+            // A missing verdict is an error, which `steps::plan` reports for `Kind::Unspecified`.
             Verdict::Unspecified => self.step(&request, review.id, Kind::Unspecified, "").await,
             Verdict::Approve => {
                 request.describe(|_| format!("change set {}, step approved", review.id));
@@ -335,14 +336,16 @@ impl ChangeSets {
         Ok(self.confirm(caller, stored).await)
     }
 
-    /// Like [`run`](ChangeSets::run), for a step that stores proposed values. Such a step must not overlap with a
-    /// change of a role, as [`turn`] explains.
+    /// Like [`run`](ChangeSets::run), but under the cluster-wide lock of [`turn`], for a step that stores proposed
+    /// values. Its plan checks that no role can read those values without the right to read their keys, so no role may
+    /// change between the plan and the write.
     pub(super) async fn run_in_turn(
         &self,
         caller: &Caller,
         plan: impl Fn(&State, &Caller) -> Result<PlannedStep, Status> + Send + Sync + 'static,
     ) -> Result<pb::ChangeSet, Status> {
-        // Without a quorum, the callers fail here together, and not one after the other.
+        // This read comes before the locks. Without a quorum, all callers then time out together, instead of one after
+        // the other.
         self.ctx.linearizable().await?;
         let _proposing = self.proposing.lock().await;
         turn::take(&self.ctx, Box::pin(self.run(caller, plan))).await
@@ -369,9 +372,10 @@ impl ChangeSets {
             };
             plan.check_quota(&self.ctx).await?;
 
-            // The withdrawal of a gradual release is proposed with the server's own rights. The store would otherwise
-            // ask for the permission to write the keys, which a reviewer may lack. The plan has checked that the caller
-            // may withdraw. A caller with `roles` is limited to those, and is not raised.
+            // A gradual release tries a change set on a part of the requests, and its withdrawal is proposed with the
+            // server's own rights (`internal`). The store would otherwise ask for the permission to write the keys,
+            // which a reviewer may lack. The plan has checked that the caller may withdraw. A caller that is limited to
+            // a list of `roles` keeps only their rights.
             let is_withdrawal = plan.set.state() == pb::change_set::State::Withdrawn;
             let is_user_with_all_roles = caller.user.is_some() && caller.roles.is_none();
             let caller = Caller {
@@ -393,8 +397,9 @@ impl ChangeSets {
         ))
     }
 
-    /// Responds to a step that has been taken. The caller may have lost a right or its login since, but an error would
-    /// make it repeat the step. Such a caller learns only what it has stored.
+    /// Builds the response to a step that has been taken, and never fails, because an error would make the caller
+    /// repeat the step. If the full description fails, for example because the caller has lost a right since, the
+    /// response has only the change set as the caller has stored it.
     pub(super) async fn confirm(
         &self,
         caller: Caller,
@@ -473,6 +478,7 @@ fn describe(
             .map_or(0, |schedule| schedule.at_unix_ms),
         asked => asked,
     };
+    // A change set with a period is merged field by field with later edits. The request can ask to assume that.
     let warnings = period::warnings(&view, at_unix_ms, request.merges || view.set.period.is_some());
     let violations = Some(steps::violations(ctx, view.state, &view.differences));
     pb::ChangeSet {

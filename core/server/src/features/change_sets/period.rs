@@ -7,6 +7,8 @@
 //!
 //! Two kinds of change sets refer to another: a *revert* undoes one, and an *amendment* replaces a running temporary
 //! one. Their fields `reverts` and `amends` have the other's id, or else 0.
+//!
+//! A `view` is the change set that is being checked, with the state of the store and the caller's rights.
 
 use bytes::Bytes;
 use cfgstore_notify::rfc3339;
@@ -68,8 +70,8 @@ fn common(view: &ChangeSetView<'_>, other: &pb::ChangeSet) -> Vec<(usize, pb::Di
     Forecast::of(view.state).common(&view.differences, other.id)
 }
 
-/// Returns the differences as they were proposed. Those of the view are merged, and so no longer show a field that
-/// happens to have its new value already.
+/// Returns the differences as they were proposed. The view's own differences are merged with the present values, and so
+/// no longer show a field that happens to have its new value already.
 pub fn as_proposed(view: &ChangeSetView<'_>) -> Vec<pb::Difference> {
     records::differences(view.state, view.set.id).unwrap_or_else(|| view.differences.clone())
 }
@@ -113,8 +115,10 @@ pub fn undo(view: &ChangeSetView<'_>) -> (Vec<pb::Difference>, Option<String>) {
     (differences, wording::kept_fields(view.set.id, &kept))
 }
 
-/// Fails if another change set for which `is_concurrent` holds sets one of the `proposed` fields. The later of two ends
-/// would otherwise restore the temporary value of the other for good.
+/// Fails if another change set for which `is_concurrent` holds sets one of the `proposed` fields.
+///
+/// An overlap could make a temporary value permanent. Suppose that A changes 1 to 2, and B then changes 2 to 3. A's end
+/// keeps the 3 as a later edit, and B's end restores A's temporary 2 for good.
 pub fn check_alone(
     view: &ChangeSetView<'_>,
     proposed: &[pb::Difference],
@@ -139,8 +143,9 @@ pub fn is_during(period: pb::Period, other: &pb::ChangeSet) -> bool {
             .is_some_and(|theirs| starts_in(theirs, period) || starts_in(period, theirs))
 }
 
-/// Fails if a running temporary change has one of the keys that a gradual release is to get. A release freezes its
-/// keys, so it could hold off that change's end for good, even for other, protected keys.
+/// Fails if the view's change set has a key of a running temporary change, and so must not get a gradual release, which
+/// tries its values on a part of the requests. A release freezes its keys. An end restores all its keys together, so
+/// the release could block that end for good, even for keys that the releaser may not change.
 pub fn check_releasable(view: &ChangeSetView<'_>) -> Result<(), Status> {
     let would_be_blocked = |other: &pb::ChangeSet| {
         other.awaits_end && other.id != view.set.reverts && !common(view, other).is_empty()
@@ -169,6 +174,7 @@ pub fn check_start(view: &ChangeSetView<'_>, period: pb::Period, emergency: bool
     }
     // Reviewers have approved the period too, so the change must not start earlier. An amendment starts whenever it is
     // published.
+    // An emergency publication needs no approvals.
     if now < period.start_unix_ms && view.needs_approval() && !emergency && view.set.amends == 0 {
         return Err(Status::failed_precondition(format!(
             "cfgstore: approvals of change set {id} hold from {} on; to start earlier, schedule it again and get new approvals",
@@ -221,7 +227,9 @@ fn revives_killed_flag(forecast: &Forecast<'_>, difference: &pb::Difference) -> 
         && forecast.is_killed_since(key, 0)
 }
 
-/// Returns how a publication at `at_unix_ms` collides with the next step of the scheduled change set `other`.
+/// Returns how a publication at `at_unix_ms` collides with the next step of the scheduled change set `other`. Returns
+/// `None` if there is no collision to report. A change set *merges* if it has a period, and `merges` says that of the
+/// view's.
 fn find_collision(
     view: &ChangeSetView<'_>,
     proposed: &[pb::Difference],
@@ -243,6 +251,7 @@ fn find_collision(
         Some(schedule) => schedule.at_unix_ms,
         None => records::end_unix_ms(other),
     };
+    // A time that has passed means now. Of two steps at the same time, the lower id goes first.
     let this_goes_first =
         at_unix_ms <= view.now_unix_ms || (at_unix_ms, view.set.id) < (other_at_unix_ms, other.id);
     let other_merges = other.period.is_some();
@@ -277,7 +286,7 @@ fn find_collision(
         let left_by_first = left_by(first, earlier, &later.base);
         loses_edit(&later.key, before_and_after(later), &left_by_first)
     });
-    // A temporary first change that costs the second no edit is no collision.
+    // If the first change is temporary, and the second can be merged with the value that its end leaves, both succeed.
     if !second_loses_edit && !first_is_permanent {
         return None;
     }

@@ -63,7 +63,8 @@ impl Checks for Context {
             .iter()
             .map(|difference| (&difference.key[..], difference.proposed.as_deref()));
         self.check_variables(state, caller, writes.clone(), intent)?;
-        // An ordinary proposal must not give a known secret a first value in plain text either.
+        // A new variable whose name is known to be a secret must not get a value in plain text. Only ordinary proposals
+        // are checked for that.
         if intent == Intent::Ordinary {
             for (environment, writes) in state.by_environment(writes) {
                 self.writer(state, caller, environment)
@@ -106,7 +107,8 @@ pub struct ChangeSetDraft {
 }
 
 impl ChangeSetDraft {
-    /// Checks differences that are ordered by key, within the limits that apply to the caller.
+    /// Checks differences that are ordered by key, within the limits that apply to the caller. Builds the draft if they
+    /// pass.
     pub fn new(
         checks: &impl Checks,
         state: &State,
@@ -119,7 +121,7 @@ impl ChangeSetDraft {
         ChangeSetDraft::by(author, checks, state, caller, description, differences, intent)
     }
 
-    /// Like [`ChangeSetDraft::new`], within the limits of `author`.
+    /// Like [`ChangeSetDraft::new`], but `author` says whose limits on the number and size of open change sets apply.
     pub fn by(
         author: Author<'_>,
         checks: &impl Checks,
@@ -161,9 +163,11 @@ impl ChangeSetDraft {
         }
 
         let cost_bytes = records::cost_bytes(&set, &entries);
+        // `room::make` returns the deletions of old change sets that make room for this one.
         let mut success = room::make(state, existing, cost_bytes, author)?;
         success.push(records::write(records::entries_key(id), Some(entries)));
         let txn = Txn {
+            // If another proposal takes the id first, the transaction fails, and the step is planned again.
             compare: vec![records::unused_from(id)],
             success,
             failure: Vec::new(),
@@ -300,9 +304,9 @@ fn differences(state: &State, request: &pb::ProposeChangeSetRequest) -> Result<V
         .map(|(key, value)| forecast.difference(&key, value))
         .collect();
 
-    // A request that only repeats present values proposes nothing. The exception is a key whose value is temporary,
-    // because a running change set will restore it at its end. Proposing that value again keeps it, such as a flag that
-    // is to stay off.
+    // A request that only repeats present values proposes nothing, unless one of those values is temporary. For
+    // example, a scheduled change has turned a flag off until its end. Proposing "off" again is then the way to keep
+    // the flag off after that end.
     let restores_a_key =
         |set: &pb::ChangeSet| set.awaits_end && !forecast.common(&differences, set.id).is_empty();
     if differences.len() == unchanged_keys && !forecast.sets().any(restores_a_key) {
@@ -359,8 +363,9 @@ impl ProposedValues {
 
     /// Adds the puts of values that their keys have already, and returns their number.
     ///
-    /// Such a put belongs to the change, as in a transaction: a move must not lose its target to a later write. An
-    /// apply with a range lists all its keys, so only its changes count.
+    /// Such a put belongs to the change, as in a transaction. For example, a move puts B and deletes A. If B has the
+    /// value already and were left out, somebody could overwrite B before the publication, and the value would be lost.
+    /// An apply with a range lists all its keys, changed or not, so only its changes count.
     fn add_unchanged_puts(
         &mut self,
         state: &State,
@@ -411,12 +416,14 @@ impl ProposedValues {
 /// Fails if a key that a schema requires to be sealed (encrypted) gets a plain value. Other violations of schemas wait
 /// for the publication, but a secret must not be stored in plain text even until then.
 fn check_sealed(state: &State, differences: &[pb::Difference]) -> Result<(), Status> {
+    // The rules are copied with empty schemas, so that the validation checks only the encryption.
     let rules_without_schemas = state.schemas().map(|(pattern, rule)| Rule {
         pattern,
         schema: b"",
         sealed: rule.sealed,
     });
     let seals = Schemas::new(rules_without_schemas, &Schemas::default());
+    // These steps limit the work of the validation, and are unrelated to the steps of a change set.
     let mut budget = Steps::new(Steps::PER_WRITE);
 
     for pb::Difference { key, proposed, .. } in differences {

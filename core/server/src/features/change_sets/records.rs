@@ -2,8 +2,9 @@
 //!
 //! Both hold an encoded `ChangeSet` message:
 //!
-//! - `/_cfgstore/change/ID/entries` has only the differences, which are the old and new values. It changes only when a
-//!   change set with a period (a start, and perhaps an end) is restated or published.
+//! - `/_cfgstore/change/ID/entries` has only the differences, which are the old and new values. It changes only for a
+//!   change set with a period (a start, and perhaps an end), when the differences are merged with later edits of its
+//!   keys.
 //! - `/_cfgstore/change/ID/state` has the other stored fields, and each step rewrites it.
 //!
 //! ID has 19 digits, so that the keys are in the order of the proposals.
@@ -23,7 +24,7 @@ use prost::Message;
 use crate::context::PUT_COST_BYTES;
 
 pub const PREFIX: &str = "/_cfgstore/change/";
-/// The first key after all those with the [`PREFIX`].
+/// The first key after all those with the [`PREFIX`], because `0` follows `/` in ASCII.
 const END: &str = "/_cfgstore/change0";
 
 pub fn state_key(id: i64) -> Bytes {
@@ -48,17 +49,19 @@ pub fn keys(id: i64) -> [Bytes; 2] {
 /// Decodes a change set without its differences, if the record is the state of one.
 pub fn decode(state: &State, record: &Record) -> Option<pb::ChangeSet> {
     let key = record.key();
-    // A key that is not reserved for the server yet could have been forged by a client.
+    // Until the store reserves this prefix for the server, any client can write there, so such a key could be forged.
     if !(key.starts_with(PREFIX.as_bytes()) && key.ends_with(b"/state") && state.is_server_key(key)) {
         return None;
     }
 
     let mut set = pb::ChangeSet::decode(record.value_bytes()).ok()?;
     set.revision = record.mod_revision();
-    // The publication cannot store its own revision. So that is filled in here, and the next step stores it.
+    // A write does not know its own revision, so the publication stores 0 as `published_revision`. The record's
+    // revision is filled in here, and the next step stores it.
     if set.state() == pb::change_set::State::Published {
         set.published_revision = published_revision(&set);
     }
+    // Every change set has its proposal as a step, and callers rely on that.
     if set.steps.is_empty() {
         return None;
     }
@@ -84,6 +87,7 @@ pub fn is_finished(set: &pb::ChangeSet) -> bool {
 /// Returns whether a change set is temporary, and was in effect at a revision.
 pub fn was_running(set: &pb::ChangeSet, revision: i64) -> bool {
     end_unix_ms(set) != 0
+        // `published_revision` is 0 before the publication.
         && (1..=revision).contains(&set.published_revision)
         // The end is the last step, so `set.revision` is its revision.
         && (set.awaits_end || revision < set.revision)

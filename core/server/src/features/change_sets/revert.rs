@@ -53,6 +53,7 @@ pub fn draft(
         view.caller,
         &lines.join("\n"),
         differences,
+        // A revert may delete the variables that the change set has added to an environment.
         Intent::Deleting,
     )?;
     draft.set.reverts = id;
@@ -68,7 +69,8 @@ fn check_revertible(view: &ChangeSetView<'_>) -> Result<(), Status> {
         )));
     }
 
-    // Undoing the revert of a temporary change would make its values permanent.
+    // The view's change set may be a revert itself. If it has undone a temporary change, undoing it would bring those
+    // values back without their end. For any other change set, `reverts` is 0, which finds nothing.
     if let Some(reverted) = records::get(view.state, view.set.reverts)
         && records::end_unix_ms(&reverted) != 0
     {
@@ -98,7 +100,7 @@ fn check_revertible(view: &ChangeSetView<'_>) -> Result<(), Status> {
     Ok(())
 }
 
-/// If a running temporary change has set the same fields, this adds to the note that a revert can work after its end.
+/// Appends to `note` the advice to revert again later, if a running temporary change has set the same fields.
 fn with_advice_to_wait(view: &ChangeSetView<'_>, note: String) -> String {
     let forecast = Forecast::of(view.state);
     match forecast.overlapping(&view.set, &view.differences, |other| other.awaits_end) {
@@ -107,7 +109,7 @@ fn with_advice_to_wait(view: &ChangeSetView<'_>, note: String) -> String {
     }
 }
 
-/// Returns a line of a description that refers to another change set.
+/// Returns a line for a description that refers to another change set, such as `Revert change set 7: Raise the limit`.
 pub fn title(action: &str, set: &pb::ChangeSet) -> String {
     let line = set.description.trim().lines().next().unwrap_or_default();
     format!("{action} change set {}: {}", set.id, one_line(line, 100))
@@ -132,15 +134,15 @@ pub fn plan(
     publish_or_propose(draft, view, request.propose)
 }
 
-/// Plans one command that both stores and publishes a draft. If one of its keys is protected, or if the caller asks for
-/// a proposal with `proposes`, the command only stores it for review.
+/// Plans one command that both stores and publishes a draft. The command only stores the draft for review if
+/// `only_propose` is set, or if a rule of protection, which asks for reviews, covers one of its keys.
 pub fn publish_or_propose(
     mut draft: ChangeSetDraft,
     original: &ChangeSetView<'_>,
-    proposes: bool,
+    only_propose: bool,
 ) -> Result<PlannedStep, Status> {
     let view = view_of(&draft, original);
-    if proposes || !view.rules().is_empty() {
+    if only_propose || !view.rules().is_empty() {
         return Ok(draft.into_plan());
     }
 

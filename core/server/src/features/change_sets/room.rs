@@ -12,10 +12,10 @@ use tonic::Status;
 
 use super::records;
 
-/// Maximum number of open change sets, and of the closed ones that a proposal keeps.
+/// The maximum number of open change sets. It is also the maximum number of finished ones that are kept.
 const MAX_SETS: usize = 1_000;
 const MAX_OPEN_BYTES: usize = 32 << 20;
-const MAX_CLOSED_BYTES: usize = 16 << 20;
+const MAX_FINISHED_BYTES: usize = 16 << 20;
 
 /// Who proposes a change set, as far as the limits on the open ones depend on it.
 #[derive(Clone, Copy)]
@@ -42,14 +42,14 @@ pub fn make(
     let (open, mut finished): (Vec<_>, Vec<_>) = existing.iter().partition(|set| !records::is_finished(set));
     check_open_limits(state, open, new_bytes, author)?;
 
-    // Sort the change sets by their claim to stay: first the kill switches that are still needed, then those that were
-    // closed last.
+    // Sort the change sets so that those to keep come first: the kill switches that are still needed, and then the most
+    // recently finished ones.
     finished.sort_by_cached_key(|set| Reverse((is_needed_kill_switch(set, &existing), set.revision)));
     let mut kept = 0;
     let mut kept_bytes = 0;
     for set in finished.iter().take(MAX_SETS) {
         kept_bytes += stored_cost(state, set);
-        if kept_bytes > MAX_CLOSED_BYTES {
+        if kept_bytes > MAX_FINISHED_BYTES {
             break;
         }
         kept += 1;
@@ -66,6 +66,7 @@ fn check_open_limits(
     new_bytes: usize,
     author: Author<'_>,
 ) -> Result<(), Status> {
+    // The limits are scaled in quarters: 4 is the whole limit, 5 is root's allowance, and 1 is one user's share.
     let exceeds = |sets: &[&pb::ChangeSet], quarters_of_limit: usize| {
         let bytes = new_bytes + sets.iter().map(|set| stored_cost(state, set)).sum::<usize>();
         sets.len() >= MAX_SETS / 4 * quarters_of_limit || bytes > MAX_OPEN_BYTES / 4 * quarters_of_limit
@@ -83,7 +84,8 @@ fn check_open_limits(
         )));
     }
 
-    // A user's own change sets may use one quarter. The first step of a change set is its proposal.
+    // A user's own change sets may use one quarter, but a user's only change set may be larger. The first step of a
+    // change set is its proposal, which names the author.
     if let Author::User(name) = author {
         open.retain(|set| set.steps[0].user == name);
         if !open.is_empty() && exceeds(&open, 1) {
@@ -102,8 +104,9 @@ fn stored_cost(state: &State, set: &pb::ChangeSet) -> usize {
     records::cost_bytes(set, entries.map_or(&[], Record::value))
 }
 
-/// Returns whether `set` records a kill switch that must not be forgotten yet. That record keeps an earlier change set
-/// with a period (a scheduled start) from turning the flag on when it starts.
+/// Returns whether `set` records a kill switch that must not be deleted yet. A change set that was proposed before the
+/// kill switch, and is scheduled to start later, could turn the flag on again. It is only stopped as long as this
+/// record exists. `prefix` is the common prefix of a change set's keys, so for a kill switch it is the flag's key.
 fn is_needed_kill_switch(set: &pb::ChangeSet, existing: &[pb::ChangeSet]) -> bool {
     let may_turn_flag_on = |other: &pb::ChangeSet| {
         other.id < set.id

@@ -6,9 +6,9 @@
 //! [timelines](super::timeline), also for the starts of other change sets. The approval stores a digest of each in its
 //! field `seen`, and a start waits until its results have enough approvals.
 //!
-//! A member of an older version drops the digests, and the flag `records_seen`, when it rewrites the record. The change
-//! set then counts as one that was approved under that version. So the digests work while the members run different
-//! versions.
+//! `records_seen` says that a change set's approvals store such digests. A server of an older version drops that flag
+//! together with the digests when it rewrites the record. The change set then counts as approved before the upgrade, so
+//! a cluster with mixed versions still starts it.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,8 @@ use super::records;
 use super::view::ChangeSetView;
 use crate::auth;
 
-/// An approval stores no more digests. A start's own reviewers need only one digest for all its keys.
+/// The most digests that one approval stores. The reviewers of a change set need only one for all of its own results,
+/// and the others are for results of other change sets.
 pub const MAX_DIGESTS: usize = 256;
 
 /// The merged value of a key that too few reviewers have seen.
@@ -43,7 +44,7 @@ pub fn digest<'a>(ids: &[i64], values: impl IntoIterator<Item = (&'a Bytes, &'a 
         hasher.update(&id.to_be_bytes());
     }
 
-    // Each key and value follows its length. A deleted value has a length that no other can have.
+    // Each key and value is prefixed with its length. A deleted value is hashed as the impossible length `u64::MAX`.
     for (key, value) in values {
         for part in [Some(key), value.as_ref()] {
             match part {
@@ -58,12 +59,12 @@ pub fn digest<'a>(ids: &[i64], values: impl IntoIterator<Item = (&'a Bytes, &'a 
     Bytes::copy_from_slice(&hasher.finish().as_ref()[..16])
 }
 
-/// Returns the ids for the digests of a change set's results. The first is its own.
+/// Returns the ids that go into the digests of a change set's results. The first is its own, and usually the only one.
 ///
-/// The others belong to running temporary change sets with a common key, if one of the two is an *amendment*: the
-/// replacement of a running change set, which can move its end. The two ends may then come in another order than the
-/// reviewers saw. That matters because a key has a mixture of both changes between two ends. Including the ids changes
-/// the digests, so that only an approval which saw both change sets counts.
+/// An *amendment* replaces a running temporary change set, and can move its end. Suppose that A and B change the same
+/// key, and that the reviewers saw A end first. An amendment of A can make B end first, so that the key has a value
+/// between the two ends that nobody has seen. So the ids also include each running change set with a common key, if it
+/// or `set` is an amendment. That changes the digests, and only an approval that saw both counts.
 pub fn ids_for_digests(forecast: &Forecast<'_>, set: &pb::ChangeSet, merged: &[pb::Difference]) -> Vec<i64> {
     let reordered = forecast.sets().filter(|other| {
         let involves_amendment = set.amends != 0 || other.amends != 0;
@@ -91,8 +92,8 @@ pub fn digest_of_all(ids: &[i64], merged: &[pb::Difference]) -> Bytes {
     digest(ids, merged.iter().map(|result| (&result.key, &result.proposed)))
 }
 
-/// Returns the merged values that too few reviewers have seen, ordered by key. They may have reviewed this change set,
-/// or one that is published before it.
+/// Returns the merged values that too few reviewers have seen, ordered by key. A reviewer may have seen a value while
+/// approving this change set, or while approving another that is published before it.
 pub fn unseen(forecast: &Forecast<'_>, set: &pb::ChangeSet, merged: &[pb::Difference]) -> Vec<UnseenResult> {
     let state = forecast.state;
     let ids = &ids_for_digests(forecast, set, merged);
@@ -128,6 +129,7 @@ pub fn unseen(forecast: &Forecast<'_>, set: &pb::ChangeSet, merged: &[pb::Differ
     };
 
     // A result needs such approvals if it is not the proposed value, or if the ends of its key may have a new order.
+    // `ids[0]` is the change set itself.
     let keys_with_reordered_ends: BTreeSet<_> = ids[1..]
         .iter()
         .flat_map(|id| forecast.common(merged, *id))

@@ -1,7 +1,8 @@
 //! Plans the steps that follow the proposal of a change set: its approval, rejection, discarding and publication.
 //!
 //! Nothing here writes. Each plan has one command, which only applies if the state that the plan has seen still holds.
-//! Releases, schedules and kill switches plan their own steps with the parts that are public here.
+//! Gradual releases (which try values on a part of the requests), schedules and kill switches (which turn a feature
+//! flag off in an emergency) plan their own steps with the parts that are public here.
 //!
 //! A change set is a proposal to change several keys, with one *difference* for each: its old value (the *base*) and
 //! its proposed one. A change set with a *period* is published at a set time, its *start*, is merged with what its keys
@@ -86,13 +87,13 @@ pub fn check_schemas(ctx: &Context, view: &ChangeSetView<'_>) -> Result<(), Stat
     Ok(())
 }
 
-/// Returns the sentence with which the leader explains a step of its own.
+/// Returns the comment for a step that the leader takes by itself, in the form `EFFECT: CAUSE.`
 pub fn because(effect: &str, cause: &Status) -> String {
     let cause = cause.message().trim_start_matches("cfgstore: ");
     format!("{effect}: {}.", one_line(cause, 200))
 }
 
-/// Returns what writing the proposed values adds to the store, for the quota.
+/// Returns the bytes that the proposed values add to the store, for the quota.
 pub fn cost_of_values(view: &ChangeSetView<'_>) -> usize {
     let cost = |difference: &pb::Difference| PUT_COST_BYTES + difference.encoded_len();
     view.differences.iter().map(cost).sum()
@@ -177,13 +178,16 @@ pub fn replaced_by(id: i64) -> String {
 pub fn approve(view: &ChangeSetView<'_>, review: &pb::ReviewChangeSetRequest) -> Result<PlannedStep, Status> {
     let id = view.set.id;
     let has_timelines_digest = !review.timelines_digest.is_empty() && !records::is_closed(&view.set);
+    // The time 0 previews the publication at its scheduled time.
     let as_scheduled = 0;
     let timelines = timeline::of_change_set(view, as_scheduled);
 
-    // Older clients and scripts send no digest of the timelines, and their schedules must still run. So their approval
-    // covers the merged values too, except one that turns a feature flag on for other users than were proposed (another
-    // *audience*). That is only covered if the reviewer sends the digest, or approves a second time after the leader
-    // has reported that this start is held back.
+    // Decide which merged values the approval covers:
+    // - If the reviewer has sent the digest of the timelines, it covers all of them.
+    // - Older clients and scripts send none, and their schedules must still run. Their approval covers all values
+    //   except one that turns a feature flag on for other users than were proposed (another *audience*).
+    // - Even such a value is covered if it belongs to this change set, the leader has reported that the start is held
+    //   back, and the reviewer now approves a second time.
     let answers_held_start =
         |start_id: &i64| *start_id == id && records::was_held(&view.set) && view.has_approved(&[]);
     let is_covered = |digest: &&Bytes| {
@@ -196,6 +200,7 @@ pub fn approve(view: &ChangeSetView<'_>, review: &pb::ReviewChangeSetRequest) ->
     let covered: Vec<_> = timelines.unseen.iter().filter(is_covered).cloned().collect();
     let plan = plan_with(view, Kind::Approved, &review.comment, &covered)?;
 
+    // The reviewer must have seen the present period and timelines. The errors of `plan_with` take precedence.
     if view.set.period != review.period {
         return Err(Status::failed_precondition(format!(
             "cfgstore: the start or end of change set {id} is not the one that you saw; review it again, in the console or with a current cfgctl"
@@ -221,7 +226,7 @@ fn plan_with(
     comment: &str,
     seen: &[Bytes],
 ) -> Result<PlannedStep, Status> {
-    let next = check_caller(view, kind)?;
+    let next_state = check_caller(view, kind)?;
     check_comment(comment)?;
     let is_emergency = kind == Kind::Emergency;
     if is_emergency && comment.trim().is_empty() {
@@ -237,7 +242,7 @@ fn plan_with(
     };
     let is_repeated = match kind {
         Kind::Approved => view.has_approved(seen),
-        _ => set.state() == next,
+        _ => set.state() == next_state,
     };
     if is_repeated {
         return Ok(plan);
@@ -250,14 +255,14 @@ fn plan_with(
     }
 
     // Record the step.
-    plan.set.set_state(next);
+    plan.set.set_state(next_state);
     // A change set from an older version begins to record digests if it still needs approvals.
     plan.set.records_seen |= !records::is_approved(view.state, set, &view.differences);
-    if next != State::Open {
+    if next_state != State::Open {
         plan.set.schedule = None;
         plan.set.scheduler = None;
     }
-    plan.set.awaits_end = next == State::Published && records::end_unix_ms(set) != 0;
+    plan.set.awaits_end = next_state == State::Published && records::end_unix_ms(set) != 0;
     let new_step = pb::ChangeSetStep {
         seen: seen.to_vec(),
         ..step(kind, view.caller, comment)
@@ -266,7 +271,7 @@ fn plan_with(
     let mut txn = records::rewrite(plan.set.clone());
 
     // Build the command that stores the record, and for a publication also the values.
-    let command = match next {
+    let command = match next_state {
         State::Published => {
             if let Some(period) = set.period {
                 plan.cost_bytes += add_start(view, period, is_emergency, &mut txn)?;
@@ -334,7 +339,8 @@ fn add_start(
     }
     period::check_start(view, period, is_emergency)?;
 
-    // The end and a revert restore what the publication replaces, which may differ from what the author saw.
+    // Store the merged differences. The end and a revert must restore the values that this start replaces, which may
+    // differ from those that the author saw. For an amendment, they restore the values from before the amended change.
     let entries = records::encode_entries(
         &forecast.without(set.amends, &view.differences),
         &period::as_proposed(view),
@@ -345,8 +351,10 @@ fn add_start(
     Ok(entries_bytes)
 }
 
-/// Returns a command for a write of a change set's state that must work in a full store. During an alarm, it is made to
-/// look like the withdrawal of a release, which is the only put that members of every version then apply.
+/// Returns a command that writes a change set's state even if the store is full.
+///
+/// A full store raises an alarm, and then refuses puts. The only exception that servers of every version know is the
+/// withdrawal of a gradual release. So during an alarm, the command is disguised as such a withdrawal.
 pub fn even_if_full(state: &Store, mut txn: Txn) -> Command {
     if state.alarms().is_empty() {
         return Command::ServerTxn(txn);

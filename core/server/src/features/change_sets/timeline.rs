@@ -27,7 +27,8 @@ use super::{period, records, seen};
 const MAX_STEPS: usize = 100;
 const MAX_EXAMINED_BYTES: usize = 16 << 20;
 
-/// The timelines of some keys, and what an approval of them has to cover.
+/// The timelines of some keys, with the digests that a reviewer's approval of them has to store. A *result* is the
+/// merged value that a start gives to a key.
 #[derive(Default)]
 pub struct Timelines {
     pub keys: Vec<pb::Timeline>,
@@ -90,7 +91,8 @@ struct KeyResult {
 /// Returns the scheduled starts and ends that may touch keys below a prefix, with only the keys that the caller may
 /// read.
 ///
-/// A start is secret unless the caller may read all its keys. An end only restores what the history shows anyway.
+/// A change set that has not started is left out unless the caller may read all its keys. The end of a running one is
+/// included anyway, because it only restores values that the history of the readable keys shows.
 fn pending(forecast: &Forecast<'_>, access: Access<'_>, prefix: &[u8]) -> Vec<PendingStep> {
     let is_near = |set: &pb::ChangeSet| set.prefix.starts_with(prefix) || prefix.starts_with(&set.prefix);
     let scheduled = forecast
@@ -165,6 +167,7 @@ pub fn of_writes(state: &State, access: Access<'_>, request: &pb::TimelinesReque
             &writes,
         ));
     }
+    // Nobody reviews a plain write.
     let reviewed = None;
     response.timelines = simulate(forecast, steps, &writes, reviewed).keys;
     response
@@ -178,6 +181,7 @@ pub fn of_change_set(view: &ChangeSetView<'_>, at_unix_ms: i64) -> Timelines {
     let is_undecided = !records::is_closed(set);
 
     // An undecided change set is assumed to be published at the given time, instead of as it is scheduled.
+    // The empty prefix selects all keys.
     let mut steps = pending(&forecast, view.access, b"");
     let mut own_steps: Vec<_> = steps.extract_if(.., |step| step.set.id == set.id).collect();
     if is_undecided {
@@ -242,6 +246,7 @@ fn simulate(
     let mut simulation = Simulation::new(forecast, shown, reviewed);
     for (taken, step) in relevant_steps(&steps, shown).into_iter().enumerate() {
         simulation.count_examined_bytes(step);
+        // The first step is always shown, however large it is.
         if taken == MAX_STEPS || (taken > 0 && simulation.examined_bytes > MAX_EXAMINED_BYTES) {
             simulation.mark_as_cut();
             break;
@@ -261,6 +266,7 @@ fn simulate(
 fn relevant_steps<'a>(steps: &'a [PendingStep], shown: &[pb::Difference]) -> Vec<&'a PendingStep> {
     let mut relevant_keys: BTreeSet<_> = shown.iter().map(|difference| &difference.key).collect();
     let mut relevant = Vec::new();
+    // Going backwards, each relevant step makes all its keys relevant for the steps before it.
     for step in steps.iter().rev() {
         let keys = step.differences.iter().map(|difference| &difference.key);
         if keys.clone().any(|key| relevant_keys.contains(key)) {
@@ -334,7 +340,7 @@ impl<'a> Simulation<'a> {
         let is_reviewed = self.reviewed == Some(step.set.id);
         if is_reviewed {
             if !unseen.is_empty() {
-                // This digest goes first, so that it survives the limit on their number.
+                // This digest goes first, so that it survives the truncation to `MAX_DIGESTS`.
                 self.unseen.insert(0, seen::digest_of_all(&ids, &merged));
             }
         } else if self.reviewed.is_some() {
@@ -342,7 +348,8 @@ impl<'a> Simulation<'a> {
             self.unseen.extend(shown.map(|result| result.digest));
         }
 
-        // Another change set is assumed to go ahead if no approval is missing, apart from the one of this reviewer.
+        // The reviewed change set is assumed to get its approvals. Another goes ahead only if it is approved already,
+        // and this reviewer's approval covers all its unseen results, which were removed from `unseen` above.
         let will_be_approved = is_reviewed || (outcome != Outcome::NeedsApproval && unseen.is_empty());
         if outcome == Outcome::Conflict {
             // The step fails, so each key keeps its value.
@@ -361,7 +368,8 @@ impl<'a> Simulation<'a> {
             .collect()
     }
 
-    /// Notes every digest that would approve an unseen result which gives a flag another audience than was proposed.
+    /// Fills in `other_audiences`. For each unseen result that turns a flag on for other users than were proposed, it
+    /// adds both digests that can approve the result: its own, and that of the whole start.
     fn note_other_audiences(
         &mut self,
         step: &PendingStep,
@@ -369,7 +377,7 @@ impl<'a> Simulation<'a> {
         merged: &[pb::Difference],
         unseen: &[UnseenResult],
     ) {
-        let mut has_any = false;
+        let mut has_other_audience = false;
         for (result, original) in merged.iter().zip(&step.differences) {
             let is_unseen = unseen
                 .binary_search_by(|unseen| unseen.key.cmp(&result.key))
@@ -377,10 +385,10 @@ impl<'a> Simulation<'a> {
             if is_unseen && seen::has_other_audience(result, original) {
                 self.other_audiences
                     .insert(seen::digest_of_one(ids, result), step.set.id);
-                has_any = true;
+                has_other_audience = true;
             }
         }
-        if has_any {
+        if has_other_audience {
             self.other_audiences
                 .insert(seen::digest_of_all(ids, merged), step.set.id);
         }
@@ -465,7 +473,8 @@ fn outcome_of_start(
     }
 
     let unseen = seen::unseen(forecast, set, merged);
-    // A running gradual release freezes its keys, so that nobody else can write them.
+    // A running gradual release, which tries new values on a part of the requests, freezes its keys. Other change sets
+    // wait for it, but the released one (with `set.release`) does not.
     let is_frozen =
         |difference: &pb::Difference| state.check_not_frozen(KeyRange::Single(&difference.key)).is_err();
     let outcome = if !records::is_approved(state, set, merged) {

@@ -59,7 +59,8 @@ impl<'a> ChangeSetView<'a> {
         Ok(view)
     }
 
-    /// Returns `None` if the change set's values are erased, or if the caller may not read one of its keys.
+    /// Builds the view without merging. Returns `None` if the change set's values are erased, or if the caller may not
+    /// read one of its keys.
     fn of(
         state: &'a State,
         caller: &'a Caller,
@@ -151,7 +152,8 @@ impl<'a> ChangeSetView<'a> {
             return denied("the author of a change set cannot review it; ask another user, or discard it");
         }
         // A caller with `roles` is a local process that an access rule limits to some roles of its host's user. An
-        // approval would count for all of them.
+        // approval is stored under the user's name, and so would count for all roles of that user, even those that the
+        // process lacks.
         if self.caller.roles.is_some() {
             return denied(
                 "a review needs a user with all its roles, not a local access rule; log in as the reviewer",
@@ -202,8 +204,9 @@ impl<'a> ChangeSetView<'a> {
     pub fn check_discarder(&self) -> Result<(), Status> {
         let proposal = &self.set.steps[0];
         let author = proposal.author.as_ref().map(|author| author.user.as_str());
-        // A caller with `roles` is a local process under an access rule. The processes of a host share its agent's user
-        // or have none, so such a caller must match the local name too.
+        // A caller with `roles` is a local process under an access rule. All processes of a host share one user of the
+        // store, or have none, so the user does not identify the author. The full author's name, which includes the
+        // local account, is compared instead.
         let is_author = match self.caller.roles {
             Some(_) => self.caller.author().as_deref() == author,
             None => self.user() == Some(&proposal.user),
@@ -235,11 +238,12 @@ impl<'a> ChangeSetView<'a> {
                 self.restore_proposed_values();
             }
 
-            // A merge has marked the conflicts of a change set with a period. For any other, each write is one.
+            // With a period, the merge has marked the conflicts. Without one, every key that has been written since the
+            // proposal is a conflict.
             for difference in &mut self.differences {
-                if difference.conflict
-                    || (set.period.is_none() && ChangeSetView::has_changed(self.state, difference))
-                {
+                let is_conflict = difference.conflict
+                    || (set.period.is_none() && ChangeSetView::has_changed(self.state, difference));
+                if is_conflict {
                     difference.conflict = true;
                     difference.current = self.state.get(&difference.key).map(Record::value_bytes);
                     set.conflicts += 1;
@@ -302,6 +306,7 @@ pub fn list(
     };
 
     let keys = KeyRange::new(&request.key, &request.range_end);
+    // In the request, 0 and empty fields do not filter.
     let is_in_wanted_state = |set: &pb::ChangeSet| {
         if request.running_at_revision != 0 {
             records::was_running(set, request.running_at_revision)
@@ -317,8 +322,8 @@ pub fn list(
         .filter_map(|set| ChangeSetView::of(state, caller, access, set))
         .filter(|view| request.key.is_empty() || view.keys().any(|key| keys.contains(key)));
 
-    // A request for all scheduled change sets merges none. Writers and the console's open key pages send it again and
-    // again, and need no conflicts.
+    // A listing merges change sets only to count their conflicts. That is skipped for a request for all scheduled
+    // change sets, which writing clients and the web console repeat often, and which needs no conflicts.
     let is_lookup = request.scheduled && request.limit == 0;
     let mut budget = if is_lookup { 0 } else { LISTING_BUDGET_BYTES };
     let summary = |mut view: ChangeSetView<'_>| {

@@ -1,10 +1,12 @@
 //! The `cfgstore.v1.Protection` service, with which root sets and removes the rules of protected prefixes.
 //!
 //! Below a protected prefix, only the publication of a *change set*, a stored proposal, can write. A rule may also
-//! require approvals or a gradual release, and may name a role for the *kill switch*, which turns feature flags off
-//! without a review. The store enforces the rules. Each is stored in a key of the server. Some need a higher *feature
-//! level*, the version of the stored data that all members must understand, and certain kinds of commands raise that
-//! level.
+//! require approvals, or a gradual release that first tries the values on a part of the requests. It may name a role
+//! for the *kill switch*, which turns feature flags off without a review.
+//!
+//! Each rule is stored in a key of the server, and the store enforces it. Some rules need a higher *feature level*, the
+//! version of the stored data that all members must understand. The level rises when a command of a newer kind is
+//! applied, so the kind of command that writes a rule matters.
 
 use std::sync::Arc;
 
@@ -24,7 +26,7 @@ use crate::grpc::{Reply, Request};
 use crate::{auth, errors};
 
 const MAX_APPROVALS: u32 = 5;
-/// Errors quote the prefix, and must fit into a header.
+/// The prefix is limited because errors quote it, and must fit into an HTTP header.
 const MAX_PREFIX_BYTES: usize = 1_024;
 
 pub(crate) struct ProtectionService {
@@ -78,6 +80,7 @@ fn check(rule: &Protection, auth: &Auth) -> Result<(), Status> {
     }
     match rule.role.as_str() {
         "" if rule.approvals > 0 => {
+            // If the prefix names an application or one of its environments, the error suggests its predefined role.
             let example = match String::from_utf8_lossy(&rule.prefix).parse() {
                 Ok(scope) => format!(", such as {}", APPROVER.of(&scope)),
                 Err(_) => String::new(),
@@ -92,9 +95,10 @@ fn check(rule: &Protection, auth: &Auth) -> Result<(), Status> {
     }
 }
 
-/// Returns the role of the kill switch for a new rule, or an empty string for no kill switch. A request that does not
-/// mention it (`None`) keeps the stored one, because an older client would otherwise remove the kill switch, and nobody
-/// would notice before an incident.
+/// Returns the role of the kill switch for a rule that is being set, or an empty string for no kill switch.
+///
+/// If the request does not mention the role (`None`), the stored one stays. An older client never mentions it, and
+/// would otherwise remove the kill switch without anybody noticing before an incident.
 fn role_of_kill_switch(
     state: &State,
     auth: &Auth,
@@ -113,8 +117,8 @@ fn role_of_kill_switch(
     }
 }
 
-/// Returns a warning if the role of the nearest kill switch cannot use it below `prefix`. Either the role is gone, or
-/// another rule also covers the prefix and does not name it.
+/// Returns a warning if a kill switch would not work below `prefix`. This looks at the nearest covering rule that has
+/// one. Its role may have been deleted, or another covering rule may ask for a review and not name that role.
 fn kill_switch_warning(state: &State, prefix: &[u8]) -> Option<String> {
     let nearest = state
         .protections_of(prefix)
@@ -167,8 +171,9 @@ impl ProtectionService {
             kill_switch_role,
         };
         check(&rule, &missing_roles.auth)?;
-        // A prefix that names a field inside a JSON value, instead of keys, is refused, but only for a new rule. An
-        // existing one guards the keys that could override that field, and may be tightened.
+        // A new rule must not name a field inside a JSON value, such as `/db/password` if the key `/db` has that field.
+        // An existing rule is exempt. It still guards the keys that could override the field, and root must be able to
+        // tighten it.
         if state.protections().iter().all(|old| old.prefix != rule.prefix) {
             fields::check(
                 &state,
@@ -229,6 +234,7 @@ impl ProtectionService {
                     .collect();
                 Ok(Response::new(pb::ListProtectionResponse {
                     rules,
+                    // These two flags tell clients that this version has those features.
                     can_compare_responses: true,
                     has_kill_switches: true,
                 }))
@@ -245,7 +251,8 @@ impl ProtectionService {
         rule: &Protection,
         missing_roles: &MissingRoles,
     ) -> Result<(), Status> {
-        // The store checks this again, but a command raises the feature level even if it fails.
+        // The store makes this check too. It is made here first, because a refused command would still raise the
+        // feature level.
         let put = Put::new(Protection::key(&rule.prefix), rule.value());
         let checked = move || state.check_new_protection(&put.key, &put.value).map(|()| put);
         let put = self
@@ -268,7 +275,7 @@ impl ProtectionService {
         self.write(caller, TxnOp::Put(put), Some(rule)).await
     }
 
-    /// Proposes the put of a `rule`, or without one, a deletion.
+    /// Proposes `op`, which is either the put of `rule`, or with `None` the deletion of a rule.
     async fn write(&self, caller: Caller, op: TxnOp, rule: Option<&Protection>) -> Result<(), Status> {
         let txn = Txn {
             success: vec![op],

@@ -74,8 +74,10 @@ pub fn plan(view: &mut ChangeSetView<'_>) -> Result<PlannedStep, Status> {
     })
 }
 
-/// Returns the command of an end, which is marked as an emergency. The end was approved with the start, so it must not
-/// depend on an approver who has left since. Without the mark, the store would count only the present approvers.
+/// Returns the command of an end. It is marked as an emergency, which makes the store skip its check of the approvals.
+///
+/// The end was approved together with the start. The store counts only present approvers, so without the mark, an
+/// approver who has left since would block the end.
 fn publication(txn: Txn, mut consent: Consent) -> Command {
     consent.emergency = true;
     Command::Publish(Publication {
@@ -85,8 +87,11 @@ fn publication(txn: Txn, mut consent: Consent) -> Command {
     })
 }
 
-/// Checks the rules of protection, which say what approvals a key needs, in place of the store. The end is refused only
-/// by a rule that was set after the start, or by a running gradual release, which lets nobody else write its keys.
+/// Checks the rules of protection, which say what approvals a key needs, in place of the store.
+///
+/// Rules from before the start were satisfied then, so the approvals are checked again only for a key with a newer
+/// rule. For any other key, only a running gradual release blocks the end, because it *freezes* its keys: nobody else
+/// may write them.
 fn check_rules(view: &ChangeSetView<'_>) -> Result<(), ProtectionError> {
     let state = view.state;
     let consent = view.consent();
@@ -114,6 +119,7 @@ pub fn delay(state: &State, set: pb::ChangeSet, leader: &Caller, reason: &str) -
         format!("The start is held back, and follows as soon as possible. {reason}")
     };
 
+    // A delay is recorded as a step of the kind `Missed`.
     let mut recent_delays = set
         .steps
         .iter()

@@ -1,10 +1,12 @@
 //! Sets and removes the times at which the leader's [`task`] publishes a change set, starts its gradual release, or
 //! ends it. A *change set* is a reviewed proposal to change several keys, and its *end* restores their earlier values.
 //!
-//! A plain *schedule* has one time, and a *grace* for which the step may be late. A [`period`] may also have an
-//! [`end`]. The record of the change set holds the time and the *scheduler*: the caller with whose rights the leader
-//! will act. Every step compares the revision of that record, so only one of a publication, a cancellation and a new
-//! time takes effect, whoever leads.
+//! A plain *schedule* has one time, and a *grace*: how late the leader may still act, for example after an outage. A
+//! [`period`] is a start at which the values are merged with later edits, and may also have an [`end`].
+//!
+//! The record of the change set holds the time and the *scheduler*: the caller with whose rights the leader will act.
+//! Each *step*, which is any change of that record, compares the record's revision. So if a publication, a cancellation
+//! and a new time race, only one takes effect, even across a change of the leader.
 
 mod end;
 mod period;
@@ -115,7 +117,7 @@ impl Schedules {
             if end {
                 return end::cancel(&view, &comment);
             }
-            // Whoever comes too late must learn that the change has gone ahead.
+            // This fails if the change set has been published already, so that the caller learns that it came too late.
             steps::check_open(&view.set)?;
             Ok(remove_time(
                 state,
@@ -168,8 +170,8 @@ impl Schedules {
         steps::check_open(&view.set)?;
         steps::check_no_period(&view.set, "this schedule")?;
 
-        // Plan the scheduled step on trial. The plan of a release is taken from the result, where every default is
-        // filled in, so that it keeps its meaning if a default changes.
+        // Plan the scheduled step as a dry run, to check it. If it starts a release, the result has the release's plan
+        // with every default filled in. That plan is stored, so that it keeps its meaning if a default changes.
         let release = self.plan_scheduled_step(view, schedule)?.set.release;
         let schedule = checked_schedule(pb::Schedule {
             release: release.and_then(|release| release.plan),

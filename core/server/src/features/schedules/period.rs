@@ -36,8 +36,10 @@ pub fn plan(
 
     // Start again from the proposal, because the view may be merged for an earlier period.
     view.differences = period::as_proposed(view);
-    // With `from_permanent`, the change set is to set even those fields to which a temporary change had already given
-    // the proposed values. That needs other bases, which are stored below.
+    // A merge applies only the fields that differ from the base. Suppose that a temporary change had set a field to 2
+    // when this change set proposed 2: the field would be left out, and return to its old value at the other's end.
+    // With `from_permanent`, the bases become the values without temporary changes, so that the field is set. These
+    // *restated* differences are stored below.
     let restated_entries = if request.from_permanent {
         restate_without_temporary_changes(view)
     } else {
@@ -53,6 +55,7 @@ pub fn plan(
 
     // Check that the change set could start in the new period.
     let old_period = view.set.period.replace(new_period);
+    // This merges the differences with the keys' present values, and marks the conflicts.
     period::rebase(view);
     if let Some(conflicting) = view.differences.iter().find(|difference| difference.conflict) {
         return Err(steps::conflict(
@@ -72,7 +75,8 @@ pub fn plan(
         if void_approvals(&mut view.set) {
             comment += "; earlier approvals no longer count";
         }
-        // Without its old schedule, the step is not taken for a repetition, even if the start is the same.
+        // `store_schedule` does nothing if the schedule is unchanged, as it can be with the same start. Clearing it
+        // forces the write.
         view.set.schedule = None;
     }
 
@@ -94,7 +98,8 @@ fn check_may_set_period(view: &ChangeSetView<'_>) -> Result<(), Status> {
     view.check_writer()?;
     steps::check_open(&view.set)?;
 
-    // Whoever chooses the times must not be one of their approvers. That leaves those who could discard the change set.
+    // Whoever chooses the times must not also approve them. So only the author and root may, who are exactly those that
+    // `check_discarder` accepts.
     if view.check_discarder().is_err() {
         return Err(Status::permission_denied(
             "cfgstore: only its author and root can give a change set an end, or let it merge; ask the author",

@@ -4,8 +4,8 @@
 //! with the rights of its *scheduler*, the caller who has set the time. The start may be late by its *grace*. One with
 //! a *period* is merged with the keys' present values, and may have an *end* that restores the earlier ones.
 //!
-//! If a step cannot be taken, the task records why in the change set. A start then either waits or loses its time. An
-//! end always waits, however late it becomes, because the temporary values must not stay.
+//! If a step cannot be taken, the task records why in the change set. A start is then either retried or taken off the
+//! schedule. An end is always retried, however late it becomes, because the temporary values must not stay.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -68,7 +68,7 @@ enum Progress {
 /// The leader's decision about a start whose time has come.
 struct StartDecision {
     planned: Result<PlannedStep, Obstacle>,
-    /// Whether the start keeps its time if it meets an obstacle.
+    /// Whether the start stays scheduled, and is retried, if it meets an obstacle.
     may_wait: bool,
 }
 
@@ -106,7 +106,8 @@ pub(super) async fn run(schedules: Arc<Schedules>) {
 
     loop {
         tokio::time::sleep(INTERVAL).await;
-        // Only the leader has a mandate. It acts only if no restored cluster has replaced this one.
+        // Only the leader has a mandate, the right to propose in its Raft term. It does nothing if this cluster has a
+        // successor, a restored cluster that has replaced it.
         let Some(mandate) = ctx.member.mandate() else {
             continue;
         };
@@ -120,7 +121,8 @@ pub(super) async fn run(schedules: Arc<Schedules>) {
             continue;
         }
 
-        // The change sets are only decoded again if one of them has changed.
+        // The change sets are only decoded again if one of them has changed. Either way, `state` is released before the
+        // steps are taken.
         let revision = records::last_revision(&state);
         if revision == listed_revision {
             drop(state);
@@ -260,8 +262,9 @@ async fn take_start(
     // A leader without a majority must not append a step that would take effect after the outage.
     ctx.linearizable().await?;
 
-    // The start of a release must not overlap with a change of a role, so it takes the cluster-wide lock `turn`. A
-    // change set with a period never has a release, and needs no lock.
+    // The start of a release checks which roles may read its values, so no role may change meanwhile. `turn::take` runs
+    // it under the cluster-wide lock that ensures this. A change set with a period never has a release, and needs no
+    // lock.
     let start = Box::pin(start_or_report(schedules, worker, mandate, id));
     let has_period = records::get(&ctx.member.state(), id).is_some_and(|set| set.period.is_some());
     if has_period {
