@@ -1,9 +1,9 @@
 //! The predefined *ready roles* viewer, editor and approver, which exist for each *scope*: an application such as
 //! `shop`, or an environment such as `shop/prod`. Each grants the keys below its scope's prefix.
 //!
-//! They are ordinary roles of the store, which the server adds on first use, usually for the invitation of a new user.
-//! None may reveal secrets. All tasks except reading or copying a secret work without that right, and an invitation
-//! link that goes astray must not give away a database's password.
+//! They are ordinary roles of the store, with names such as `cfgstore:editor:shop/prod`. The server adds them on first
+//! use, usually for the invitation of a new user. None may reveal secrets, because only reading or copying a secret
+//! needs that right, and an invitation link that goes astray must not give away a database's password.
 
 use std::sync::Arc;
 
@@ -149,8 +149,8 @@ impl ReadyRole {
             surprises.extend(ignoring.take(MAX_WARNINGS).map(Surprise::ApprovalsIgnored));
         }
         if *self != VIEWER {
-            // A kill switch counts only the role that it names, although "editor of shop" sounds as if it covered
-            // shop/prod.
+            // A kill switch accepts only the exact role that it names. An editor of `shop` cannot use a switch for the
+            // editors of `shop/prod`, although the name suggests so.
             let for_other_editors = rules.filter(|rule| {
                 rule.kill_switch_role.starts_with(EDITOR.prefix) && !roles.contains(&rule.kill_switch_role)
             });
@@ -207,13 +207,15 @@ pub(super) fn missing(auth: &Auth, scope: &Name) -> Vec<AuthCommand> {
 fn scope_of(role: &str) -> Option<Name> {
     ALL.iter().find_map(|ready| {
         let scope = role.strip_prefix(ready.prefix)?.parse().ok();
-        // Parsing also accepts other spellings of a scope.
+        // Parsing also accepts other spellings of a scope, but only the canonical one names a ready role.
         scope.filter(|scope| ready.of(scope) == role)
     })
 }
 
-/// The ready roles that a call names although they have not been added yet. Adding them raises the cluster's feature
-/// level (the version of its stored data) for good, so the call is first checked against [`MissingRoles::auth`].
+/// The ready roles that a call names although they have not been added yet.
+///
+/// Adding them cannot be undone, because it raises the cluster's feature level (the version of its stored data). So the
+/// call is first checked against [`MissingRoles::auth`], and the roles are only added if it passes.
 pub(super) struct MissingRoles {
     /// The users and roles as they will be once these are added.
     pub auth: Arc<Auth>,
@@ -228,6 +230,7 @@ impl MissingRoles {
         let mut changes = Vec::new();
         let unknown = roles.iter().filter(|role| state.auth().role(role).is_none());
         for scope in unknown.filter_map(|role| scope_of(role)) {
+            // This fails if the scope has no keys.
             find_scope(state, scope.as_str())
                 .map_err(|message| errors::refusal(Code::FailedPrecondition, message))?;
             for change in missing(&auth, &scope) {

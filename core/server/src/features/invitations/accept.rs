@@ -26,6 +26,7 @@ fn find_usable(state: &State, cluster_id: u64, key: &[u8]) -> Result<InvitationR
             .hint("log in with your password, or tell an administrator if that was not you"),
         InvitationStage::Revoked => cause!("this invitation was revoked").hint(ask),
         InvitationStage::Expired => cause!("this invitation has expired").hint(ask),
+        // The invitation comes from a backup, and may have been used or revoked since that was made.
         InvitationStage::Restored => {
             cause!("this invitation was revoked when the store was restored").hint(ask)
         }
@@ -49,8 +50,8 @@ impl Invitations {
         let asked = request.get_ref();
         let key = records::key_of(&asked.secret);
         ctx.linearizable().await?;
-        // Failures are not limited. A refusal costs one lookup, and a secret cannot be guessed, so a limit would only
-        // let strangers lock out the people behind the same proxy.
+        // Failed attempts are not rate-limited. A refusal costs one lookup, and a secret cannot be guessed. A limit by
+        // address would only let an attacker lock out the people behind the same proxy.
         let record = find_usable(&ctx.member.state(), ctx.cluster_id(), &key)?;
         if asked.dry_run {
             return Ok(Response::new(record.into_wire()));
@@ -68,8 +69,9 @@ impl Invitations {
             password_hash: Some(password_hash),
         };
 
-        // The new user must inherit neither the login tokens nor the approvals of change sets that a deleted user with
-        // the same name has left behind.
+        // A deleted user with the same name may have left tokens for logins behind, and approvals of change sets
+        // (proposals to change keys). Both refer to the user by name, so they are cancelled before the new user could
+        // inherit them.
         let caller = Caller::internal();
         self.join.revoke_tokens_of_deleted_users().await?;
         void_approvals(ctx, &caller, &add_user).await?;

@@ -2,8 +2,9 @@
 //! own user. That user gets one of the [`ready_roles`] (viewer, editor or approver) for a *scope*: an application such
 //! as `shop`, or one of its environments, such as `shop/prod`.
 //!
-//! Unlike join tokens, invitations need no CA, so they work in every store that has authentication. One command uses up
-//! the record and adds the user with its roles, so no failure leaves half an account or a link that works twice.
+//! Unlike the tokens with which hosts join a cluster, invitations need no certificate authority, so they work in every
+//! store that has authentication. Accepting one is a single command that uses up the record and adds the user with its
+//! roles. So no failure leaves half an account, or a link that works twice.
 
 mod accept;
 pub(super) mod records;
@@ -45,6 +46,7 @@ pub(crate) struct Invitations {
 /// Returns the address of the team's web console, if it is known. A member that does not serve the console itself takes
 /// it from the newest invitation.
 pub(super) fn console_url(ctx: &Context, newest_first: &[InvitationRecord]) -> Option<String> {
+    // The supervisor is the program that runs this server, and perhaps the console.
     let supervisor = ctx.config.supervisor.as_ref();
     let served_here = supervisor.and_then(|supervisor| supervisor.console_url.borrow().clone());
     served_here.or_else(|| newest_first.first().map(|newest| newest.console_url.clone()))
@@ -72,8 +74,8 @@ fn check_request(state: &State, asked: &pb::CreateInvitationRequest) -> Result<(
             .hint("first set up the team's console with `cfgctl ui enable`"));
     }
 
-    // `plain` removes all characters that a name must not have. That includes the colon, so this also excludes the
-    // users of hosts and of single sign-on.
+    // A name is valid if `plain`, which removes the forbidden characters, leaves it unchanged. The colon is forbidden,
+    // so no name can collide with the users of hosts or of single sign-on, whose names have one.
     let user = &asked.user;
     if names::plain(user) != *user || user.contains(' ') {
         return Err(cause!(
@@ -118,7 +120,8 @@ fn replace_earlier(
         }
     }
 
-    // Both decisions only hold if no invitation has been written since `state`.
+    // The deletion and the revocations are only right if no invitation has been written since `state`. So every key
+    // below the prefix must have a revision of at most `state.revision()`.
     txn.compare.push(Compare {
         range_end: prefix_range_end(INVITE_PREFIX),
         result: CompareResult::Less,
@@ -222,7 +225,7 @@ impl Invitations {
                 .into_iter()
                 .find(|record| record.user == request.get_ref().user)
             else {
-                // The message does not repeat the name, because that could be a whole link.
+                // The message does not repeat the name, because the caller may have passed the secret link by mistake.
                 let message = cause!("no invitation is for this user").hint("see `cfgctl invite list`");
                 return Err(errors::refusal(Code::NotFound, message));
             };
@@ -240,8 +243,10 @@ impl Invitations {
         Ok(Response::new(record.into_wire()))
     }
 
-    /// Revokes the open invitations of a user or role that `command` is about to delete. Otherwise a link that is
-    /// refused because its user exists would work once that is gone, and a link for a deleted role once that is back.
+    /// Revokes the open invitations of a user or role that `command` is about to delete.
+    ///
+    /// Such a link could otherwise come back to life. A link for `ann` is refused while that user exists, but would
+    /// work once `ann` is deleted. A link for a deleted role would work once a role of that name is added again.
     pub async fn revoke_before(&self, caller: &Caller, command: &AuthCommand) -> Result<(), Status> {
         if !matches!(
             command,

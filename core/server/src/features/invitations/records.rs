@@ -21,15 +21,18 @@ pub enum InvitationStage {
     Accepted,
     Revoked,
     Expired,
-    /// The record comes from a backup, after which it may have been used or revoked.
+    /// The invitation was open in a backup from which the store was restored. It is refused, because it may have been
+    /// used or revoked after the backup was made.
     Restored,
 }
 
-/// A stored invitation. `key` and `revision` say where and when it was stored.
+/// A stored invitation.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct InvitationRecord {
+    /// The record's key in the store.
     #[serde(skip)]
     pub key: Bytes,
+    /// The revision that last wrote the record, or 0 if it is not stored yet.
     #[serde(skip)]
     pub revision: i64,
     /// The name of the user that the invitation creates.
@@ -40,7 +43,9 @@ pub struct InvitationRecord {
     pub scope: String,
     /// The store's roles that the user gets.
     pub roles: Vec<String>,
+    /// The name of the person who created the invitation, for display.
     pub invited_by: String,
+    /// The address of the web console, with which the link begins.
     pub console_url: String,
     /// When the invitation expires, in Unix seconds.
     pub expires: u64,
@@ -99,7 +104,8 @@ pub fn newest_first(state: &State, cluster_id: u64) -> Vec<InvitationRecord> {
 }
 
 impl InvitationRecord {
-    /// Adds the write of a new stage to `txn`, which then fails if somebody else was faster.
+    /// Sets the stage, and adds the write of the whole record to `txn`. The transaction fails if the record has changed
+    /// since it was read.
     pub fn set_stage(&mut self, stage: InvitationStage, txn: &mut Txn) {
         self.stage = stage;
         txn.compare.push(unchanged(self.key.clone(), self.revision));

@@ -24,7 +24,8 @@ const MAX_DISPENSABLE: usize = 500;
 /// A round forgets at most this many hosts early. It must be short, because a chosen host may start again meanwhile.
 const MAX_EARLY_PER_ROUND: usize = 200;
 
-/// The reasons why forgetting a host early does no harm. Hosts are compared by them, so the weightiest comes first.
+/// The reasons why forgetting a host early does no harm. The derived order compares the fields from top to bottom, so
+/// the most important one comes first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Harmlessness {
     /// Its token is still usable.
@@ -57,9 +58,11 @@ pub(super) fn is_overdue(identity: &Identity, state: &State, leading_secs: u64) 
     let Some(forget_after_secs) = identity.forget_after_secs else {
         return false;
     };
-    // `seen` is only updated every half `--forget-after`, so that half is added.
+    // `seen` can be up to half a `--forget-after` older than the host's last contact, so the wait is one and a half
+    // times as long.
     let has_passed = identity.seen + forget_after_secs * 3 / 2 < now();
-    // No host can report without a leader, or during an alarm.
+    // Silence only counts if the host could have reported. It cannot without a leader, or while an alarm, such as that
+    // of a full store, blocks writes.
     let could_report = leading_secs > forget_after_secs.min(GRACE_SECS) && state.alarms().is_empty();
     has_passed && could_report
 }
@@ -82,27 +85,29 @@ impl Join {
         let mut absent = Vec::new();
         for (key, identity) in ephemeral {
             // These are the last reports of the server processes that have used this identity.
-            let machines = processes.of_node(&identity.name);
+            let reports = processes.of_node(&identity.name);
 
-            // A running release would lose the failures of a forgotten host, and overlook its crash.
-            let mut release_counts = machines.iter().flat_map(|machine| &machine.report.releases);
+            // A gradual release judges new values by the hosts' reports. It would lose the failures of a forgotten
+            // host, and overlook its crash.
+            let mut release_counts = reports.iter().flat_map(|latest| &latest.report.releases);
             let is_in_release = release_counts.any(|counts| state.get(&release_key(counts.id)).is_some());
             if is_overdue(identity, state, leading_secs) && !is_in_release {
                 gone.insert(key.clone());
                 continue;
             }
 
-            // Only a container is forgotten early, and only if it has signed off or has been silent for long.
-            let Some(silent_secs) = machines
+            // Only a container is forgotten early, and only if it has signed off or has been silent for long. Without
+            // any report, it is not known to be a container.
+            let Some(silent_secs) = reports
                 .iter()
-                .map(|machine| machine.received.elapsed().as_secs())
+                .map(|latest| latest.received.elapsed().as_secs())
                 .min()
             else {
                 continue;
             };
             // A report has the container id 0 if its process runs in none.
-            let is_container = machines.iter().all(|machine| machine.report.container != 0);
-            let has_signed_off = machines.iter().all(|machine| machine.report.stopped);
+            let is_container = reports.iter().all(|latest| latest.report.container != 0);
+            let has_signed_off = reports.iter().all(|latest| latest.report.stopped);
             if is_container && (has_signed_off || silent_secs.min(leading_secs) > GRACE_SECS) {
                 let token = records.tokens.get(&identity.token);
                 let harmlessness = Harmlessness {
@@ -124,14 +129,15 @@ impl Join {
     }
 }
 
-/// Returns the keys of the absent hosts for which there is no room. A host whose loss could do harm is chosen only if
-/// absent hosts fill half of the room that the `present` ones leave.
+/// Returns the keys of the absent hosts to forget early.
+///
+/// Absent hosts may fill half of the room that the `present` ones leave below [`MAX_HOSTS`]. Within that room, all
+/// hosts whose loss could do harm are kept, and at most [`MAX_DISPENSABLE`] others.
 fn surplus<K: Ord>(mut absent: Vec<AbsentHost<K>>, present: usize) -> impl Iterator<Item = K> {
     let dispensable = absent
         .iter()
         .filter(|host| host.harmlessness == Harmlessness::COMPLETE)
         .count();
-    // All hosts whose loss could do harm should be kept, and `MAX_DISPENSABLE` others, as far as there is room.
     let worth_keeping = absent.len() - dispensable + MAX_DISPENSABLE;
     let room = MAX_HOSTS.saturating_sub(present) / 2;
 

@@ -1,9 +1,12 @@
 //! Keeps this member's certificate and its copy of the cluster's certificate authority (CA) current, and rotates the
 //! CA.
 //!
-//! Each member has the CA's private key in a file, its *keychain*. The replicated records have only the certificates.
-//! A rotation puts the new CA's certificate into the records. Each member fetches the key from another, renews its own
-//! certificate, and notes that in its record. When all have, the previous CA is no longer trusted.
+//! Each member has the CA's private key in a file, its *keychain*. The *records*, which are keys in the replicated
+//! store, have only the certificates. A rotation has three steps:
+//!
+//! - The new CA's certificate is put into the records.
+//! - Each member fetches the new key from another member, renews its own certificate, and notes that in its record.
+//! - When all members have done so, the previous CA is no longer trusted.
 //!
 //! A *member* is a server of the Raft cluster. A *sign-in* is a person's login with a password or single sign-on. Its
 //! token is signed with a secret that all members know, so a removed member could forge one.
@@ -58,6 +61,7 @@ impl Join {
 
             // The leader cleans up periodically, and at once when the number of members has changed.
             let members = self.ctx.member.members().len();
+            // `mandate` is `Some` only on the leader.
             let is_leading = self.ctx.member.mandate().is_some() && self.ctx.member.has_leader();
             if !is_leading {
                 leading_since = Instant::now();
@@ -91,7 +95,8 @@ impl Join {
         let keychain = self.keychain()?;
         let own = self.sync_files(node).await?;
 
-        // Saving the unchanged keychain renews the certificate.
+        // The certificate is due for renewal. Every save of the keychain renews such a certificate, so an empty change
+        // does it.
         if keychain.is_due(&own.certificate) {
             return self.change_keychain(|_| Ok(())).await;
         }
@@ -103,13 +108,15 @@ impl Join {
         let is_outdated = self
             .agreed_authorities()
             .is_some_and(|agreed| agreed != keychain.authorities);
+        // `has_newest` says whether the keychain has the private key of the newest CA.
         if is_outdated || !keychain.has_newest() {
             return self.follow_agreed_authorities(&keychain).await;
         }
         self.update_own_record(&own, keychain.authorities.newest()).await
     }
 
-    /// Updates `node` and its file with what the cluster knows, and reads this member's key and certificate.
+    /// Updates `node`, this member's saved description of itself and its cluster, in memory and on disk. Returns this
+    /// member's key and certificate.
     async fn sync_files(&self, node: &mut Node) -> Result<OwnCredentials, Status> {
         let folder = self.folder.clone();
         let saved = node.clone();
@@ -147,7 +154,8 @@ impl Join {
 
     /// Gives the keychain the CAs of the records, and fetches the key of the newest one if it lacks that.
     async fn follow_agreed_authorities(&self, keychain: &Keychain) -> Result<(), Status> {
-        // A member that replays its log must not return to an earlier CA.
+        // This waits until the local state is current. A member that is replaying its Raft log would otherwise find an
+        // earlier CA in the records, and return to it.
         self.ctx.linearizable().await?;
         let Some(agreed) = self.agreed_authorities() else {
             return Ok(());
@@ -171,6 +179,7 @@ impl Join {
     /// Ends the connections of removed members. After a rotation, it also ends the sign-ins that they could have forged.
     async fn shut_out_removed_members(&self) -> Result<(), Status> {
         let is_rotating = self.keychain()?.authorities.is_rotating;
+        // `doubts_sign_ins` is set during a rotation, and stays set until the sign-ins have been ended below.
         let was_rotating = self.doubts_sign_ins.fetch_or(is_rotating, SeqCst);
 
         // A member that lags does not know the newest members, and would shut them out.
@@ -202,6 +211,7 @@ impl Join {
             .and_then(|certificate| certificate.validity().end.duration_since(UNIX_EPOCH).ok());
         let expires = since_epoch.unwrap_or_default().as_secs();
 
+        // A member that is still joining, or has been removed, has no valid record to update.
         let Ok(recorded) = records::valid_identity(&self.ctx.member.state(), &own.key_fingerprint) else {
             return Ok(());
         };
@@ -336,6 +346,7 @@ impl Join {
                 ));
             }
             current.authorities = with_new_ca.clone();
+            // The join tokens that a holder of the old CA's key could have got are revoked.
             current.tokens.retain(|_, token| token.outlives_rotation());
             Ok(current.awaited_members())
         };

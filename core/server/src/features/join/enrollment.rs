@@ -52,8 +52,8 @@ fn register(
     let is_ephemeral = request.ephemeral && kind != Kind::Member;
     let name = match kind {
         Kind::User => token.user.clone(),
-        // A container that is created again often has the same host name, so the beginning of its key's fingerprint is
-        // added.
+        // A container that is created again often has the same host name, so the first 6 characters of its key's
+        // fingerprint are added, as in `web-3fa94c`.
         _ if is_ephemeral => format!("{:.70}-{key:.6}", request.name),
         _ => request.name.clone(),
     };
@@ -92,7 +92,7 @@ fn register(
         ..Identity::default()
     };
 
-    // An earlier attempt of the same key must not count as a rival for the name.
+    // The record of an earlier attempt with this key is removed first, so that its name does not count as taken.
     records.identities.remove(key);
     make_room(records, &identity)?;
     records.identities.insert(key.to_owned(), identity.clone());
@@ -206,6 +206,8 @@ impl Join {
             authorities,
             time: now(),
             cluster_id: self.ctx.cluster_id(),
+            // `ancestors` are the clusters from whose backups this store descends. Only the member that was restored
+            // says so, and not one that has joined it since.
             is_restored: !self.node()?.has_joined && !self.ctx.member.state().ancestors().is_empty(),
             is_writable: self.ctx.member.has_leader() && self.ctx.successor().is_none(),
         }))
@@ -234,7 +236,8 @@ impl Join {
         let token = Token::parse(asked.token.as_bytes()).map_err(status_of)?;
         self.ctx.refuse_if_superseded(tonic::Code::Unavailable)?;
 
-        // The limiter counts equal guesses as one failure, so a random guess makes every failed attempt count.
+        // The rate limiter is made for passwords, and counts repeated attempts with the same guess as one failure. A
+        // random number in place of the guess makes every failed attempt count.
         let id = token.id();
         let from = caller.address.as_deref().unwrap_or_default();
         let attempt = self.attempts.attempt(&id, from, rand::random::<u64>());
@@ -257,11 +260,12 @@ impl Join {
         let was_denied = result
             .as_ref()
             .is_err_and(|error| error.code() == tonic::Code::PermissionDenied);
-        // Only a denial counts towards the limit.
+        // Only a denial counts towards the limit, so any other error is reported as a success.
         attempt.finish(!was_denied);
 
-        // The provisioning of a host that joined under version 0.3.0 may pass any token that the cluster once had. That
-        // must not fail, so such a host gets another code than a denial.
+        // A host that joined under version 0.3.0 may repeat its join with any token that the cluster once had, for
+        // example from a provisioning script. That must keep working, so an unknown token gets `NotFound` instead of a
+        // denial. Only such a host has no `token_roles`.
         let key = claimed_key(asked.proof.as_ref());
         let joined_under_0_3 = records::valid_identity(&self.ctx.member.state(), &key)
             .is_ok_and(|identity| identity.token_roles.is_none());
@@ -297,6 +301,7 @@ impl Join {
     ) -> Result<pb::Enrolled, Status> {
         let key = enroll::verify(request.proof.as_ref(), token_id).map_err(status_of)?;
         let fingerprint = key.fingerprint();
+        // This fails if the machine serves variables whose secrets the token would not let it decrypt.
         super::rejoin::check_links(request, token)?;
 
         if request.dry_run {
@@ -318,6 +323,7 @@ impl Join {
         // The identity is only valid once these steps are done. If one fails, a further attempt continues here.
         if identity.stage == JoinStage::Joining {
             let roles = token.roles.iter().cloned().collect();
+            // This creates the machine's user with exactly these roles.
             sign_on::update_user(&self.ctx, (caller, "join"), &identity.user(), &roles).await?;
             self.add_member(identity.address.as_ref()).await?;
 
@@ -336,8 +342,8 @@ impl Join {
         self.welcome(key)
     }
 
-    /// Adds a learner at `address` to Raft's membership, unless that has it already. An application host has no
-    /// address.
+    /// Adds a learner, a member without a vote, at `address` to Raft's membership, unless one is there already. Does
+    /// nothing for `None`, which is an application host.
     pub(super) async fn add_member(&self, address: Option<&Address>) -> Result<(), Status> {
         if let Some(address) = address
             && self.member_at(address).is_none()
@@ -359,8 +365,8 @@ impl Join {
         let no_certificate = "";
         let (identity, mut enrolled) = self.enrolled(key, no_certificate)?;
 
-        // The token alone must not fetch the secret keys once the member has started. It then has no need to repeat its
-        // join, and gets later keys only with its certificate.
+        // Only a member that has not started yet gets the secret keys for its token. Once it runs, it has no need to
+        // repeat its join, and must present its certificate to get keys.
         if let Some(address) = &identity.address
             && let Some(member) = self.member_at(address)
             && !member.started
@@ -376,8 +382,9 @@ impl Join {
         Ok(enrolled)
     }
 
-    /// Answers the dry run of a future member, which sends its public key to whoever connects to its ports meanwhile.
-    /// Fails unless both ports are reachable from here, and returns the other members that are reachable.
+    /// Answers the dry run of a future member by testing its client port and its peer port. During the dry run, the
+    /// applicant listens on both, and sends its public key to whoever connects. Fails unless both ports are reachable
+    /// from here. Returns the other members that are reachable.
     pub(super) async fn check_ports(
         &self,
         request: &pb::JoinRequest,
@@ -439,8 +446,9 @@ impl Join {
         let fingerprint = claimed_key(asked.proof.as_ref());
         let find_identity = || records::valid_identity(&self.ctx.member.state(), &fingerprint);
 
-        // Equal guesses count as one failure. A removed host keeps asking, so an unknown key always makes the same
-        // guess, while each wrong signature for a known key counts.
+        // The rate limiter counts repeated attempts with the same guess as one failure. A removed host keeps asking, so
+        // an unknown key always passes `None`, and counts once. A known key passes a random guess, so that each wrong
+        // signature counts.
         let from = request.call.caller.address.as_deref().unwrap_or_default();
         let guess = if find_identity().is_ok() {
             Some(rand::random::<u64>())
@@ -476,9 +484,12 @@ impl Join {
         Ok(Response::new(enrolled))
     }
 
-    /// Returns whether a caller whose key is unknown is to be told that it was removed. That holds if it names this
-    /// very cluster, or if the last write that it saw is from before the time at which this one was `founded` or
-    /// restored.
+    /// Returns whether a caller whose key is unknown is to be told that it was removed, instead of that it is not
+    /// found. There are two such cases:
+    ///
+    /// - The caller names this very cluster, so it has been known here.
+    /// - The caller is a member whose last write to its Raft log is older than `founded`, the time at which this
+    ///   cluster was created or restored.
     fn must_stay_out_if_unknown(&self, asked: &pb::RenewRequest, founded: u64) -> bool {
         // Times of two clocks are compared only if those agree, and this one has not been set back since the restore.
         let clocks_agree = founded <= now()
@@ -503,8 +514,9 @@ impl Join {
         let life_secs = keychain.authorities.certificate_secs;
         let newest_ca = keychain.authorities.newest();
 
-        // A host can ask for certificates at will, so only one that is due or from a new CA is recorded. The times are
-        // compared in both directions, because those of the record are too late if the clock was fast.
+        // A host can ask for certificates at will, so not each one is worth a write. It is recorded if it is from a new
+        // CA, or moves the expiry by more than a tenth of its lifetime. `abs_diff` also corrects recorded times that
+        // lie in the future because a clock was fast.
         let has_new_ca = identity.kind == Kind::Host && identity.authority != newest_ca;
         let is_due = has_new_ca || identity.certificate_expires.abs_diff(now() + life_secs) > life_secs / 10;
         let records_certificate = has_new_certificate && is_due;

@@ -45,7 +45,8 @@ pub(crate) struct Join {
     mirror: Mirror,
     /// The last status report of each host.
     hosts: Arc<Hosts>,
-    /// The CAs with their private keys, read on first use. A change is written to the file before it appears here.
+    /// The *keychain*: the CAs with their private keys, read on first use. A change is written to the file before it
+    /// appears here.
     keychain: Mutex<Option<Arc<Keychain>>>,
     /// Serializes the changes of `keychain` and its file.
     changing_keychain: tokio::sync::Mutex<()>,
@@ -57,8 +58,9 @@ pub(crate) struct Join {
     batching: tokio::sync::Mutex<()>,
     /// Limits the failed attempts of callers without a certificate.
     attempts: LoginLimits,
-    /// Whether a removed member may have forged sign-ins, which are logins with a password or single sign-on. It is set
-    /// from the start of a rotation of the CA until this member has ended the sign-ins from before the rotation's end.
+    /// Whether *sign-ins*, the sessions from a password or single sign-on, may be forged. A removed member knows the
+    /// secret that signs them, and a rotation of the CA is meant to shut it out. So this is set when a rotation begins,
+    /// and cleared once the rotation has ended and this member has replaced that secret.
     doubts_sign_ins: AtomicBool,
 }
 
@@ -79,11 +81,12 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, hosts: &Arc<Hosts>, tas
         doubts_sign_ins: Default::default(),
     });
 
-    // A store that `cfgctl cluster create` has not set up has no node, and runs none of this.
+    // `config.node` is this member's identity, which only a store that `cfgctl cluster create` has set up has.
     if let (Some(node), Some(tls)) = (&ctx.config.node, &ctx.certificates.client) {
         let ctx = Arc::downgrade(ctx);
         tls.accept_only(move |holder| ctx.upgrade().is_some_and(|ctx| kind_of(&ctx, holder).is_some()));
         tasks.spawn(join.clone().maintain(node.clone()));
+        // These two tasks notice if this cluster and one that was restored from its backup run at the same time.
         tasks.spawn(join.clone().watch_for_successor());
         tasks.spawn(join.clone().watch_former_members(node.clone()));
     }
@@ -106,6 +109,7 @@ impl Join {
     fn node(&self) -> Result<&Node, Status> {
         self.ctx.config.node.as_ref().ok_or_else(|| {
             let advice = "`cfgctl cluster create` turns a single host into a cluster that has them";
+            // A host that has lost its data gets other advice.
             let advice = self.ctx.unless_data_is_lost(advice);
             Status::failed_precondition(format!("this store has no join tokens; {advice}"))
         })

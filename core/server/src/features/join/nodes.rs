@@ -88,16 +88,17 @@ impl Join {
         // feature level, the version of the stored data, without which the records do not count.
         self.change_auth(AuthCommand::ResetTokenSecret).await?;
         let (records, state) = self.records().await?;
-        // Note the machines that a restored cluster must still hear from. This needs the rights of the former members,
-        // which are deleted below.
+        // Note the machines that a restored cluster has yet to hear from, because they may still serve outdated values.
+        // That depends on their users' roles, so it must come before the users of the former members are deleted below.
         self.update(|records| {
             records.await_others(node, &state);
             Ok(())
         })
         .await?;
 
-        // Give this machine's user its roles. That is skipped if the store had authentication and stays on its machine,
-        // so that its local programs gain no rights.
+        // Give this machine's user its roles. There is one exception: a store that had authentication and stays on the
+        // same machine keeps that user as it is, so that its local programs gain no rights. The machine is new if the
+        // records have nodes, but none with its name.
         let caller = Caller::internal();
         let is_new_machine =
             records.nodes().count() > 0 && records.nodes().all(|(_, identity)| identity.name != node.name);
@@ -235,6 +236,7 @@ impl Join {
     ) -> Reply<pb::RemoveNodeResponse> {
         let state = self.ctx.member.state();
         let member = self.member_of(identity);
+        // An environment is a folder of an application's variables. The node *links* those that it gives to its sites.
         let linked_environments = self.hosts.linked_on(&identity.name);
         if let Some(member) = &member {
             self.check_remaining(member).await?;
@@ -247,7 +249,8 @@ impl Join {
         // A member that has removed itself can no longer write, so the leader does the rest.
         let has_removed_itself = member.is_some_and(|member| member.id == self.ctx.member_id);
         if !has_removed_itself {
-            // An ephemeral host joins again by itself if its record is missing and its token still works.
+            // An ephemeral host, such as a container, joins again by itself if its record is missing and its token
+            // still works.
             let would_join_again = is_token_usable && identity.forget_after_secs.is_some();
             let fate = if removed_by == RemovedBy::Administrator && would_join_again {
                 FateOfRecord::MarkedAsRemoved
@@ -315,13 +318,14 @@ impl Join {
         self.check_master_key(leaving, &remaining_master_checks).await
     }
 
-    /// Fails if a member would take the only copy of the master key with it. A *check* identifies a master key without
-    /// revealing it, and `remaining_checks` are those of the members that stay.
+    /// Fails if a member would take the only copy of the master key, which encrypts the secrets, with it. A *check* is
+    /// a fingerprint of a master key, and `remaining_checks` are those of the members that stay.
     async fn check_master_key(&self, leaving: &MemberInfo, remaining_checks: &[Bytes]) -> Result<(), Status> {
         let check = Bytes::copy_from_slice(crate::secrets::current_check(&self.ctx.member.state()));
         if check.is_empty() || remaining_checks.contains(&check) {
             return Ok(());
         }
+        // If the leaving member does not respond or lacks the key too, keeping it would not help.
         match probe::ask(&self.ctx, &self.mirror, leaving.id).await {
             Some(report) if report.master_checks.contains(&check) => Err(Status::failed_precondition(
                 "no other member has the master key of the secrets yet; see `cfgctl cluster status`",
@@ -330,15 +334,16 @@ impl Join {
         }
     }
 
-    /// Deletes the user of a node, and then its record. The user goes first, so that the record remains for a
-    /// repetition.
+    /// Deletes the user of a node, and then its record. If this is interrupted in between, the record is still there,
+    /// so that a retry finds the node.
     async fn delete(&self, key: &str, identity: &Identity, fate: FateOfRecord) -> Result<(), Status> {
         let name = identity.user();
         self.change_auth(AuthCommand::UserDelete { name }).await?;
         self.delete_record(key, identity, fate).await
     }
 
-    /// Returns whether an identity is that of a member which Raft's membership no longer has.
+    /// Returns whether an identity is that of a member which Raft's membership no longer has. An identity that
+    /// `is_changing` is in the middle of a move or a change of its kind, and is missing only for the moment.
     fn has_left(&self, identity: &Identity) -> bool {
         identity.stage == JoinStage::Joined
             && !identity.is_changing
@@ -402,7 +407,7 @@ impl Join {
     fn has_record_changed(&self, key: &str, seen: &Identity) -> bool {
         match records::valid_identity(&self.ctx.member.state(), key) {
             Ok(current) => current != *seen,
-            // If the record is gone, the user may belong to a successor by now.
+            // If the record is gone, a new node may have taken the name, and its user must not be deleted.
             Err(error) => error.code() == tonic::Code::NotFound,
         }
     }

@@ -12,7 +12,8 @@
 //! An identity is a *member* of the Raft cluster, an application *host*, or a person's *login* (`Kind::User`). It has
 //! joined by presenting a token. An *ephemeral* one, such as a container, is forgotten after a time of silence.
 //!
-//! A change reads all [`JoinRecords`], edits them in memory, and commits the difference unless somebody else was faster.
+//! A change reads all [`JoinRecords`], edits them in memory, and commits the difference. If any record has changed in
+//! between, it starts again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -57,6 +58,7 @@ struct RecordChange {
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct TokenRecord {
     pub kind: Kind,
+    /// The hash of the token's secret, which itself is not stored.
     pub secret_hash: String,
     /// The user as whom a token of the kind `User` logs in.
     pub user: String,
@@ -69,8 +71,8 @@ pub(crate) struct TokenRecord {
     pub forget_after_secs: u64,
     /// The time at which the logins from this token end, if they do.
     pub logins_end: Option<u64>,
-    /// If a person has created the token for themselves, this is the revision of the users and roles at their sign-in.
-    /// It is not a time.
+    /// Set only for a personal token, which a person has created for themselves after a sign-in (with a password or
+    /// single sign-on). Despite its name it is no time, but the revision of the users and roles at that sign-in.
     pub signed_in_at: Option<u64>,
     /// The members' addresses that the token contains.
     #[serde(default)]
@@ -108,14 +110,16 @@ impl TokenRecord {
         )))
     }
 
-    /// Returns whether the token stays valid when the CA is rotated. An impostor with the old CA could receive a member
-    /// token, and could forge the sign-in of a person's own token.
+    /// Returns whether the token stays valid when the CA is rotated to shut out a removed member. Two kinds do not:
+    ///
+    /// - A member token, because the removed member could pose as the cluster with the old CA, and so receive it.
+    /// - A personal token, because the removed member could have forged the sign-in that created it.
     pub fn outlives_rotation(&self) -> bool {
         self.kind != Kind::Member && self.signed_in_at.is_none()
     }
 
-    /// Returns whether the logins from this token still hold. They end with their time or their user. Those from a
-    /// person's own token also end with a new password.
+    /// Returns whether the logins from this token are still valid. They end at `logins_end`, or when their user is
+    /// deleted. Those from a personal token also end when the password changes.
     pub fn admits_logins(&self, state: &State) -> bool {
         let Some(user) = state.auth().user(&self.user) else {
             return false;
@@ -139,14 +143,15 @@ pub(crate) struct Identity {
     /// The roles of that token, whose own record is soon deleted. An identity from version 0.3.0 lacks them.
     #[serde(default)]
     pub token_roles: Option<Vec<String>>,
-    /// Whether a rejoin, in which it presents another token, is under way. It then gets the kind and the rights of
-    /// `token`, and a member may be missing from Raft's membership meanwhile.
+    /// Whether a *rejoin* is under way, in which this identity presents another token to get its kind and rights.
+    /// `token` is then the new one, and a member may be missing from Raft's membership for the moment.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_changing: bool,
     /// Only a member has an address.
     pub address: Option<Address>,
     /// The fingerprint of the CA that a member or host is known to use.
     pub authority: String,
+    /// When its certificate expires, in Unix seconds.
     pub certificate_expires: u64,
     /// How long an ephemeral identity may stay silent before it is forgotten. Any other has `None`.
     pub forget_after_secs: Option<u64>,
@@ -158,7 +163,7 @@ pub(crate) struct Identity {
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum JoinStage {
-    /// Its user or its membership may be missing.
+    /// The key is registered, but its user or its entry in Raft's membership may not exist yet.
     Joining,
     #[default]
     Joined,
@@ -263,7 +268,8 @@ pub(super) fn valid_identity(state: &State, key: &str) -> Result<Identity, Statu
     Ok(identity)
 }
 
-/// Returns the members' names and addresses, and the ids of the permanent identities and the reusable tokens.
+/// Returns two lists. The first has the members' names and addresses. The second has the key fingerprints of the
+/// identities that are not ephemeral, followed by the ids of the reusable tokens.
 pub fn permanent_records(state: &State) -> (Vec<(String, Address)>, Vec<String>) {
     let JoinRecords {
         mut tokens,
@@ -313,7 +319,8 @@ impl JoinRecords {
             .collect()
     }
 
-    /// Returns the transaction that turns the records of `state` into `new`, unless somebody else was faster.
+    /// Returns the transaction that turns `self`, the records of `state`, into `new`. It fails if a record has been
+    /// written since `state`.
     fn change_to(&self, new: &JoinRecords, state: &State) -> Txn {
         let mut changes = differences("token/", &self.tokens, &new.tokens);
         changes.extend(differences("key/", &self.identities, &new.identities));
@@ -402,7 +409,8 @@ impl Join {
         Err(Status::unavailable(BUSY))
     }
 
-    /// Like [`Join::update`], but shares a commit with other joins. One by one, those of a deployment would time out.
+    /// Like [`Join::update`], but commits the steps of several concurrent joins together. When a deployment starts many
+    /// hosts at once, one commit for each would make the last ones time out.
     pub(super) async fn update_in_batch(&self, step: JoinStep) -> Result<Identity, Status> {
         let (reply, mut own_result) = oneshot::channel();
         self.queued

@@ -1,8 +1,9 @@
 //! Lets a machine that has joined already present another token, and gives it the kind and the rights of that token.
 //!
-//! That is how an application host becomes a member or the reverse, gets other roles, or moves to a new address.
-//! Its key stays valid through every step, so that its programs keep their values and locks. A member with a new address
-//! or without its log leaves the membership and is added again, because Raft must not count on what it once promised.
+//! That is how an application host becomes a member or the reverse, gets other roles, or moves to a new address. The
+//! machine's public key stays valid through every step, so that its programs keep their values and locks. A member that
+//! has a new address or has lost its Raft log is removed from the membership and added again, because Raft must not
+//! rely on the votes and entries that it once acknowledged.
 //!
 //! A token fixes the *kind* of a machine (a member of the Raft cluster, or an application host) and the roles of its
 //! user in the store. An *environment* is a folder of an application's variables, whose secrets need a role to be
@@ -67,15 +68,17 @@ fn roles_of_previous_token(
         return token.roles;
     }
 
-    // Without any record, those of the held roles that a token could have given stand for them.
+    // The identity is from an old version, and its token has been deleted. So guess: take those of the machine's roles
+    // that a token could have given.
     let is_from_token = |role: &&String| {
         role.starts_with("prefix:") || *role == ALL_KEYS_ROLE || of_new_token.contains(*role)
     };
     held.iter().filter(is_from_token).cloned().collect()
 }
 
-/// Fails if the new `roles` would take the machine's sites down, because its links to environments or its local access
-/// rules need a role that it would lose. A member's token cannot name roles, so a member keeps those of its rules.
+/// Makes sure that the new `roles` include those that the machine's links and local access rules need, because its
+/// sites would otherwise go down. Fails if one is missing. The exception is a member, whose token cannot name roles:
+/// the roles of its rules are added to `roles` instead.
 fn keep_needed_roles(
     state: &State,
     request: &pb::JoinRequest,
@@ -83,14 +86,15 @@ fn keep_needed_roles(
     new_kind: Kind,
     roles: &mut BTreeSet<String>,
 ) -> Result<(), Status> {
-    // A role is lost if the new roles lack it, and the machine may have relied on it. That is so for the roles that it
-    // holds, and for any role if a member becomes a host, because a member's programs are not limited to the roles of
-    // its user. A host that becomes a member is checked too, because it still serves its programs as a host for a
-    // moment.
+    // A role is lost if the new roles lack it, and the machine may have relied on it. A host relies on the roles that
+    // it holds. A member's programs are not limited to its user's roles, so a member that becomes a host may have
+    // relied on any role. Even a host that becomes a member is checked, because it serves its programs as a host for a
+    // moment longer.
     let held = old.roles(state);
     let becomes_host = old.kind == Kind::Member && new_kind == Kind::Host;
     let is_lost = |role: &String| !roles.contains(role) && (held.contains(role) || becomes_host);
 
+    // The role root includes every other, and a role that does not exist cannot be lost.
     let lost_by_rules: Vec<_> = request
         .rule_roles
         .iter()
@@ -140,7 +144,7 @@ fn refuse_if_lacking(missing_options: &[String]) -> Result<(), Status> {
 
 /// Takes one use of the new token, unless an earlier attempt has, and marks the identity as changing.
 fn begin_change(records: &mut JoinRecords, key: &str, new: &Identity) -> Result<(), Status> {
-    // The record is taken out for the moment, so that it is no rival for its own name and address.
+    // The record is removed for the moment, so that `make_room` does not find its own name and address taken.
     let mut old = records.identities.remove(key).ok_or_else(records::removed)?;
     let token = records.tokens.get_mut(&new.token).ok_or_else(unknown_token)?;
     if old.token != new.token || token.expires <= now() {
@@ -231,7 +235,8 @@ impl Join {
         // Make the change. The identity stays marked as changing until the last step.
         self.update(|records| begin_change(records, key, &new)).await?;
         self.change_membership(key, &old, &new, leaving).await?;
-        // Keys that both the old and the new roles cover must stay readable in between.
+        // The user first gets the union of both sets of roles, and then loses the old ones. So a key of the store that
+        // both sets cover stays readable throughout.
         for roles in [&old_roles | &new_roles, new_roles] {
             sign_on::update_user(&self.ctx, (caller, "join"), &old.user(), &roles).await?;
         }
@@ -256,7 +261,7 @@ impl Join {
             self.change_auth(AuthCommand::ResetTokenSecret).await?;
         }
 
-        let record_new_place = |stored: &mut Identity| {
+        let record_kind_and_address = |stored: &mut Identity| {
             stored.kind = new.kind;
             stored.address = new.address.clone();
             // A member is never ephemeral.
@@ -264,7 +269,7 @@ impl Join {
                 stored.forget_after_secs = None;
             }
         };
-        self.update_identity(key, record_new_place).await?;
+        self.update_identity(key, record_kind_and_address).await?;
         self.add_member(new.address.as_ref()).await
     }
 

@@ -1,8 +1,9 @@
 //! Notices a *split*: members of the old cluster still run beside a cluster that was restored from its backup.
 //!
-//! The old cluster should then stop its writes. But whoever has a backup has the key of the certificate authority (CA),
-//! and a drill looks like a real restore, so no message from outside stops a cluster. It stops only if it calls one of
-//! its own present members, and finds a restored store there, its *successor*. No clock takes part in that decision.
+//! The old cluster should then stop its writes, but a message from the restored one must not make it stop. Whoever has
+//! a backup has the key of the certificate authority (CA), and a practice restore looks like a real one. So the old
+//! cluster stops only if it calls the address of one of its own members, and finds a restored store there, its
+//! *successor*. No clock takes part in that decision.
 //!
 //! For any other split, the restored cluster sends an *announcement* to the former members. Both sides then report the
 //! split in their status, and the operator chooses.
@@ -39,8 +40,8 @@ impl Join {
     /// Searches for a successor at the start, and again while a member is missing. Never returns.
     pub(super) async fn watch_for_successor(self: Arc<Self>) {
         let ctx = &self.ctx;
-        // The seconds for which there has been a reason to search, wrapping from `SEARCH_SECS` to 1. It starts at
-        // `SEARCH_SECS`, so that the first search is immediate.
+        // This counts the consecutive seconds with a reason to search: 1, 2, ..., `SEARCH_SECS`, and then 1 again. A
+        // search runs each time it reaches `SEARCH_SECS`. It starts there, so that the first search is immediate.
         let mut suspicious_secs = SEARCH_SECS;
         loop {
             if suspicious_secs == SEARCH_SECS && ctx.successor().is_none() {
@@ -108,8 +109,10 @@ impl Join {
                 .address
                 .as_ref()
                 .filter(|address| started.contains(address))?;
-            let other = self.other_cluster(address, &Default::default()).await?;
-            // A cluster from which this one was restored is its predecessor, even if it was itself restored once.
+            let no_announcement = pb::DiscoverRequest::default();
+            let other = self.ask_other_cluster(address, &no_announcement).await?;
+            // The other cluster may be the one from whose backup this one was restored. It is then no successor, even
+            // if it says that it was restored too, as it does after an earlier restore.
             let is_ancestor = ancestors
                 .iter()
                 .any(|ancestor| ancestor.cluster_id == other.cluster_id);
@@ -118,7 +121,8 @@ impl Join {
             }
             Some(Successor {
                 name: identity.name.clone(),
-                // Removing that member deletes this record, which lets writes resume.
+                // This is the key of that member's identity. Writes resume once the member, and so this key, is
+                // removed.
                 record: String::from_utf8_lossy(&key_of("key/", key)).into_owned(),
             })
         });
@@ -138,8 +142,14 @@ impl Join {
             } else {
                 self.announcement(&node).unwrap_or_default()
             };
-            let answers = join_all(former.iter().map(|address| self.other_cluster(address, &request))).await;
+            let answers = join_all(
+                former
+                    .iter()
+                    .map(|address| self.ask_other_cluster(address, &request)),
+            )
+            .await;
 
+            // `remnants` are the former members that still run, which the cluster's status reports.
             let running = former.iter().zip(answers).filter(|(_, answer)| answer.is_some());
             self.ctx.split.lock().ignore_poison().remnants =
                 running.map(|(address, _)| address.endpoint()).collect();
@@ -180,8 +190,8 @@ impl Join {
             .is_ok_and(|keychain| keychain.keys.contains_key(&signer.fingerprint()))
     }
 
-    /// Calls an address, and returns the answer if a member there has this cluster's CA, but another store.
-    async fn other_cluster(
+    /// Calls an address. Returns the answer only if a server there has this cluster's CA, but another cluster id.
+    async fn ask_other_cluster(
         &self,
         address: &Address,
         request: &pb::DiscoverRequest,

@@ -127,8 +127,8 @@ fn make_room_for_token(records: &mut JoinRecords, new: &TokenRecord) -> Result<(
             other.signed_in_at.is_none()
         }
     };
-    let rivals = records.tokens.iter().filter(|(_, other)| shares_limit(other));
-    let count = rivals.clone().count();
+    let counted_together = records.tokens.iter().filter(|(_, other)| shares_limit(other));
+    let count = counted_together.clone().count();
     if count >= MAX_TOKENS {
         return Err(Status::resource_exhausted(format!(
             "the cluster has {MAX_TOKENS} tokens; revoke some"
@@ -138,7 +138,7 @@ fn make_room_for_token(records: &mut JoinRecords, new: &TokenRecord) -> Result<(
     // An unused token goes first, because deleting a used one ends its login.
     if is_personal
         && count >= MAX_OWN_TOKENS
-        && let Some((id, _)) = rivals.min_by_key(|(_, other)| (other.uses, other.expires))
+        && let Some((id, _)) = counted_together.min_by_key(|(_, other)| (other.uses, other.expires))
     {
         records.tokens.remove(&id.clone());
     }
@@ -184,6 +184,7 @@ impl Join {
             }
         }
 
+        // In the request, 0 asks for the default.
         let or_default = |secs: u64, default| if secs == 0 { default } else { secs };
         let expires = now() + or_default(asked.ttl_secs, HOUR_SECS);
         let record = TokenRecord {
@@ -229,8 +230,8 @@ impl Join {
     /// sign-in.
     pub async fn own_token(&self, request: Request<pb::OwnTokenRequest>) -> Reply<pb::CreatedToken> {
         let caller = request.caller();
-        // Only a sign-in has an auth revision, so a login with a certificate cannot prolong itself. A caller with
-        // `roles` is a local process under an access rule.
+        // Only a sign-in has an `auth_revision` other than 0. So a login with a certificate cannot prolong itself with
+        // a new token. A caller with `roles` is a local process under an access rule, and not a person.
         let is_signed_in = caller.auth_revision != 0 && caller.roles.is_none();
         let user = caller
             .user
@@ -239,12 +240,14 @@ impl Join {
             Status::permission_denied("sign in with a password or SSO to get a token for yourself")
         })?;
 
-        // Each call counts as a failed attempt, because a flood of these updates could otherwise delay a revocation.
+        // These calls are rate-limited, because a flood of them could delay the revocation of a token, which updates
+        // the same records. The limiter only counts failures with distinct guesses, so each call is reported as a
+        // failure with a random guess.
         let attempt = self.attempts.attempt(&user, &user, rand::random::<u64>());
         let has_succeeded = false;
         attempt.await?.finish(has_succeeded);
 
-        let end = request
+        let sign_in_end = request
             .call
             .sign_in_ends
             .get()
@@ -252,10 +255,10 @@ impl Join {
         let record = TokenRecord {
             kind: Kind::User,
             user,
-            expires: end.min(now() + HOUR_SECS),
+            expires: sign_in_end.min(now() + HOUR_SECS),
             max_uses: Some(1),
             forget_after_secs: DAY_SECS,
-            logins_end: Some(end),
+            logins_end: Some(sign_in_end),
             signed_in_at: Some(caller.auth_revision),
             ..TokenRecord::default()
         };
@@ -282,8 +285,8 @@ impl Join {
             }
             make_room_for_token(records, &record)?;
 
-            // A token names the CA by which its holder recognises the cluster. During a rotation, only the previous CA
-            // verifies every member.
+            // A token names the CA by which its holder recognises the cluster. During a rotation, that must be the
+            // previous CA, which is the last of the trusted ones, because only it verifies every member.
             let authority = records.authorities.trusted().next_back();
             let authority =
                 authority.ok_or_else(|| Status::unavailable("the cluster is still being created"))?;
@@ -399,6 +402,8 @@ impl Join {
         let (records, state) = self.records().await?;
         let is_used = state.auth().users().any(|(_, user)| user.roles.contains(&role))
             || records.tokens.values().any(|token| token.roles.contains(&role));
+        // An unused role may be left from an interrupted attempt, and lack its permission. Both commands can be
+        // repeated.
         if !is_used || state.auth().role(&role).is_none() {
             let permission = Permission {
                 kind: PermissionKind::ReadWrite,
@@ -430,6 +435,7 @@ impl Join {
         }
 
         if self.ctx.member.state().auth().user(user).is_none() {
+            // The new user must not inherit the tokens of a deleted one with the same name.
             self.revoke_tokens_of_deleted_users().await?;
             return sign_on::update_user(&self.ctx, (caller, "join token"), user, roles)
                 .await

@@ -1,9 +1,13 @@
 //! Remembers the machines that a restored cluster has not heard from. They may still serve their last values.
 //!
 //! After a restore from a backup, `cfgctl env status` must warn of each machine that may still serve an *environment*,
-//! a folder of an application's variables, with outdated values. The cluster's identities cannot tell it. A restore
-//! deletes those of the former members, and soon those of containers, and the backup never had those of the hosts that
-//! joined after it. So each such machine gets an [`Unheard`] record, until it reports or its time is over.
+//! a folder of an application's variables, with outdated values. The identities of the cluster's machines are not
+//! enough for that:
+//!
+//! - A restore deletes the identities of the former members, and soon those of containers.
+//! - The backup never had the identities of the hosts that joined after it.
+//!
+//! So each such machine gets an [`Unheard`] record, which stays until the machine reports or the record expires.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -24,9 +28,9 @@ use crate::secrets::grants::Grant;
 
 /// How long a restored cluster waits for a machine.
 const KEPT_SECS: u64 = 30 * DAY_SECS;
-/// The wait for a container is shorter, because most that a backup knows have ended long before its restore.
+/// The wait for a container is shorter, because most containers in a backup have ended long before its restore.
 const KEPT_SECS_IF_EPHEMERAL: u64 = DAY_SECS;
-/// The record of a machine with more environments names none, and stands for all.
+/// The most environments that a record names. With more, it has `None`, which stands for all environments.
 const MAX_ENVIRONMENTS: usize = 8;
 /// The number of records is limited, because all are written in one command.
 const MAX_RECORDS: usize = 5_000;
@@ -103,7 +107,7 @@ impl JoinRecords {
             }
         }
 
-        // If there are too many, the containers are given up first, because their records end soonest.
+        // If there are too many records, those that expire first are dropped, which are usually those of containers.
         let mut machines = Vec::from_iter(machines);
         machines.sort_by_key(|(_, record)| Reverse(record.until));
         self.unheard = machines.into_iter().take(MAX_RECORDS).collect();
