@@ -28,7 +28,8 @@ use crate::net::caller::Peer;
 use crate::role::Role;
 use crate::rpc;
 
-/// The answer of [`Caller::readable`] and [`Caller::writable`] for a client that may use every key that the host may.
+/// The answer of [`Caller::readable`] and [`Caller::writable`] for a client with all rights of the host. `None` means
+/// that no list of keys restricts the client.
 pub(super) const ALL_KEYS_OF_HOST: Allowed = Ok(None);
 
 impl HostServices {
@@ -113,7 +114,7 @@ impl LocalCaller {
     /// Returns whether the caller has sent a token that decides about its rights. Members ignore tokens while
     /// authentication is off.
     pub fn is_logged_in(&self) -> bool {
-        // An agent that has not reached a member yet does not know whether authentication is on (`None`).
+        // `is_auth_enabled` is `None` on an agent that has not reached a member yet. The token counts in that case.
         let is_auth_known_to_be_off = || self.host.role.is_auth_enabled() == Some(false);
         admission::token(&self.credentials).is_some() && !is_auth_known_to_be_off()
     }
@@ -160,7 +161,8 @@ impl Caller for LocalCaller {
             // An access rule limits the process, no rule admits it, or it is not on the host's socket.
             _ => false,
         };
-        // With a token or a list of roles, even such a process asks for those rights instead of the host's.
+        // A process that sends a token or a list of roles gives up the host's rights, and gets those of the token or
+        // the roles.
         has_rights_of_host && !self.is_logged_in() && !self.credentials.contains_key(ROLES)
     }
 }

@@ -1,7 +1,8 @@
 //! The `cfgstore.v1.Services` service, with which local processes register their services and find others.
 //!
-//! It wraps the gRPC server of the host's unix socket, and passes the calls of all other services on. It runs on the
-//! host itself and needs no member of the cluster, so a host keeps its health checks going during an outage.
+//! The service wraps the gRPC server of the host's unix socket, and passes all other gRPC calls on to that server. It
+//! runs on the host itself and needs no member of the cluster, so a host keeps its health checks going during an
+//! outage.
 
 use std::sync::Arc;
 
@@ -52,6 +53,7 @@ impl Backend for Arc<HostServices> {
         };
         Box::pin(async move {
             let caller = LocalCaller::new(self.clone(), peer.clone(), &head.headers);
+            // `peer.local` has the rights of a process on the unix socket, and is `None` for any other client.
             let access = peer.local.as_ref().ok_or_else(not_local)?;
             // If the host has access rules, but none for this process, the process needs a token.
             if matches!(access, LocalAccess::Refused) && !caller.is_logged_in() {
@@ -112,7 +114,8 @@ async fn serve(
         }
 
         "Local" => {
-            // This host's instances come from memory, so the permissions are checked here. `None` allows all keys.
+            // The other methods use the store, which checks permissions. This host's instances come from memory, so
+            // they are filtered here. `None` allows all keys.
             let readable = caller.readable().await?;
             let mut instances = discovery.local();
             if let Some(keys) = readable {

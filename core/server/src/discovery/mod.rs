@@ -49,7 +49,7 @@ pub(crate) struct HostServices {
     has_rules: bool,
     /// Caches the keys that each recent client may read and write.
     permissions: Permissions,
-    /// Caches the tokens of the visitors that send a password.
+    /// Caches the login token of each visitor that sends a password.
     logins: Logins,
     /// Caches the keys that visitors without a token may read.
     role_keys: RoleKeys,
@@ -75,8 +75,9 @@ impl HostServices {
         });
         let socket_client = socket_client.map_err(|error| StartError::config("--socket", error.message))?;
 
-        // An agent renews discovery's lease directly at the members. The URLs only serve to choose the default
-        // address of this host's services.
+        // Discovery's keys have a lease, so that they expire when the host dies. An agent renews that lease directly at
+        // the members, and a member through its own socket. `store_urls` only serve to choose the default address of
+        // this host's services.
         let is_member = upstream.is_none();
         let (lease_client, store_urls) = match upstream {
             Some(upstream) => upstream,
@@ -87,6 +88,7 @@ impl HostServices {
             leases: lease_client,
             mirror: Arc::new(mirror.clone()),
         };
+        // `completed` fills in the defaults of the settings that the operator has left out.
         let mut settings = config
             .services
             .completed(&config.data_dir, host_name(), &store_urls);

@@ -1,6 +1,7 @@
 //! Asks the cluster's members which keys a client of service discovery may use, and caches the answer for a second.
 //!
-//! During an outage the last answer stays valid, because refused heartbeats would turn every TTL check critical.
+//! During an outage of the members, the last answer stays valid. Otherwise the host would refuse the heartbeats of its
+//! services, and every health check that waits for them (a TTL check) would report a healthy service as critical.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -41,7 +42,7 @@ impl CallerHash {
         CallerHash::of_parts(headers.chain([access.as_bytes()]))
     }
 
-    /// Hashes byte strings. Each follows its length, so that different lists never yield the same input.
+    /// Hashes byte strings. Each is prefixed with its length, so that `["ab", "c"]` and `["a", "bc"]` differ.
     pub fn of_parts<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> CallerHash {
         let mut hash = Context::new(&SHA256);
         for part in parts {
@@ -104,6 +105,7 @@ pub(super) struct Permissions(Recent<Arc<tokio::sync::Mutex<LastAnswer>>>);
 impl Permissions {
     /// Returns the keys that a caller may use. It asks the members, as that caller, unless it has a fresh answer.
     pub async fn of(&self, hash: CallerHash, caller: &dyn Caller) -> Result<Arc<PermittedKeys>, Status> {
+        // A new caller has no answer to fall back on, so it waits for the members without `REFRESH_TIMEOUT`.
         let Some(answer) = self.0.get(hash) else {
             let keys = ask(caller).await?;
             let first = LastAnswer {
@@ -126,8 +128,8 @@ impl Permissions {
                 // The members are unavailable or slow, so the last answer stays.
                 _ => {}
             }
-            // The time is updated only after the refresh. Otherwise a client could keep old permissions alive by
-            // cancelling its calls.
+            // The time is updated only after the refresh. If it were updated first, a client could cancel each call
+            // during the refresh, and so keep revoked permissions for ever.
             last.asked_at = Instant::now();
             // Storing the entry again marks it as recent, which protects it from eviction.
             self.0.set(hash, answer.clone());

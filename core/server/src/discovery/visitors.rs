@@ -1,8 +1,11 @@
 //! Decides with which rights the clients of the ports for DNS and for Consul's API use service discovery.
 //!
-//! Unlike the processes on the host's socket, these clients, the *visitors*, have no unix user. A *guest* sends a
-//! token, and has the rights of that login. A *stranger* sends none. It has all rights of the host if the store needs
-//! no login and the host has no local access rules, and else those of `--service-role`.
+//! Unlike the processes on the host's socket, these clients, the *visitors*, have no unix user. There are two kinds:
+//!
+//! - A *guest* sends a token, and has the rights of that login.
+//! - A *stranger* sends no token. It has all rights of the host if the store needs no login and the host has no *access
+//!   rules*, which limit local processes to certain roles. Otherwise it has the rights of the role that
+//!   `--service-role` names.
 //!
 //! This server is a *member* of the cluster, or an *agent* that forwards calls to the members.
 
@@ -99,7 +102,8 @@ impl Visitors for Port {
     /// Returns the store's present revision if this process is its only member, and otherwise `None`.
     fn applied_revision(&self) -> Option<i64> {
         match &self.0.host.role {
-            // Without a peer URL, no other member can reach this one. It has applied its whole log at the start.
+            // Without a peer URL, no other member can reach this one. It has applied its whole Raft log at its start,
+            // so its own revision is the store's newest.
             Role::Member(ctx) if ctx.config.peer_urls.is_empty() && ctx.member.members().len() == 1 => {
                 Some(ctx.member.state().revision())
             }
@@ -138,6 +142,7 @@ impl Stranger {
         if self.host.role.is_auth_enabled().is_none() {
             return Err(Status::unavailable("no member has responded yet"));
         }
+        // An agent can also forward to a real etcd cluster.
         let is_agent_of_etcd = match &self.host.role {
             Role::Agent(agent) => agent.rights().is_some_and(|rights| rights.is_etcd),
             Role::Member(_) => false,
@@ -205,7 +210,8 @@ impl Caller for Stranger {
     }
 
     fn is_unrestricted(&self) -> bool {
-        // A port that is open to all would let local processes avoid their rules.
+        // On a host with access rules, a local process could otherwise avoid its rule by using this port instead of the
+        // socket.
         !self.host.has_rules && self.host.role.is_open_to_all()
     }
 }
@@ -247,6 +253,7 @@ impl Guest {
             .call_as(&self.peer, HeaderMap::new(), AUTHENTICATE, &login)
             .await;
         let response = response.map_err(|status| match status.code() {
+            // The login reports a wrong name or password with these codes, as etcd does.
             Code::InvalidArgument | Code::Unknown => Status::unauthenticated(status.message()),
             _ => status,
         })?;
@@ -274,6 +281,7 @@ impl Caller for Guest {
     fn call(&self, path: &'static str, request: Bytes) -> BoxFuture<'_, Result<Bytes, Status>> {
         Box::pin(async move {
             let has_cached_login = self.host.logins.get(self.hash).is_some();
+            // `OldRevision` means that users or roles have changed since the token was issued.
             let is_expired = |status: &Status| {
                 status.code() == Code::Unauthenticated
                     || status.message() == errors::of_auth(cfgstore_store::AuthError::OldRevision).message()
