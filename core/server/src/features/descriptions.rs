@@ -1,10 +1,12 @@
 //! The descriptions of keys: one line of text each, which says what a key is for. The service `cfgstore.v1.Keys` stores
 //! and lists them with the permissions of the described keys.
 //!
-//! `/_cfgstore/env/described/KEY` holds a `Description` without its key. That lies in the namespace of another feature,
-//! environments. Every member that knows environments ignores such a record, keeps it out of the hosts' mirrors and the
-//! history, and protects it from clients. So descriptions need no *feature level* of their own, which is a version of
-//! the stored data that all members must understand.
+//! The description of `KEY` is stored at `/_cfgstore/env/described/KEY`, as a `Description` message.
+//!
+//! The prefix `/_cfgstore/env/` is borrowed from an older feature, environments (folders of an application's
+//! variables). Every server that knows environments already protects that prefix from clients, and keeps it out of the
+//! history and of the hosts' copies of the store. So descriptions need no *feature level* of their own, which is a
+//! version of the stored data that all members of the cluster must understand.
 //!
 //! A description is independent of its key's existence. So it is still there when a deletion is undone, and can be
 //! written for a key that is only proposed so far.
@@ -38,7 +40,8 @@ const MAX_PER_STORE: usize = 20_000;
 
 pub(crate) struct Descriptions {
     ctx: Arc<Context>,
-    /// Serializes this member's writes, so that each counts the earlier ones and sees what a person has written.
+    /// Serializes this member's writes, so that each one checks the limit and the existing texts against the result of
+    /// the previous one.
     writing: Mutex<()>,
 }
 
@@ -59,9 +62,10 @@ impl Descriptions {
         let caller = request.caller();
         let asked = request.get_ref().descriptions.clone();
         request.describe(|_| format!("descriptions ({})", asked.len()));
-        check(&asked)?;
+        check_form(&asked)?;
 
-        // Without a quorum, the callers fail here together, and not one after the other.
+        // This read comes before the lock. Without a quorum, all callers then time out together, instead of one after
+        // the other.
         self.ctx.linearizable().await?;
         let _writing = self.writing.lock().await;
         let state = self.ctx.member.state();
@@ -112,7 +116,7 @@ impl Descriptions {
     }
 }
 
-/// Returns the step that deletes the descriptions of all keys below a prefix.
+/// Returns the operation that deletes the descriptions of all keys below a prefix.
 pub(super) fn delete_below(prefix: &[u8]) -> TxnOp {
     let key = record_key(prefix);
     TxnOp::DeleteRange(DeleteRange {
@@ -136,8 +140,8 @@ fn records_below<'a>(state: &'a State, prefix: &[u8]) -> Vec<&'a Record> {
     records
 }
 
-/// Decodes a description, and fills in its key and whether that exists. Returns `None` for a record that a client could
-/// have written, before the feature level reserved it for the server.
+/// Decodes a description, and fills in the described key and whether it exists. Returns `None` while the feature level
+/// does not reserve the prefix for the server, because any client could then have written the record.
 fn decode(state: &State, record: &Record) -> Option<pb::Description> {
     if !state.is_server_key(record.key()) {
         return None;
@@ -152,7 +156,7 @@ fn decode(state: &State, record: &Record) -> Option<pb::Description> {
 
 /// Checks the form of a request. No error quotes a text, because one that is imported from a comment may hold a
 /// password.
-fn check(descriptions: &[pb::Description]) -> Result<(), Status> {
+fn check_form(descriptions: &[pb::Description]) -> Result<(), Status> {
     let refuse = |message| Err(errors::refusal(Code::InvalidArgument, message));
     if descriptions.len() > MAX_PER_CALL {
         return refuse(cause!("a call has at most {MAX_PER_CALL} descriptions").hint("send them in parts"));

@@ -2,9 +2,11 @@
 //! text.
 //!
 //! The store replaces the old values in the key's own history with placeholders. This module finds the copies
-//! elsewhere, of which there are three kinds. A *change set*, a proposal to change keys, stores their old and new
-//! values in its *entries*. A gradual release stores each new value as a *candidate*. And an *environment*, a folder of
-//! variables, has a record of its last import from a file.
+//! elsewhere, of which there are three kinds:
+//!
+//! - A *change set*, a proposal to change keys, stores their old and new values in its *entries*.
+//! - A gradual release, which tries new values on a part of the requests, stores each as a *candidate*.
+//! - An *environment*, a folder of variables, has a record of its last import from a file.
 //!
 //! The present value stays. So do the values that a change set still needs for its publication, or for restoring them
 //! later. Encrypted values (secrets) are only removed on request.
@@ -89,6 +91,8 @@ impl Redactions {
                     .await?;
                 response.revision = done.header.revision;
             }
+            // The old values stay in this member's log and snapshot files until it has rewritten those. A timeout is no
+            // error, and only shows in the response.
             let scrubbed = ctx.member.scrubbed(response.revision);
             response.files_replaced = tokio::time::timeout(FILES_TIMEOUT, scrubbed).await.is_ok();
         }
@@ -113,8 +117,9 @@ fn plan(
         ));
     }
 
-    // Find the keys that are meant. With secrets, the key may be a variable of an environment, or its folder, which
-    // stands for all its secrets. An empty `range_end` selects a single key.
+    // Find the keys to redact. Usually that is just `key`, which an empty `range_end` selects. If secrets are included,
+    // `key` may also be an environment's folder, which parses as a variable with an empty name, and stands for all its
+    // secrets.
     let variable = if values == Redacting::SecretsToo {
         Name::of_key(&key)
     } else {
@@ -153,49 +158,54 @@ fn plan(
         .into_status(Code::NotFound));
     }
 
-    // Rewrite the change sets. `last` is the command that is being filled, and a new one begins when it is full.
+    // Rewrite the change sets. `command` is being filled, and a new one begins when it is full.
     let mut commands = Vec::new();
-    let mut last = Redaction::default();
-    let mut last_bytes = 0;
+    let mut command = Redaction::default();
+    let mut command_bytes = 0;
     let still_needed = still_needed(state, &copies);
     for StoredEntries { id, record } in copies {
-        // Only the present version of a change set's entries is rewritten. Listing its key in `keys` makes the store
-        // redact the earlier versions.
+        // Only the present version of a change set's entries is rewritten here. The store itself redacts the earlier
+        // versions of every key in `command.keys`.
         let is_live = state.get(record.key()) == Some(record);
         if is_live && let Some(entries) = without_values(state, record, &keys, values) {
             if still_needed.contains(&id) {
                 response.kept_change_sets.push(id);
             } else {
-                if last_bytes > 0 && last_bytes + entries.len() > ctx.config.max_request_bytes {
-                    commands.push(std::mem::take(&mut last));
-                    last_bytes = 0;
+                if command_bytes > 0 && command_bytes + entries.len() > ctx.config.max_request_bytes {
+                    commands.push(std::mem::take(&mut command));
+                    command_bytes = 0;
                 }
-                last_bytes += entries.len();
-                last.txn
+                command_bytes += entries.len();
+                command
+                    .txn
                     .compare
                     .push(records::unchanged(record.key_bytes(), record.mod_revision()));
-                last.txn
+                command
+                    .txn
                     .success
                     .push(records::write(record.key_bytes(), Some(entries)));
                 response.change_sets.push(id);
             }
         }
-        last.keys.push(record.key_bytes());
+        command.keys.push(record.key_bytes());
     }
 
     // The last command also notes which key was redacted, and covers the import, the candidates and the keys
     // themselves.
     let name = serde_json::json!(String::from_utf8_lossy(&key)).to_string();
-    last.txn
+    command
+        .txn
         .success
         .push(records::write(REDACTION_KEY.into(), Some(name.into())));
     if let Some((environment, _)) = variable {
-        forget_imported(ctx, state, &environment, &keys, is_folder, &mut last)?;
+        forget_imported(ctx, state, &environment, &keys, is_folder, &mut command)?;
     }
     for key in keys {
-        last.keys.extend([Bytes::copy_from_slice(&canary_key(&key)), key]);
+        command
+            .keys
+            .extend([Bytes::copy_from_slice(&canary_key(&key)), key]);
     }
-    commands.push(last);
+    commands.push(command);
 
     for command in &mut commands {
         command.values = values;
@@ -268,7 +278,8 @@ fn change_sets_with(state: &State, is_meant: impl Fn(&Bytes) -> bool) -> Vec<Sto
     copies
 }
 
-/// Returns the ids of the change sets whose values a publication or an end will still use.
+/// Returns the ids of the change sets whose values a publication or an end will still use. A change set's *end* is the
+/// time at which the leader restores its earlier values.
 fn still_needed(state: &State, copies: &[StoredEntries<'_>]) -> BTreeSet<i64> {
     let sets = || {
         copies
@@ -276,8 +287,9 @@ fn still_needed(state: &State, copies: &[StoredEntries<'_>]) -> BTreeSet<i64> {
             .filter_map(|copy| Some((records::get(state, copy.id)?, copy.record)))
     };
 
-    // A waiting change set with a period (a scheduled start) is merged with those that were published or ended after
-    // its proposal. So their values are needed too, although they are finished.
+    // When a change set with a period (a scheduled start) starts, it is merged with the other such change sets that
+    // were published or ended after its proposal. So their values are needed too, although they are finished. If none
+    // is waiting, `i64::MAX` matches no change set.
     let waiting = sets().filter(|(set, _)| set.period.is_some() && !records::is_closed(set));
     let oldest_proposal = waiting
         .map(|(_, entries)| entries.create_revision())

@@ -27,8 +27,9 @@ use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request, client_timeout};
 use crate::tasks::Tasks;
 
-/// How long a reveal waits for its record, and then for the mark.
+/// How long a reveal waits for the store to record it.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a reveal that was not recorded then waits for the mark to be written.
 const MARK_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -87,7 +88,8 @@ impl Reveals {
             self.report(report.map_err(|_| errors::stopped())?).await
         };
         let is_recorded = matches!(timeout(shortened(RECORD_TIMEOUT), recording).await, Ok(Ok(())));
-        // If the store has no record yet, no mark is needed: a record shows the whole time before its start as a gap.
+        // If the store's record has not begun yet, there is no gap to report. Once it begins, it shows the whole time
+        // before as a gap anyway.
         if is_recorded || self.ctx.member.state().reveals().is_none() {
             return;
         }
@@ -100,7 +102,7 @@ impl Reveals {
         self.set_mark(true).await;
     }
 
-    /// Creates the mark, or deletes it unless `is_set`, and syncs its directory.
+    /// Creates the mark if `is_set`, and otherwise deletes it. Then it syncs the directory.
     async fn set_mark(&self, is_set: bool) {
         let mark = self.mark.clone();
         let write = move || {
@@ -181,7 +183,8 @@ impl Reveals {
     }
 }
 
-/// Returns the report of a reveal with who has asked for it, and from where. It looks up a unix user, which may block.
+/// Returns the report of a reveal, with the person who has asked for it and the *place* from which they did, such as
+/// `anna@web1 (cfgctl)` or `10.0.0.7`. It looks up a unix user, which may block.
 fn attribute(caller: &Caller, member: &str, reveal: Reveal) -> RevealReport {
     let address = caller.address.as_deref().unwrap_or(member);
     let unix_user = address
@@ -252,8 +255,8 @@ fn select(state: &State, asked: &pb::ListRevealsRequest) -> pb::ListRevealsRespo
     }
 
     for (user, account) in record.accounts() {
-        // A full record drops old reveals. Those of an account may be of any environment, and of any person behind its
-        // user, so they are always listed as a gap.
+        // A full record drops old reveals. It no longer knows their environments and persons, so they could match any
+        // request, and are always listed as a gap.
         if account.dropped.count > 0 {
             found.gaps.push(pb::RevealGap {
                 cause: "dropped".to_owned(),

@@ -104,8 +104,8 @@ fn spans(state: &State, caller: &Caller, prefix: &Bytes, cursor: &Bytes) -> Resu
     Ok(Spans::new(readable.to_pairs(), prefix, cursor))
 }
 
-/// Returns one page of a listing. The keys in a folder are counted instead of visited, and the listing goes on after
-/// them.
+/// Returns one page of a listing. A folder appears as one entry with the number of its keys, which are not visited:
+/// below `/app/`, the keys `/app/db/host` and `/app/db/port` become the folder `/app/db/` with the count 2.
 fn list(
     state: &State,
     caller: &Caller,
@@ -115,6 +115,7 @@ fn list(
     for span in spans(state, caller, &request.prefix, &request.cursor)? {
         let mut rest = Some(span);
         while let Some(span) = rest.take() {
+            // For each key, the listing says how to go on. `Next::Key` asks for the following key.
             let mut next = Next::Key;
             state.each_key(KeyRange::new(&span.start, &span.end), |record| {
                 next = listing.add(&span, record.key(), record.value().len(), record.mod_revision());
@@ -129,8 +130,10 @@ fn list(
                 Next::Full => return Ok(listing.page),
                 // The last key is in a folder. Count the folder's keys, and skip to the part of the span after it.
                 Next::Folder(inside, after) => {
-                    let (newest_revision, count_only) = (0, true);
-                    listing.count(read(state, inside, newest_revision, count_only)?.count as u64);
+                    let newest_revision = 0;
+                    let count_only = true;
+                    let keys_in_folder = read(state, inside, newest_revision, count_only)?.count;
+                    listing.count(keys_in_folder as u64);
                     rest = after;
                 }
             }
@@ -170,8 +173,10 @@ fn search(
     Ok(search.page)
 }
 
-/// Splits a span after a batch of the keys that exist now, and returns the batch and the rest, if any. A read with a
-/// limit would not do, because at a past revision it visits all keys of its range in order to count them.
+/// Splits a span after its first [`BATCH_KEYS`] present keys, and returns that batch and the rest, if any.
+///
+/// This bounds the work of one read. A read with a limit would not, because at a past revision it visits all keys of
+/// its range in order to count them.
 fn split_batch(state: &State, span: Span) -> (Span, Option<Span>) {
     let mut visited = 0;
     let mut rest = None;
@@ -187,6 +192,7 @@ fn split_batch(state: &State, span: Span) -> (Span, Option<Span>) {
     (Span { end, ..span }, rest)
 }
 
+/// Reads the keys of a span at a revision, where 0 means the newest.
 fn read(state: &State, span: Span, revision: i64, count_only: bool) -> Result<RangeOutcome, Status> {
     let range = Range {
         key: span.start,

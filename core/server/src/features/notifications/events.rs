@@ -1,9 +1,11 @@
 //! Turns writes of the server's own keys into the events that a notification rule reports.
 //!
-//! A *notification rule* reports the changes in a range of keys, and can also select events of *change sets*, which are
-//! reviewed proposals to change keys. Each step of a change set, such as an approval, rewrites its record, and each
-//! rule that protects a prefix is a key too. So the notifier finds these events in the store's log of changes, like the
-//! changes of ordinary keys. Below, `rule` is always the notification rule.
+//! A *notification rule* reports the changes in a range of keys. It can also select the events of *change sets*, which
+//! are reviewed proposals to change keys, and changes of *protection*, which makes a prefix require such reviews.
+//!
+//! Both are stored in the server's own keys: each *step* of a change set, such as an approval, rewrites its record, and
+//! each protected prefix has a key. So the notifier finds these events in the store's log of changes, like the changes
+//! of ordinary keys. Below, `rule` is always the notification rule.
 
 use std::ops::ControlFlow;
 
@@ -75,12 +77,17 @@ fn of_protection(rule: &Rule, prefix: &[u8], record: &Record) -> Option<Event> {
 fn of_change_set(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
     let mut set = records::decode(state, record).filter(|set| overlaps(rule, &set.prefix))?;
     let step = set.steps.pop()?;
-    // A rule that selects any steps also gets the events that it does not report, so that it can notice a gap in their
-    // history.
-    let kind = kind_of(step.kind).filter(|kind| rule.reports(*kind) || !rule.events.is_empty())?;
+    let kind = kind_of(step.kind)?;
+    // A rule that selects some kinds of events is given the other kinds too. It does not report those, but needs them
+    // to notice a gap in the log of changes.
+    let selects_events = !rule.events.is_empty();
+    if !rule.reports(kind) && !selects_events {
+        return None;
+    }
 
-    // `set.prefix` is the common prefix of the change set's keys. Unless the rule covers all of it, it must cover one
-    // of those keys. If their list has been erased, the overlap with the prefix has to do.
+    // The rule must cover one of the change set's keys. That is certain if it covers all of `set.prefix`, their common
+    // prefix. Otherwise the keys are checked one by one. If their list has been erased, the overlap with the prefix is
+    // taken as enough.
     let covers_all = set.prefix.starts_with(&rule.key) && rule.range_end == prefix_range_end(&rule.key);
     if !covers_all && let Some(differences) = records::differences(state, set.id) {
         let keys = KeyRange::new(&rule.key, &rule.range_end);
@@ -129,8 +136,8 @@ pub(super) fn adds_no_step(state: &State, change: &LoggedChange) -> bool {
     before.is_some() && before == steps(change)
 }
 
-/// Returns the revisions above `after` of the rule's events that are missing from the log of changes, but that the
-/// server's keys still show.
+/// Finds the events after the revision `after` that the rule would have reported, but that the log of changes no longer
+/// has. Returns their revisions, which the server's keys still show.
 pub(super) fn unlogged(state: &State, rule: &Rule, after: i64) -> Vec<i64> {
     let mut revisions = Vec::new();
     for prefix in [records::PREFIX.as_bytes(), PROTECT_PREFIX] {

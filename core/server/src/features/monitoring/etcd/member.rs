@@ -1,7 +1,8 @@
 //! Writes the metrics about this member of the cluster: its role, Raft, leases and the disk. They have etcd's names, so
 //! that dashboards for etcd work unchanged.
 //!
-//! In `table!`, each entry has the form `TYPE "NAME" = VALUE, "HELP";`.
+//! A `Page` is the response to one scrape by Prometheus. In `table!`, each entry has the form `TYPE "NAME" = VALUE,
+//! "HELP";`. A metric with labels is declared with `page.family`, and gets its values with `page.sample`.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -81,6 +82,7 @@ pub(super) fn server(page: &mut Page, ctx: &Context, status: &MemberStatus, stat
         stats.learner_promotions_failed.load(Relaxed),
     );
 
+    // etcd splits this histogram by these labels. Here all log entries count in one series.
     let labels = [("version", "v3"), ("op", "Entry"), ("success", "true")];
     page.family(
         "etcd_server_apply_duration_seconds",
@@ -111,6 +113,7 @@ pub(super) fn features(page: &mut Page) {
     }
 }
 
+/// Writes the counts of leases, and the histogram of their TTLs.
 pub(super) fn leases(page: &mut Page, stats: &Counters) {
     table! { page:
         counter "etcd_debugging_lease_granted_total" = stats.leases_granted.load(Relaxed),
@@ -137,6 +140,7 @@ pub(super) fn leases(page: &mut Page, stats: &Counters) {
     }
 }
 
+/// Writes the metrics of the write-ahead log, snapshots and defragmentation.
 pub(super) fn disk(page: &mut Page, ctx: &Context, status: &MemberStatus, stats: &Counters) {
     table! { page:
         histogram "etcd_disk_wal_fsync_duration_seconds" = &stats.wal_fsync.read(),
@@ -144,6 +148,7 @@ pub(super) fn disk(page: &mut Page, ctx: &Context, status: &MemberStatus, stats:
         histogram "etcd_disk_backend_commit_duration_seconds" = &stats.backend_commit.read(),
             "Time for which applying a log entry delays the next one.";
     }
+    // One measurement stands for all four of etcd's histograms about snapshots.
     for name in [
         "etcd_disk_backend_snapshot_duration_seconds",
         "etcd_snap_db_save_total_duration_seconds",

@@ -1,4 +1,8 @@
-//! The metrics that have etcd's names and meanings, for its dashboards and alerts.
+//! Writes the metrics that have etcd's names and meanings, so that dashboards and alerts for etcd work with this
+//! server.
+//!
+//! A [`Page`] is the response to one scrape by Prometheus. `page.family` declares a metric, and `page.sample` adds one
+//! of its values.
 
 mod member;
 mod network;
@@ -13,7 +17,7 @@ use crate::metrics::{self, Page};
 const KV: &str = "/etcdserverpb.KV/";
 const MAINTENANCE: &str = "/etcdserverpb.Maintenance/";
 
-/// Writes the metrics of a member.
+/// Writes all these metrics for a member of the cluster.
 pub(super) fn write(page: &mut Page, ctx: &Context) {
     let status = ctx.member.status();
     let stats = ctx.member.stats();
@@ -73,7 +77,8 @@ fn requests(page: &mut Page, ctx: &Context) {
     }
 }
 
-/// Returns the latencies of a method's successful calls, or without `success`, of its failed ones.
+/// Returns the latencies of a method's successful calls if `success` is true, and else those of its failed calls. It
+/// adds up the histograms of all calls that count as that method.
 fn durations(ctx: &Context, service: &str, method: &str, success: bool) -> Histogram {
     let all = counts_of(ctx, service, method).map(|counts| counts.durations(success));
     let add = |mut total: Histogram, more: Histogram| {
@@ -86,8 +91,8 @@ fn durations(ctx: &Context, service: &str, method: &str, success: bool) -> Histo
     all.reduce(add).unwrap_or_default()
 }
 
-/// Returns the counters of the calls that count as one of etcd's methods. Writes with a TTL and increments are
-/// transactions in etcd's terms.
+/// Returns the counters of the calls that count as one of etcd's methods. That is the method itself, and for `Txn` also
+/// this server's own calls for writes with a TTL and for increments, which are transactions in etcd's terms.
 fn counts_of<'a>(ctx: &'a Context, service: &str, method: &str) -> impl Iterator<Item = &'a Counts> {
     let mut paths = vec![format!("{service}{method}")];
     if method == "Txn" {

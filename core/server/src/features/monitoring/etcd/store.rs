@@ -1,6 +1,7 @@
 //! Writes the metrics about keys, compactions and watches that have etcd's names, for its dashboards.
 //!
-//! In `table!`, each entry has the form `TYPE "NAME" = VALUE, "HELP";`.
+//! A `Page` is the response to one scrape by Prometheus. In `table!`, each entry has the form `TYPE "NAME" = VALUE,
+//! "HELP";`.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -13,6 +14,8 @@ use crate::context::Context;
 use crate::metrics::calls::{BOUNDS_MILLIS, Counts};
 use crate::metrics::page::{Page, table};
 
+/// Writes the counts of operations, the size and the revisions of the store, and the latencies of hashing and
+/// compaction.
 pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &MemberStatus, stats: &Counters) {
     let successful_calls = |method| {
         counts_of(ctx, KV, method)
@@ -75,6 +78,7 @@ pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &Memb
     );
 }
 
+/// Writes the counts of watches, which `ctx.hub` keeps, and of their streams.
 pub(super) fn watches(page: &mut Page, ctx: &Context) {
     let counts = ctx.hub.counts();
     let streams = ctx
@@ -96,7 +100,8 @@ pub(super) fn watches(page: &mut Page, ctx: &Context) {
     }
 }
 
-/// Converts a histogram of call latencies from seconds to milliseconds.
+/// Converts a histogram of call latencies from seconds to milliseconds. The counts stay, because `BOUNDS_MILLIS` are
+/// the same bucket bounds in the other unit.
 fn in_milliseconds(histogram: Histogram) -> Histogram {
     Histogram {
         bounds: &BOUNDS_MILLIS,
