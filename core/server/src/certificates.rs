@@ -40,7 +40,8 @@ struct MonitoredCertificate {
 }
 
 impl Certificates {
-    /// Starts a task that logs each warning when it appears, and then daily, until the result is dropped.
+    /// Starts a task that logs each warning when it appears, and then daily. The task ends when the returned `Arc` is
+    /// dropped.
     pub fn monitored(self) -> Arc<Certificates> {
         let certificates = Arc::new(self);
         if !certificates.entries().is_empty() {
@@ -58,9 +59,11 @@ impl Certificates {
         for MonitoredCertificate { label, name, expiry } in entries {
             let has_expired = expiry.not_after < now;
             let will_be_renewed = self.is_self_renewing && ["client", "peer", "agent"].contains(&label);
-            // A certificate that the process renews itself deserves a warning only once the renewal has evidently
-            // failed.
-            if (label == USER && !with_users) || (will_be_renewed && !has_expired) {
+            if label == USER && !with_users {
+                continue;
+            }
+            // A certificate that the process renews itself gets a warning only if the renewal has failed to come.
+            if will_be_renewed && !has_expired {
                 continue;
             }
             if let Some(message) = expiry.warning(name, now) {
@@ -85,6 +88,7 @@ impl Certificates {
         let console = self.console.as_ref().map(ServerTls::expiries).unwrap_or_default();
         let agent = self.agent.as_ref().map(Connector::expiries).unwrap_or_default();
 
+        // Each row has the label for the metrics, the name for a warning, and the expiry.
         let all = [
             (
                 "client",
@@ -129,7 +133,8 @@ impl Certificates {
     }
 }
 
-/// Logs the warnings whose text is new. A text has the number of days, so each warning is repeated once a day.
+/// Logs each warning that the previous check did not have. A warning's text includes the number of days, so it changes,
+/// and is logged again, once a day.
 async fn log_warnings(certificates: Weak<Certificates>) {
     let mut ticks = ticks(CHECK_PERIOD);
     let mut logged = Vec::new();

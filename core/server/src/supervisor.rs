@@ -29,16 +29,16 @@ pub struct LocalCall {
 /// The automatic backups of this host.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BackupState {
-    /// Whether the program takes any.
+    /// Whether the supervisor takes backups.
     pub is_enabled: bool,
-    /// Whether a command copies them elsewhere.
+    /// Whether a *hook* is set: the operator's command that copies each backup elsewhere.
     pub has_hook: bool,
     /// When the newest one of this store was taken, in Unix seconds.
     pub newest: Option<u64>,
     /// The problems with the backups. Each says what is wrong and what to do.
     pub problems: Vec<String>,
-    /// The part of a problem that the copying command has printed. It may contain a password, so it is cut out of
-    /// `problems` for all but root.
+    /// The hook's own output, which is also a part of one of the `problems`. It may contain a password, so it is cut
+    /// out of that problem for all callers but root.
     pub hook_error: Option<String>,
 }
 
@@ -86,6 +86,7 @@ pub(crate) fn lock(
     supervisor: Option<&Supervisor>,
     paths: &HostPaths,
 ) -> Result<Arc<DataDirLock>, StartError> {
+    // Without a supervisor, the cell is a new one, so only the caller keeps the lock.
     let kept = supervisor
         .map(|supervisor| supervisor.lock.clone())
         .unwrap_or_default();

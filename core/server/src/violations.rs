@@ -39,7 +39,7 @@ pub(crate) fn violations(key: &[u8], refusals: Vec<Refusal>) -> pb::Violations {
 
 /// Encodes as many violations as fit in [`MAX_REPORT_BYTES`].
 pub(crate) fn report(mut violations: pb::Violations) -> Bytes {
-    // The constants allow for the count, and for the tag and the length of each violation.
+    // 16 bytes are reserved for the field `count`, and 4 for the protobuf tag and length of each violation.
     let mut size = 16;
     let fitting = violations.violations.iter().take_while(|violation| {
         size += violation.encoded_len() + 4;
@@ -82,7 +82,8 @@ fn text(violations: &pb::Violations) -> String {
                 violation.message,
                 truncate(violation.pattern.clone())
             );
-            // Names in the value and texts of the schema reach the terminal of any client, also of etcdctl.
+            // The line quotes the value and the schema, and reaches the terminal of any client, even etcdctl. So
+            // control characters are escaped here.
             printable(&line).into_owned()
         })
         .collect();

@@ -6,7 +6,7 @@ use cfgstore_store::State;
 
 use crate::duration;
 
-/// Which history a member discards by itself.
+/// Which history a member of the cluster discards by itself. The *quota* is the limit on the size of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AutoCompaction {
     /// History is never compacted automatically.
@@ -21,8 +21,8 @@ pub enum AutoCompaction {
     /// half is discarded. History is also discarded before a write would exceed the quota. An unattended
     /// store therefore keeps working as long as its live data fits.
     Bounded,
-    /// Like `Off` until a member of the cluster first listens for ZooKeeper's clients, and like `Bounded` from
-    /// then on.
+    /// Like `Off` until a member of the cluster first listens for ZooKeeper's clients, and like `Bounded` from then on.
+    /// The server speaks both etcd's protocol and ZooKeeper's.
     BoundedWithZooKeeper,
 }
 

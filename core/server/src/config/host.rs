@@ -26,12 +26,13 @@ pub struct HostConfig {
     pub admits_all_users: bool,
     /// Rules that give roles to local processes, in the syntax of `--local-access`.
     pub local_access: Vec<String>,
-    /// The labels by which releases choose this host: at most 32, each `NAME=VALUE`.
+    /// The labels by which gradual releases of new values choose this host: at most 32, each `NAME=VALUE`.
     pub labels: Vec<String>,
     /// The host's identity in a cluster that it entered with `cfgctl cluster create` or `cfgctl join`, and otherwise
     /// `None`. If it is set, the TLS settings must name that identity's files.
     pub node: Option<cfgstore_join::Node>,
-    /// The link to the program that runs this server, if that can restart it in the other role.
+    /// The channel to the program that runs this server and can restart it in the other role. `None` if there is no
+    /// such program.
     pub supervisor: Option<crate::supervisor::Supervisor>,
     /// Service discovery.
     pub services: ServicesConfig,
@@ -63,12 +64,15 @@ pub struct HostConfig {
     pub console_tls: Option<cfgstore_tls::ServerTls>,
     /// Require TLS and verified members, and serve only the host's socket while authentication is off.
     pub secure: bool,
-    /// Be ready only as a member of a cluster, and take no writes into a store that only this host has.
+    /// Report readiness only after joining a cluster, and refuse writes while the store exists on this host alone.
     pub require_membership: bool,
 
-    /// Maximum total size of the responses of at least 16 KiB being sent; further large reads are rejected. Default 512
-    /// MiB. One connection may use half of it, and no response counts as more than half. ZooKeeper's clients
-    /// have a separate budget of this size. Streams that are not read are reset while HTTP/2 connections hold more.
+    /// Maximum total size of the large responses (16 KiB or more) that are being sent. Default 512 MiB. Further large
+    /// reads are rejected.
+    ///
+    /// One connection may use half of this budget, and no response counts as more than half. ZooKeeper's clients have a
+    /// separate budget of this size. While HTTP/2 connections hold more than the budget, the streams that their clients
+    /// do not read are reset.
     pub max_pending_response_bytes: usize,
     /// Maximum number of connections, counted separately for TCP and unix sockets. Default 65,536, on an agent
     /// 10,000, or fewer if the limit on open files is low. Further connections wait a few seconds for a slot and are

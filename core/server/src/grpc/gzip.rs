@@ -1,7 +1,8 @@
 //! Inflates the gzip-compressed messages of a gRPC request. Responses are never compressed, which every client accepts.
 //!
-//! The work grows with the output, and also with the input, which may consist of empty blocks. The limit on
-//! the size of a request applies to the inflated message, and large messages are inflated one at a time.
+//! A small input can have a huge output, so the limit on the size of a request applies to the inflated message. A large
+//! input is costly even without output, because it can consist of empty blocks. So large messages are inflated on
+//! another thread, one at a time.
 
 use std::io::Read;
 use std::pin::Pin;
@@ -38,7 +39,8 @@ impl Inflater {
         if message.len() <= MAX_INLINE_BYTES {
             return poll_inline(cx, message, limit);
         }
-        // The work is a task of its own, so that it does not keep the thread from others while its stream is not read.
+        // The work is spawned as a task, so that it goes on even if nobody polls this stream. Otherwise an unread
+        // stream could hold the only permit of `THREAD`, and block all other large messages.
         let task = self
             .0
             .get_or_insert_with(|| tokio::spawn(on_thread(message.clone(), limit)));
@@ -72,6 +74,7 @@ async fn on_thread(message: Bytes, limit: usize) -> Result<Bytes, Status> {
 fn poll_inline(cx: &mut Context<'_>, message: &[u8], limit: usize) -> Poll<Result<Bytes, Status>> {
     ready!(coop::poll_proceed(cx)).made_progress();
     let inflated = inflate(message, limit);
+    // A failed message is charged as if it had reached the limit.
     let output_bytes = inflated.as_ref().map_or(limit, Bytes::len);
     let operations = message.len() / INPUT_BYTES_PER_OPERATION + output_bytes / OUTPUT_BYTES_PER_OPERATION;
     for _ in 0..operations {

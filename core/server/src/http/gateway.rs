@@ -29,7 +29,7 @@ pub(crate) fn new(role: &Role, grpc: Arc<grpc::Server>) -> Gateway {
         Role::Member(ctx) => (ctx.short_work.clone(), 2 * ctx.config.max_wire_bytes()),
         Role::Agent(_) => (Workers::for_short_work(), AGENT_BODY_BYTES),
     };
-    // The peer is only a default. Each request brings its own in its extensions.
+    // This peer, the identity of the connection, is only a placeholder. Each request has its own in its extensions.
     let channel = grpc::Channel {
         server: grpc.clone(),
         peer: Arc::default(),
@@ -64,8 +64,8 @@ impl grpc::Channel {
     /// Checks that a request for the gateway is a login or has a valid token, and attaches this connection's peer to
     /// it.
     ///
-    /// The usual check of each call is not enough for a port that serves only users. It would admit anonymous clients
-    /// to some calls, and would refuse a watch only inside its stream.
+    /// This is for a port that serves only logged-in users. The usual check of each gRPC call is not enough there. It
+    /// would admit anonymous clients to some calls, and would refuse a watch only after its stream has begun.
     pub async fn admit_user(&self, ctx: &Context, head: &mut request::Parts) -> Result<(), Status> {
         if !names_user(head) {
             return Err(Status::unauthenticated("the request has no token: log in"));

@@ -1,9 +1,11 @@
 //! Keeps the lock of a local process alive across a restart of the server, until its holder resumes it or gives it up.
 //!
-//! A process holds a lock through a `Hold` stream on the host's socket, which ends with the server. The previous server
-//! leaves its locks in a [`Handover`]. A holder *marks* its lock with a file lock there for as long as it wants it, so
-//! the mark vanishes when the holder exits. This server calls its own `Hold` in the holder's place, so members and
-//! agents apply their usual checks.
+//! A process, the *holder*, holds a lock of the store through a `Hold` stream on the host's socket. The stream renews
+//! the lock's lease, and ends with the server. So the previous server leaves its locks in a [`Handover`], and this
+//! server *adopts* each: it calls its own `Hold` in the holder's place, with the usual permission checks.
+//!
+//! To show that it still wants the lock, the holder keeps a file lock in the handover, its *mark*. The operating system
+//! releases that when the holder exits, and this server then releases the store's lock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -110,6 +112,8 @@ async fn keep(
     let sent = UnboundedReceiverStream::new(sent).map(|request| pb::HoldRequest { request });
     let mut responses = agent.hold(sent).await?.into_inner();
 
+    // Once the lock is held, the mark is checked after each `PAUSE`. When it is gone, the release is sent, and its
+    // response ends the loop.
     let mut is_held = false;
     loop {
         tokio::select! {

@@ -139,7 +139,8 @@ impl Listeners {
 
         let mut serving = Serving::default();
         role.registry().register(&serving.dropped);
-        // `remote` is the template for the settings of each socket.
+        // `host.remote` has the limits and services of the TCP ports. Each socket below gets a copy with its own
+        // settings.
         let host = Host {
             role: role.clone(),
             mirror: mirror.clone(),
@@ -237,7 +238,8 @@ impl Serving {
             tracing::info!("aborting the calls that are still open after the grace period");
             self.tasks.shutdown().await;
         }
-        // The lock of a holder that has just exited would otherwise stay until its lease ends.
+        // Wait briefly for the streams through which local processes hold locks. If a holder has just exited, its
+        // stream still has to release the lock, which would otherwise stay until its lease expires.
         let _ = tokio::time::timeout(LAST_RELEASE_TIMEOUT, self.handover.streams.closed()).await;
         self.handover.save();
     }

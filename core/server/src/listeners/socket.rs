@@ -160,9 +160,12 @@ impl Socket {
         http::gateway::new(&endpoint.role, endpoint.grpc.clone())
     }
 
-    /// Accepts connections within the server's limits until it stops, and runs `serve` for each in a task. A port
-    /// with an `https` address serves only TLS. The channel's calls have the rights of the token that they carry, and
-    /// without one those of a remote client of a member. An agent forwards only the calls of users with a token.
+    /// Accepts connections within the server's limits until it stops, and runs `serve` for each in a task. A port with
+    /// an `https` address serves only TLS.
+    ///
+    /// `serve` gets the connection and a [`Channel`], through which it makes gRPC calls for that client. A call has the
+    /// rights of the token that it carries. Without a token, a member treats it like a call of any remote client, and
+    /// an agent does not forward it.
     pub async fn serve<F: Future<Output = ()> + Send>(
         self,
         serve: impl Fn(Box<dyn Stream>, Channel) -> F + Clone + Send + 'static,
@@ -231,7 +234,8 @@ impl Entrance {
             return Err(DropCause::ConnectionLimit);
         }
         if let Some(tls) = &self.tls {
-            // A client's certificate does not log it in here, because a browser presents its certificate for any page.
+            // A client's certificate does not count as a login here. A browser presents its certificate automatically,
+            // even for a request that a foreign page has caused.
             let cert_auth = false;
             let already_read = &[];
             let secured = timeout(

@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::Page;
 
-/// A check that `/livez` or `/readyz` performs.
+/// A check that `/livez` or `/readyz` performs. The names are etcd's: a *serializable* read uses only this server's
+/// copy of the store, a *linearizable* one needs a majority of the cluster, and a *learner* is a member without a vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HealthCheck {
     DataCorruption,

@@ -32,6 +32,7 @@ impl DropCause {
         DropCause::ConnectionLimit,
     ];
 
+    /// Returns the label in the metrics.
     fn name(self) -> &'static str {
         match self {
             DropCause::Timeout => "timeout",

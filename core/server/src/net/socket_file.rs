@@ -16,7 +16,8 @@ use crate::start_error::MAX_SOCKET_PATH_BYTES;
 /// The file of a bound socket. Dropping this removes the file, unless its path names another one by then.
 #[derive(Debug)]
 pub(super) struct SocketFile {
-    /// The file's present path and its inode number, which tell whether the path still names this file.
+    /// The file's present path and its inode number. If the path has another inode later, the file is *displaced*:
+    /// another program has removed or replaced it.
     pub placed: Placed,
     /// Keeps the file open, so that no other file can get its inode number, even after the listener is closed.
     inode: File,
@@ -33,8 +34,8 @@ impl SocketFile {
             _ => {}
         }
         let listener = UnixListener::bind(&hidden)?;
-        // A socket file can only be opened with O_PATH. This uses rustix, because with musl, `OpenOptions` drops that
-        // flag as a part of O_ACCMODE.
+        // A socket file can only be opened with O_PATH. This uses rustix instead of `OpenOptions`, which masks out the
+        // bits of O_ACCMODE. With musl, those include O_PATH.
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let inode = File::from(rustix::fs::open(&hidden, flags, Mode::empty())?);
         let placed = Placed::of(hidden, &inode.metadata()?);

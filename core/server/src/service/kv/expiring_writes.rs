@@ -1,7 +1,7 @@
 //! Writes keys with a time to live.
 //!
-//! Each such key gets a lease of its own. The log entry of the transaction also grants those leases, so that the client
-//! needs no call for them.
+//! Each such key gets a *lease* of its own, which deletes the key when it expires. The Raft log entry of the
+//! transaction also grants those leases, so that the client needs no separate call for them.
 
 use cfgstore_common::key_lease_id;
 use cfgstore_proto::cfgstore::v1::WriteExpiringRequest;
@@ -90,6 +90,8 @@ impl Kv {
         txn: Txn,
         grants: &[LeaseGrant],
     ) -> Result<Done, Status> {
+        // The outer error is a failure of the proposal as a whole. `done` is the result of the transaction alone, which
+        // can be an error although the leases were granted.
         let (_, done) = self
             .ctx
             .propose_with_leases(&call.caller, grants, Command::Txn(txn))

@@ -23,7 +23,8 @@ const EXPECTED_VALUES: usize = 8;
 /// Keys share this many locks, by their hash.
 const QUEUES: usize = 1_024;
 
-/// The locks that serialize this member's increments of one key, because all but one of them would conflict.
+/// The locks that serialize this member's increments of one key. Concurrent increments would read the same value, and
+/// all but one would have to retry.
 pub(in crate::service) struct Turns(Vec<Mutex<()>>);
 
 impl Default for Turns {
@@ -114,6 +115,7 @@ impl Kv {
         };
 
         // Each transaction falls back to that for the next value, so they are nested from the last to the first.
+        // For the value 5 and the amount 1, `values` is 5, 6, 7 and so on, and `sums` begins at 6.
         let values = std::iter::successors(integer(record.value()), |value| value.checked_add(amount));
         let sums: Vec<_> = values.skip(1).take(expected_values).collect();
         let mut nested: Option<Txn> = None;
@@ -154,7 +156,8 @@ fn replacing(request: &IncrementRequest, old: Option<i64>, sum: i64) -> Txn {
     }
 }
 
-/// Parses a counter. It accepts only the spelling with which [`replacing`] compares.
+/// Parses a counter. It refuses spellings such as `+5` or `05`, because [`replacing`] compares the stored bytes with
+/// the canonical text, which would never match.
 fn integer(value: &[u8]) -> Option<i64> {
     let number: i64 = str::from_utf8(value).ok()?.parse().ok()?;
     if number.to_string().as_bytes() != value {
