@@ -145,7 +145,7 @@ pub fn is_during(period: pb::Period, other: &pb::ChangeSet) -> bool {
 
 /// Fails if the view's change set has a key of a running temporary change, and so must not get a gradual release, which
 /// tries its values on a part of the requests. A release freezes its keys. An end restores all its keys together, so
-/// the release could block that end for good, even for keys that the releaser may not change.
+/// the release could block that end for good, even for its other, protected keys.
 pub fn check_releasable(view: &ChangeSetView<'_>) -> Result<(), Status> {
     let would_be_blocked = |other: &pb::ChangeSet| {
         other.awaits_end && other.id != view.set.reverts && !common(view, other).is_empty()

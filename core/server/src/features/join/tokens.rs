@@ -402,8 +402,7 @@ impl Join {
         let (records, state) = self.records().await?;
         let is_used = state.auth().users().any(|(_, user)| user.roles.contains(&role))
             || records.tokens.values().any(|token| token.roles.contains(&role));
-        // An unused role may be left from an interrupted attempt, and lack its permission. Both commands can be
-        // repeated.
+        // A role that nobody uses gets the permission even if it exists already. `change_auth` accepts that case.
         if !is_used || state.auth().role(&role).is_none() {
             let permission = Permission {
                 kind: PermissionKind::ReadWrite,
