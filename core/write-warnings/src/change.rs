@@ -19,7 +19,8 @@ use cfgstore_documents::{Value, join_path};
 use crate::likely_secrets::{is_place_for_secrets, name_of_items, name_of_member};
 use crate::warning::{Warning, WarningKind, shown};
 
-/// Fields below a longer path are not visited. Each has a copy of the path, which would take quadratic time.
+/// The walk does not descend below a path of more bytes than this. Each field has a copy of its path, so long paths
+/// would take quadratic time.
 const MAX_PATH_BYTES: usize = 512;
 
 /// The write of one key.
@@ -31,11 +32,13 @@ pub struct PlannedWrite {
     pub value: Option<Bytes>,
     /// Whether the key gets or keeps a lease.
     pub expires: bool,
-    /// Whether the value comes from the history or a change set, and so was sealed for this key, if at all.
+    /// Whether the value comes from the history or a change set. If it is sealed, it was then sealed for this key's
+    /// name, which decryption requires.
     pub is_from_store: bool,
     /// Whether the key is a variable, even if the writer cannot see its environment yet.
     pub is_variable: bool,
-    /// The value on which a change set is based. Its review describes that change, even if the key has another by now.
+    /// The key's value when a change set was proposed. If it is set, the rules compare with it instead of the present
+    /// value.
     pub base: Option<Bytes>,
     /// The key or path that the user has named, or `None` if the key is written as a part of something larger, such as
     /// an import. A warning quotes no other value than the one at this path.

@@ -52,7 +52,7 @@ impl SealedParts {
 
     /// Finds the sealed parts of a document. Returns `None` if it has none.
     fn of(value: &Value) -> Option<SealedParts> {
-        // The items of two lists need not correspond, so one sealed item covers all.
+        // A list with a sealed part counts as sealed as a whole, because its items may have moved in another version.
         let is_whole = value.is_sealed()
             || matches!(value, Value::Array(items) if items.iter().any(|item| Self::of(item).is_some()));
         let members: BTreeMap<_, _> = members(Some(value))
@@ -138,8 +138,9 @@ pub fn hide_likely_secrets(
         return None;
     }
 
-    // Parsing drops the quotes of a single string, and replaces invalid UTF-8. For such values, the mark must come from
-    // a comparison of the stored bytes, or it could miss a change.
+    // `masked` says "changed" by comparing parsed values, which can miss a change: `"a"` and `a` parse to the same
+    // string, and invalid UTF-8 is replaced. So a scalar or binary value gets one mark, from a comparison of the stored
+    // bytes.
     let is_utf8 = |bytes: &[u8]| std::str::from_utf8(bytes).is_ok();
     if new_document.is_nested() && old.is_none_or(is_utf8) && is_utf8(value) {
         Some(masked)

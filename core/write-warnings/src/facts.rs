@@ -61,7 +61,8 @@ pub struct StoreBeforeWrite {
     /// The predicted values of the written keys that a scheduled change set (a stored proposal) is going to change. The
     /// caller fills in this field and the following ones.
     pub timelines: Vec<Timeline>,
-    /// The ids of the change sets with a scheduled end whose values the writes copy, each with one such key.
+    /// The temporary values that the writes would copy. Each is the id of the change set that has set the value until a
+    /// scheduled end, with one of its keys.
     pub temporary: Vec<(i64, Bytes)>,
     /// The latest writes of each key, newest first, if the new values come from files.
     pub edits: HashMap<Bytes, Vec<EarlierEdit>>,
@@ -125,7 +126,8 @@ impl StoreBeforeWrite {
         Ok(facts)
     }
 
-    /// Schemas matter only if a stored value may become a float, or if the key may be a path in another key.
+    /// Returns whether a rule may need the schemas for this write. That is so if an existing value may become a float
+    /// (the new one contains a dot), or if the key is a dotted key.
     fn needs_schemas(&self, write: &PlannedWrite) -> bool {
         let may_get_float = self.stored.contains_key(&write.key)
             && write.value.as_ref().is_some_and(|value| value.contains(&b'.'));
@@ -237,7 +239,9 @@ fn requests_for_variables(writes: &[PlannedWrite], revision: i64) -> Vec<RangeRe
     requests
 }
 
-/// Returns the environment that a key belongs to, that would supersede it, or that the user may have meant with it.
+/// Returns the environment (a folder with a key for each variable) whose existence matters for a write. It is `shop`
+/// for each of these: its variable `/shop/env/NAME`, its older form `/shop/env`, and a key `shop` that gets
+/// `NAME=value`.
 fn related_environment(write: &PlannedWrite) -> Option<Name> {
     if let Some((environment, _)) = Name::of_key(&write.key) {
         return Some(environment);

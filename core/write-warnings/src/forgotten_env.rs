@@ -106,7 +106,7 @@ fn assignments_in(value: Option<&Value>) -> Option<Assignments<'_>> {
     let first = first.strip_prefix("export ").unwrap_or(first);
 
     let (name, has_value) = match first.split_once('=') {
-        // Equals signs at the very end are the padding of Base64.
+        // A text such as `YQ==` is Base64 with its padding, and no assignment.
         Some((_, rest)) if rest.starts_with('=') && rest.bytes().all(|byte| byte == b'=') => return None,
         Some((name, _)) => (name, true),
         None if first == text && is_upper_case(first) => (first, false),
@@ -128,6 +128,7 @@ impl Assignments<'_> {
             return false;
         }
         let is_like_environment = !key.starts_with('/') && key.contains('/');
+        // Either the key looks like `shop/prod`, or the text is a single variable with a name like `DB_HOST`.
         is_like_environment || (self.first_name.contains('_') && !self.is_file)
     }
 }

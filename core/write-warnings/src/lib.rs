@@ -53,13 +53,13 @@ pub use warning::{Warning, WarningKind};
 pub use wording::SEALED_RULE;
 use wording::describe;
 
-/// An import may repeat one mistake in thousands of keys.
+/// The most warnings of one kind, because an import may repeat one mistake in thousands of keys.
 const MAX_WARNINGS_PER_KIND: usize = 50;
 
 /// Returns the warnings about writes that are made together.
 pub fn check(writes: &[PlannedWrite], facts: &StoreBeforeWrite, keyring: Option<&Keyring>) -> Vec<Warning> {
     // An environment is a declared folder with one key for each environment variable. Those keys get fewer rules than
-    // ordinary ones, because the server checks them, and refuses most of what would be a warning here.
+    // all others, because the server checks them, and refuses most of what would be a warning here.
     let is_variable = |write: &PlannedWrite| {
         write.is_variable
             || Name::of_key(&write.key).is_some_and(|(environment, _)| facts.is_declared(&environment))

@@ -54,11 +54,11 @@ const TOKEN_PREFIXES: &[&str] = &[
 pub(crate) fn is_likely_secret(name: &str, value: &Value) -> bool {
     match value {
         Value::String(text) => {
-            // The name of a key or of a path includes its parent's, as in `api_keys.maps`.
+            // `name` may be a whole key or path, such as `api_keys.maps`. Then its parent may show that it is a secret.
             let is_in_collection = name
                 .rsplit_once(['.', '/'])
                 .is_some_and(|(parent, _)| is_collection_of_secrets(parent));
-            // The stand-in "secret" is simply a name that always counts as that of a secret.
+            // In that case, judge the value as if it were named "secret", which always counts as a secret's name.
             let name = if is_in_collection { "secret" } else { name };
             has_secret_name(name, text) || contains_secret(text)
         }
@@ -68,8 +68,10 @@ pub(crate) fn is_likely_secret(name: &str, value: &Value) -> bool {
     }
 }
 
-/// Returns the name by which to judge whether a member holds a secret. That is usually its own, but its parent or a
-/// sibling may say more. The last argument is one of the `members` of an object that is named `parent`.
+/// Returns the name by which to judge whether a member of an object holds a secret. That is usually the member's own
+/// name, but its parent or a sibling may say more. The result "secret" means that it counts as one whatever its name.
+///
+/// The object is named `parent`, and has these `members`. The last argument is the one to judge.
 pub(crate) fn name_of_member<'a>(
     parent: &'a str,
     members: &'a [(String, Value)],
@@ -260,8 +262,8 @@ pub(crate) fn is_place_for_secrets(key: &str, keyring: Option<&Keyring>) -> bool
     is_covered(key.as_bytes()) || documents(key.as_bytes()).any(|(document, _)| is_covered(document))
 }
 
-/// Returns whether a key differs from a pattern in exactly one segment, which is not the pattern's last.
-/// For example, `/shop/staging/db` is a counterpart of `/shop/prod/db`.
+/// Returns whether a key is the pattern's equivalent in another environment: the two differ in exactly one segment,
+/// which is not the pattern's last. For example, `/shop/staging/db` is a counterpart of `/shop/prod/db`.
 fn is_counterpart(key: &str, pattern: &str) -> bool {
     let pattern_segments = Vec::from_iter(pattern.trim_end_matches(['*', '/']).split('/'));
     let pairs = pattern_segments.iter().zip(key.split('/'));

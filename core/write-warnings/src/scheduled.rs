@@ -65,9 +65,10 @@ pub(crate) fn check(facts: &StoreBeforeWrite) -> Vec<ScheduleFinding<'_>> {
     findings
 }
 
-/// Returns a timeline that shows the write as its first step, whether it is planned or made.
+/// Returns the finding with a timeline whose first step is the write, even if the write has happened already.
 fn values_over_time(mut timeline: Timeline, facts: &StoreBeforeWrite) -> ScheduleFinding<'static> {
-    // If the write has been made already, the timeline begins with its result. That becomes the first step instead.
+    // After the write, the server's timeline has no step for it, and `now` is the written value. So "now: new" is
+    // rewritten to "now: old, write: new".
     let is_made = timeline.steps[0].kind() != TimelineStepKind::Write;
     if is_made {
         let before_write = facts.value(&timeline.key).cloned();
@@ -83,8 +84,7 @@ fn values_over_time(mut timeline: Timeline, facts: &StoreBeforeWrite) -> Schedul
 
 /// Returns the consequence of a step for the writer, or `None` for the step that is the write itself.
 fn effect_of(step: &TimelineStep, timeline: &Timeline) -> Option<StepEffect> {
-    // The written value is that of the write's step. Without such a step the write is made, and it is the present
-    // value.
+    // Find the written value. A planned write has a step with it. After the write, it is the present value.
     let write = timeline
         .steps
         .iter()

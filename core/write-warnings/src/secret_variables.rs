@@ -3,13 +3,15 @@
 //! The text of a variable may refer to others, as in `${DB_PASSWORD}`. Each list of words here is one string with
 //! spaces, which `is_in` searches.
 //!
-//! A needless warning annoys, but needless encryption costs little. So this suspects more than `likely_secrets` does.
+//! This is more suspicious than the module `likely_secrets`, which decides about warnings. A needless warning annoys
+//! the user, but needless encryption costs little.
 
 use cfgstore_client::environment::{Part, Text};
 
 use crate::likely_secrets::{HARMLESS_KEYS, contains_secret, has_secret_name, is_in, is_secret_word, words};
 
-/// Replaces a reference such as `${DB_PASSWORD}`. `likely_secrets` takes no value that begins like this for a secret.
+/// The placeholder for a reference such as `${DB_PASSWORD}`. It begins with `${`, so `likely_secrets` treats it as
+/// harmless.
 const REFERENCE: &str = "${}";
 /// These words suggest a credential anywhere in a name.
 const SUSPECTS: &str = "webhook hook psk pin passcode passwort pswd cred hmac mnemonic bearer";
@@ -41,7 +43,8 @@ pub fn is_secret_variable(name: &str, text: &Text) -> bool {
     let words = words(name);
     let name_ends_in = |list| words.last().is_some_and(|last| is_in(list, last));
 
-    // With a stand-in for the value, the name alone decides, so that an empty password counts too.
+    // `has_secret_name` would dismiss an empty value. It gets the placeholder "text" instead, so that the name alone
+    // decides, and an empty `DB_PASSWORD` counts too.
     has_secret_name(name, "text")
         || has_suspect_name(&words, &own_text)
         || contains_secret(&own_text)
@@ -77,7 +80,7 @@ fn has_suspect_name(words: &[String], text: &str) -> bool {
 
     match last.as_str() {
         "url" | "uri" | "endpoint" => has_word_from("webhook hook slack discord"),
-        // A DSN that has a value is judged by that value.
+        // An empty DSN counts as a secret. Any other is left to the caller, which searches its value for a login.
         "dsn" => text.is_empty(),
         _ if is_in(PROPERTIES, last) => false,
         // A small number is probably a limit, as in `PASSWORD_ATTEMPTS=5`, unless the name ends like `CARD_PIN`.
@@ -87,7 +90,8 @@ fn has_suspect_name(words: &[String], text: &str) -> bool {
     }
 }
 
-/// Removes each login whose secret is a reference, as in `mysql://app:${DB_PASSWORD}@db`.
+/// Removes each login whose password is a reference, and so is no secret of this variable. For example,
+/// `mysql://app:${}@db` becomes `mysql://db`, where `${}` is [`REFERENCE`].
 fn without_referenced_logins(text: &str) -> String {
     // `user` is the text between `://` and the reference. It is harmless if it is empty or an ordinary `name:`.
     let is_harmless = |user: &str| {

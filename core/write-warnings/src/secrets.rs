@@ -1,6 +1,8 @@
 //! Finds writes that disclose, lose or damage a secret.
 //!
-//! A secret is normally sealed: the writer encrypts it with a keyring, whose patterns say which keys it covers.
+//! A secret is normally sealed: the writer encrypts it with a keyring, and the stored result is called an envelope. A
+//! keyring has encryption keys, each with an id, and patterns that say which keys of the store it seals ("covers"). In
+//! this file, "key" alone means a key of the store, such as `/shop/db`.
 
 use cfgstore_client::environment::{Name, Stored, Text};
 use cfgstore_client::seal::{Keyring, SealError, is_envelope, key_id_of};
@@ -51,8 +53,10 @@ pub(crate) fn hidden_from_review(change: &Change<'_>) -> Option<SecretFinding> {
     if !variable.is_secret() || variable.is_empty() {
         return None;
     }
-    // A reviewer expects encryption if the name alone, with an arbitrary text, suggests a secret.
-    if is_secret_variable(name, &Text::literal("text")) {
+    // A reviewer expects a variable such as `DB_PASSWORD` to be encrypted. `is_secret_variable` judges a name and a
+    // value, but the real value is unreadable here. A harmless placeholder replaces it, so that the name alone decides.
+    let placeholder_value = Text::literal("text");
+    if is_secret_variable(name, &placeholder_value) {
         return None;
     }
     Some(SecretFinding::HiddenFromReview {
@@ -60,7 +64,8 @@ pub(crate) fn hidden_from_review(change: &Change<'_>) -> Option<SecretFinding> {
     })
 }
 
-/// Checks the write of an ordinary key.
+/// Checks a write for mistakes with encryption, and for a secret that ends in a line break. It is not called for
+/// environment variables that have a key each, because the server encrypts those, and not the writer.
 pub(crate) fn check(change: &Change<'_>, keyring: Option<&Keyring>) -> impl Iterator<Item = SecretFinding> {
     let about_encryption = check_encryption(change, keyring);
     about_encryption.into_iter().chain(final_line_break(change))
@@ -85,18 +90,22 @@ pub fn unseals(old: &[u8], new: &[u8]) -> bool {
     is_envelope(old) && !is_envelope(new)
 }
 
-/// Checks a new value that is sealed. `cfgctl keys drop` looks only at the present values, so the encryption key of
-/// a value from the history may be gone.
+/// Finds a new sealed value that cannot be decrypted, or for which that is uncertain.
+///
+/// This happens when an old value is restored: `cfgctl keys drop` removes an encryption key from the keyring once no
+/// present value uses it, although values in the history still may.
 fn unreadable(change: &Change<'_>, value: &[u8], keyring: Option<&Keyring>) -> Option<SecretFinding> {
     if let Some(keyring) = keyring {
         let error = keyring.open(&change.write.key, value).err()?;
         return Some(SecretFinding::Unreadable(error));
     }
 
-    // Without a keyring, there is one case that needs no warning. A value from the history or a proposal was sealed for
-    // this key of the store. If the present value has the same encryption key, that key still exists too.
+    // Without a keyring, decryption cannot be tried. No warning is needed if both of these hold:
+    // - The value comes from the history or a proposal, so it was sealed for the name under which it is written.
+    // - The present value uses the same encryption key, which therefore has not been dropped.
     let key_id = key_id_of(value).unwrap_or_default();
-    if change.write.is_from_store && change.stored.and_then(|stored| key_id_of(stored)) == Some(key_id) {
+    let present_key_id = change.stored.and_then(|stored| key_id_of(stored));
+    if change.write.is_from_store && present_key_id == Some(key_id) {
         return None;
     }
     Some(SecretFinding::Unverified {

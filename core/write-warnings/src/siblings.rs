@@ -19,7 +19,8 @@ use crate::wording;
 use places::{ADDRESSES, needed_variables, places};
 pub(crate) use places::{DataKind, Overlap};
 
-/// At most this many promoted variables are examined. Each is tried alone, and references can make them many.
+/// At most this many promoted variables are examined, because each costs a computation of all places. An address can
+/// depend on many variables through references such as `${DB_HOST}`.
 const MAX_CARRIED: usize = 50;
 
 /// Returns whether these are two environments of one application, as `shop/prod` and `shop/staging` are.
@@ -70,7 +71,8 @@ pub fn carried_data(plan: &Comparison, source: &Side, target: &Side, budget: Bud
         if !carried.is_empty() {
             warnings.push(wording::promoted_addresses(&carried, &environment));
         } else if let Some(sibling) = environment_in_source(&environment, source, target) {
-            // No address changes, but a new driver may begin to use settings that were equal all along.
+            // No address changes, but the two may still begin to share data. For example, `QUEUE_CONNECTION=redis`
+            // starts to use a `REDIS_HOST` that was the same in both all along.
             let theirs = variables_of(source, &sibling);
             let shared_before = shared_data((&environment, &before), (&sibling, &theirs));
             let shared_after = shared_data((&environment, &after), (&sibling, &theirs));

@@ -25,13 +25,14 @@ use crate::change::plaintext;
 use crate::likely_secrets::without_likely_secrets;
 use crate::warning::shown;
 
-/// Of a longer document, only the paths that vary are shown.
+/// A document of up to this many bytes is shown whole. Of a longer one, only the paths that change over time are shown.
 const MAX_WHOLE_BYTES: usize = 200;
 /// If more paths vary, the documents are shown whole, because each path costs a search in every version.
 const MAX_PATHS: usize = 100;
 
 /// Returns a heading, a line for the present value, and one for each step. Secrets are hidden, unless `reveals` is set.
-/// Of a long document, the lines have the paths that vary, or that differ from the `proposed` value.
+/// A long document is shortened to the paths that change over time, or that differ from `proposed`, which is the value
+/// in the change set that the user is looking at.
 pub fn over_time(
     timeline: &Timeline,
     proposed: Option<&[u8]>,

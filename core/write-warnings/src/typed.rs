@@ -1,7 +1,7 @@
 //! Finds the mistakes that people make when they type or paste the value of a variable.
 //!
-//! These mistakes show only in the plaintext, or beside the other variables. So the checks run wherever a value is
-//! still unencrypted, apart from the other warnings about a write.
+//! These checks need the plaintext, and the other variables of the environment. So they are not part of
+//! [`crate::check`], but are called wherever a value has not been encrypted yet.
 
 use cfgstore_client::environment::{Stored, Text};
 use cfgstore_client::environments::Variables;
@@ -54,7 +54,7 @@ impl TypedVariable<'_> {
         Some(cause!("this would empty the secret {}", self.name))
     }
 
-    /// Reports a password that does not fit into a URL which refers to it.
+    /// Reports a password that would break a URL which refers to it, as `a#b` breaks `mysql://app:${DB_PASSWORD}@db`.
     pub fn broken_url(&self) -> Option<Message> {
         if !self.text.contains(['#', '/', '?']) {
             return None;
@@ -114,10 +114,10 @@ impl TypedVariable<'_> {
 
     /// Reports the characters without a width that chats and web pages add to copied text.
     fn invisible_character(&self) -> Option<Message> {
-        let has_one = self.text.contains([
+        let has_invisible = self.text.contains([
             '\u{ad}', '\u{200b}', '\u{200e}', '\u{200f}', '\u{2060}', '\u{feff}',
         ]);
-        if !has_one {
+        if !has_invisible {
             return None;
         }
         let cause = cause!("the value of {} has an invisible character", self.name);

@@ -58,7 +58,8 @@ pub(crate) struct TypeChange {
     pub path: String,
     pub old: ValueType,
     pub new: ValueType,
-    /// The argument that would keep the type, if it is evident and may be quoted.
+    /// The command-line argument that would keep the old type, such as `'"8080"'` for a string. It is `None` if there
+    /// is no evident one, or if the value must not be quoted.
     pub spelling: Option<String>,
 }
 
@@ -89,8 +90,8 @@ impl TypeFinding {
     }
 }
 
-/// Checks each changed field of an ordinary key. Beyond [`MAX_WARNINGS_PER_KEY`], one [`TypeFinding::More`] stands for
-/// the remaining findings.
+/// Checks each changed field of a key that is no variable of an environment. Beyond [`MAX_WARNINGS_PER_KEY`], one
+/// [`TypeFinding::More`] stands for the remaining findings.
 pub(crate) fn check(change: &Change<'_>, facts: &StoreBeforeWrite) -> Vec<TypeFinding> {
     // Of a feature flag, only the variants are checked. The operands of its rule change their types in ordinary edits.
     let checked_prefix = if change.is_flag() {
@@ -123,7 +124,7 @@ pub(crate) fn check(change: &Change<'_>, facts: &StoreBeforeWrite) -> Vec<TypeFi
             return;
         }
 
-        // Beyond the limit, it only matters whether some field changes its type.
+        // Beyond the limit, no finding is added. But a change of type is serious, and so becomes the summary's kind.
         if kind_beyond_limit.is_some() {
             if let Some(old) = field.old
                 && !is_variable(change, field, old)
@@ -174,8 +175,8 @@ fn check_field(change: &Change<'_>, field: &Field<'_>) -> Option<TypeFinding> {
     }
 }
 
-/// Returns whether a field is a scalar in a document of variables. It arrives as text, whatever its type here.
-/// Only `getString()` and a dotenv export need it to be a string.
+/// Returns whether a field is a scalar in a document of variables, before and after the write. PHP gets such a field as
+/// text whatever its JSON type. Only `getString()` and a dotenv export need it to be a string.
 fn is_variable(change: &Change<'_>, field: &Field<'_>, old: &Value) -> bool {
     let is_scalar = |value: &Value| matches!(value, Value::String(_) | Value::Number(_) | Value::Bool(_));
     field.depth == 1 && change.has_variables() && is_scalar(old) && is_scalar(field.new)
@@ -229,8 +230,8 @@ pub(crate) fn declared_variable(change: &Change<'_>) -> Option<TypeFinding> {
     }
 }
 
-/// Finds text that was a number and gets a comma, for PHP casts `0,07` to 0. Besides variables, the documents from INI
-/// and properties files have numbers as text.
+/// Finds a string that changes from a number to one with a comma, as from "0.05" to "0,07", which PHP casts to 0.
+/// Numbers are strings in variables, and in documents that come from INI and properties files.
 fn decimal_comma(path: &str, old: &str, new: &str) -> Option<TypeFinding> {
     let is_number = |text: &str| text.trim().parse::<f64>().is_ok();
     if !is_number(old) || !new.contains(',') || !is_number(&new.replacen(',', "", 1)) {
@@ -351,7 +352,7 @@ fn spelling(old: &Value, new: &Value) -> Option<String> {
         (Value::String(_), _) => Some(format!("'\"{text}\"'")),
         (Value::Bool(_), "true" | "yes" | "on" | "1") => Some("true".to_owned()),
         (Value::Bool(_), "false" | "no" | "off" | "0") => Some("false".to_owned()),
-        // The comma of 1,000 may separate thousands.
+        // A decimal comma becomes a point. But with three digits after it, as in 1,000, it may separate thousands.
         (Value::Number(_), _) if text.split_once(',').is_none_or(|(_, rest)| rest.len() != 3) => {
             let number = text.replace(',', ".");
             is_compatible(old, &Value::of_stored(number.as_bytes()).ok()?).then_some(number)

@@ -68,20 +68,21 @@ pub(crate) fn check<'a>(
         .filter(|field| !field.is_order())
         .take(MAX_FIELDS)
     {
-        // The field got its present value from the oldest of the edits that have had this value without a break.
+        // Find the edit that gave the field its present value. `history` is newest first, so for the values [5, 5, 3],
+        // the count is 2, and the edit at index 1 has changed 3 to 5.
         let history = Vec::from_iter(versions.iter().map(|version| value_at(version, &field.path)));
-        let unchanged = history
+        let with_present_value = history
             .iter()
             .take_while(|value| value.as_ref() == field.before)
             .count();
         // No edit can be blamed if even the newest version has another value, or if all known versions have this one.
-        if unchanged == 0 || unchanged == history.len() {
+        if with_present_value == 0 || with_present_value == history.len() {
             continue;
         }
-        let edit_index = unchanged - 1;
+        let edit_index = with_present_value - 1;
 
         let is_by_other_author = edits[edit_index].is_own == Some(false);
-        let brings_back_earlier = history[unchanged..]
+        let brings_back_earlier = history[with_present_value..]
             .iter()
             .any(|value| value.as_ref() == field.after);
         if is_by_other_author || brings_back_earlier {

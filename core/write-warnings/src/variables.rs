@@ -36,7 +36,7 @@ pub(crate) enum VariableFinding {
 
 /// Checks the write of a document of variables.
 pub(crate) fn check(change: &Change<'_>) -> Vec<VariableFinding> {
-    // A key of this name may also be an ordinary setting, such as "production".
+    // A key named `env` may also hold an ordinary setting, such as "production". Only an object has variables.
     let is_object = |value: &Option<Value>| matches!(value, Some(Value::Object(_)));
     if !change.has_variables() || !(is_object(&change.old) || is_object(&change.new)) {
         return Vec::new();
@@ -51,8 +51,8 @@ pub(crate) fn check(change: &Change<'_>) -> Vec<VariableFinding> {
     findings
 }
 
-/// Finds the variables that PHP does not accept. Reports only new problems, because PHP's setting `cfgstore.env_allow`
-/// may accept the stored names.
+/// Finds the variables that PHP does not accept. A problem that the stored document has too is not reported, because
+/// the hosts may have allowed that name in PHP's setting `cfgstore.env_allow`.
 fn refused(change: &Change<'_>) -> Vec<VariableFinding> {
     // The hosts' `cfgstore.env_allow` is unknown here, so the wildcard stands in for it.
     let env_allow = "*";

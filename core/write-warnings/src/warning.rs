@@ -78,8 +78,8 @@ pub enum WarningKind {
 }
 
 impl WarningKind {
-    /// Returns whether `--strict` refuses the write. Every kind that is added must be an exception here, because
-    /// existing scripts use that option, and would begin to fail.
+    /// Returns whether `--strict` refuses a write with this warning. A new kind must be added to the exceptions below,
+    /// or existing scripts with that option would begin to fail.
     pub fn is_strict(self) -> bool {
         !matches!(
             self,

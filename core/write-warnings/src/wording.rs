@@ -81,8 +81,8 @@ impl KeyFinding for SecretFinding {
                 format!("this replaces the sealed value of {name} with plaintext"),
                 "`cfgctl keys reseal` seals it again, with a keyring whose patterns cover it",
             ),
-            // An already encrypted value is written without a keyring. A ciphertext is bound to the name of its store
-            // key, and needs its encryption key, and neither can be checked. The id comes from the input, so it is cut.
+            // An encrypted value is written without a keyring, so nothing can check that it decrypts. The id of its
+            // encryption key comes from the user's input, so it is cut to 64 characters.
             Self::Unverified { key_id } => (
                 WarningKind::UnverifiedSecret,
                 format!(

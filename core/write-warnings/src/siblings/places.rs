@@ -72,9 +72,9 @@ impl DataPlace {
             });
         }
 
-        // The addresses differ, but perhaps only in ciphertexts of the same plaintext. For Redis that is worth a
-        // warning, which the user can silence with another prefix. For a database they could never silence it, so there
-        // is none.
+        // The addresses differ, but two encrypted parts may still have the same plaintext. For Redis that is worth a
+        // warning, which the user can silence by choosing another prefix. A database has no prefix, so its warning
+        // could never be silenced, and is left out.
         if self.data == DataKind::Database {
             return None;
         }
@@ -252,7 +252,8 @@ fn address<'a>(url: Option<&'a str>, separate: AddressParts<'a>) -> Address {
 }
 
 fn parts_of_url(url: &str) -> AddressParts<'_> {
-    // A URL without a scheme may be the stand-in for a secret, which could set every part.
+    // A text without a scheme may be the placeholder of an encrypted URL (see `SECRET`). That URL could set any part,
+    // so the placeholder goes into all three.
     let Some((_scheme, rest)) = url.split_once("://") else {
         return AddressParts {
             host: url,
