@@ -9,9 +9,10 @@ use cfgstore_documents::Value;
 
 use crate::rows::{RULE_FIELDS, is_flag};
 
-/// Applies both changes of `base`, member by member. Returns the result in favour of `mine`, and that in favour of
-/// `theirs`. They differ where the changes overlap. A list counts as one value, because its items move. `None` is a
-/// value that does not exist.
+/// Applies both changes of `base`, member by member. Returns two results: in the first `mine` wins each conflict, and
+/// in the second `theirs` does. So the two are equal if nothing conflicts.
+///
+/// A list counts as one value, because the positions of its items can change. `None` is a value that does not exist.
 pub fn merge(base: Option<&Value>, mine: Option<&Value>, theirs: Option<&Value>) -> [Option<Value>; 2] {
     match (base, mine, theirs) {
         _ if mine == base => [theirs.cloned(), theirs.cloned()],
@@ -57,7 +58,7 @@ fn merge_members(base: &[Member], mine: &[Member], theirs: &[Member]) -> [Vec<Me
     results
 }
 
-/// Returns the names of those `members` that the `others` have too, in the order of the former.
+/// Returns the names that are both in `members` and in `others`, in the order of `members`.
 fn shared_names<'a>(members: &'a [Member], others: &HashMap<&str, &Value>) -> Vec<&'a str> {
     let names = members.iter().map(|(name, _)| name.as_str());
     names.filter(|name| others.contains_key(name)).collect()

@@ -45,12 +45,13 @@ pub(crate) enum ListFault {
 }
 
 /// Returns the keys outside the target that may hold a list for it: the folders above it, and the prefix without its
-/// last slash.
+/// last slash. For `/shop/prod/`, these are `/`, `/shop/` and `/shop/prod`.
 pub fn outer_keys(target: &[u8]) -> impl Iterator<Item = &[u8]> {
     let splits = (1..target.len()).map(|end| target.split_at(end));
     splits.filter_map(|(key, rest)| {
         let splits_utf8_character = matches!(rest, [0x80..0xc0, ..]);
-        // Any separator ends a folder, not only a slash. An open-ended key is one that ends in a letter or digit.
+        // A key counts as a folder if it ends in any separator, as `shop:` does. Otherwise it ends in a letter or a
+        // digit, and is called open-ended.
         let is_folder = !splits_utf8_character && !is_open_ended(key);
         (is_folder || rest == b"/").then_some(key)
     })
@@ -63,6 +64,7 @@ pub fn collect(request: &ComparisonRequest, plan: &mut Comparison) -> Result<Vec
 
     let mut selectors = Vec::new();
     let mut add = |origin, prefix: &Bytes, names: &[String]| {
+        // The budget is told how much memory the selectors take, and fails if that is too much.
         (request.budget)(names.len() * (size_of::<Selector>() + prefix.len()))?;
         selectors.extend(names.iter().map(|name| Selector {
             origin,
@@ -80,7 +82,7 @@ pub fn collect(request: &ComparisonRequest, plan: &mut Comparison) -> Result<Vec
     for (key, stored) in keys {
         plan.lists
             .push((key.clone(), stored.map_or(0, |entry| entry.revision)));
-        // The folder of an environment's variables holds its declaration instead of a list.
+        // A folder key may instead hold a declaration, which marks the folder as a set of environment variables.
         if let Some(entry) = stored
             && !entry.is_declaration()
         {

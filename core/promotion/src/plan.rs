@@ -62,7 +62,8 @@ pub struct ComparedKey {
     pub rows: Vec<DifferenceRow>,
     /// The revision of the target's key, or 0 if there is none.
     pub revision: i64,
-    /// Whether a secret would be encrypted again when it is written to the target.
+    /// Whether the value gets encrypted when it is written to the target, by the keyring or, for a variable, by the
+    /// server.
     target_encrypts: bool,
     /// The target's value, decrypted if secrets are compared.
     before: Option<Bytes>,
@@ -152,17 +153,20 @@ impl ComparedKey {
         let is_variable = request.target.variable(&key).is_some();
         let is_variable_in_source =
             in_source.is_some_and(|entry| request.source.variable(&entry.key).is_some());
-        // In this order: the target has no folder of variables to take this one; a promotion deletes no variable; a key
-        // with a lease is temporary; a secret is kept; secrets were not asked for.
         let skipped = if !is_variable && is_variable_in_source {
+            // The target has no folder of variables to take this one.
             Some(SkipReason::UNDECLARED)
         } else if is_variable && in_source.is_none() {
+            // A promotion deletes no variable.
             Some(SkipReason::OWN_VARIABLE)
         } else if pair.entries().any(|entry| entry.is_leased) {
+            // A key with a lease is temporary, and so is no setting.
             Some(SkipReason::LEASED)
         } else if is_secret && scope.keeps_whole_key() {
+            // The target keeps this secret, so there is no need to decrypt it.
             Some(SkipReason::KEPT)
         } else if is_secret && !request.secrets {
+            // The user has not asked for secrets.
             Some(SkipReason::SEALED)
         } else {
             None
@@ -171,17 +175,17 @@ impl ComparedKey {
         // A secret is decrypted only if it may be promoted.
         let mut before = in_target.map(|entry| entry.value.clone());
         let mut after = in_source.map(|entry| entry.value.clone());
-        let must_open = is_secret && skipped.is_none() && is_selected;
-        if must_open {
+        let must_decrypt = is_secret && skipped.is_none() && is_selected;
+        if must_decrypt {
             before = in_target.map(|entry| request.target.open(entry)).transpose()?;
             after = in_source.map(|entry| request.source.open(entry)).transpose()?;
         }
-        let is_unopened = is_secret && !must_open;
+        let stays_encrypted = is_secret && !must_decrypt;
         record_matches(
             matches,
             before.as_deref(),
             after.as_deref(),
-            is_unopened,
+            stays_encrypted,
             request.budget,
         )?;
 
@@ -234,6 +238,7 @@ impl ComparedKey {
             root_depth,
             budget,
         )?;
+        // A decrypted secret must not end up in the target as plaintext.
         if merged.is_some() && self.is_secret && !self.target_encrypts {
             return Err(Error::Plaintext(shown(&self.key)));
         }
@@ -287,12 +292,12 @@ fn scope_of<'k, 's>(
 }
 
 /// Records in each selector whether its path exists in a key's values, so that misspelt names can be reported. In a
-/// secret that was not decrypted (`is_unopened`), every path counts as found.
+/// secret that was not decrypted (`stays_encrypted`), every path counts as found.
 fn record_matches(
     matches: Vec<Match<'_>>,
     before: Option<&[u8]>,
     after: Option<&[u8]>,
-    is_unopened: bool,
+    stays_encrypted: bool,
     budget: Budget,
 ) -> Result<(), Error> {
     if matches.is_empty() {
@@ -309,8 +314,10 @@ fn record_matches(
         let is_in_new = rows::value_at(new.as_ref(), &path).is_some();
         // A value that is no document stays behind as a whole if any path in it is to be kept.
         let keeps_opaque_value = selector.origin != SelectorOrigin::Only && has_opaque_value;
-        selector.is_found |= path.is_empty() || is_unopened || is_in_old || is_in_new || keeps_opaque_value;
-        selector.is_path_in_target |= !path.is_empty() && (is_in_old || (is_unopened && before.is_some()));
+        selector.is_found |=
+            path.is_empty() || stays_encrypted || is_in_old || is_in_new || keeps_opaque_value;
+        selector.is_path_in_target |=
+            !path.is_empty() && (is_in_old || (stays_encrypted && before.is_some()));
     }
     Ok(())
 }

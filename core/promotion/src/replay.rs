@@ -27,8 +27,9 @@ pub struct Replayed {
     pub conflicts: Vec<String>,
 }
 
-/// Makes the change in `current`, field by field. In a conflict, `current` wins unless the change `overwrites`.
-/// A list, the rule of a flag, a sealed value and anything but a JSON object each count as one field.
+/// Applies the change from `before` to `after` to the `current` value, field by field. In a conflict, `current` wins
+/// unless the change `overwrites`. A list, the rule of a flag, a sealed (encrypted) value and anything but a JSON
+/// object each count as one field.
 pub fn replay(
     key: &[u8],
     [before, after]: ValueChange<'_>,
@@ -60,7 +61,8 @@ pub fn replay(
         copy_rule(&theirs, &mut with_theirs);
     }
 
-    // The conflicts are where it matters in whose favour the merge is.
+    // `with_mine` lets the change win each conflict, and `with_theirs` the edit. So the conflicts are where they
+    // differ.
     let differences = diff(&with_mine, &with_theirs).into_iter();
     let conflicts = differences
         .filter(|difference| !difference.is_order())
@@ -108,7 +110,11 @@ pub fn loses_edit(key: &[u8], change: ValueChange<'_>, current: &Option<Bytes>) 
         Some((form.users, form.conditions, fields.get("variants").copied()))
     };
     let [before, after, current] = [0, 1, 2].map(rule_without_share);
-    current.is_none() || after.is_none() || (current != before && current != after)
+    if current.is_none() || after.is_none() {
+        return true;
+    }
+    // The edit is lost if it has produced a rule that is neither the change's old one nor its new one.
+    current != before && current != after
 }
 
 /// Returns whether a change and a later edit have both set a list, an object as a whole, or a text of several lines.
@@ -147,12 +153,12 @@ pub fn overlap(key: &[u8], changes: [ValueChange<'_>; 2]) -> bool {
     let mut values = changes.into_iter().flatten().flatten();
     let has_flag = values.any(|value| is_flag(key, value));
     let both_change_rule = has_flag && rule(before) != rule(after) && rule(other_before) != rule(other_after);
-    both_change_rule || share_field([before, after, other_before, other_after].map(Some))
+    both_change_rule || fields_overlap([before, after, other_before, other_after].map(Some))
 }
 
 /// Returns whether two changes set a common field, at any depth. The `sides` are the values before and after one
 /// change, and those before and after the other. Anything but an object counts as a single field.
-fn share_field(sides: [Option<&Value>; 4]) -> bool {
+fn fields_overlap(sides: [Option<&Value>; 4]) -> bool {
     let [before, after, other_before, other_after] = sides;
     if before == after || other_before == other_after {
         return false;
@@ -163,7 +169,7 @@ fn share_field(sides: [Option<&Value>; 4]) -> bool {
         return true;
     };
     let objects = [&before, &after, &other_before, &other_after];
-    names_in_either(&before, &after).any(|name| share_field(objects.map(|side| side.get(name).copied())))
+    names_in_either(&before, &after).any(|name| fields_overlap(objects.map(|side| side.get(name).copied())))
 }
 
 /// Parses a value, unless it is missing or encrypted.

@@ -65,7 +65,8 @@ pub struct DifferenceRow {
     pub after: Option<Bytes>,
     /// Why it is not promoted.
     pub skipped: Option<SkipReason>,
-    /// If there are any, the row stands for only these fields of a flag, which move together.
+    /// The fields of a feature flag's rule, if this row stands for that rule. They are promoted together. For any other
+    /// row, this is empty.
     pub(crate) parts: Vec<DifferenceRow>,
 }
 
@@ -80,7 +81,7 @@ impl DifferenceRow {
         // A ciphertext is bound to the name of its key, so one inside a document could not be decrypted in the target.
         let has_seal = before.iter().chain(&after).any(|value| sealed::occurs_in(value));
         if has_seal {
-            // The plaintext opposite a seal may be the same secret, so neither side is shown.
+            // If one side is encrypted, the other side may be the same secret in plaintext. So neither is shown.
             before = None;
             after = None;
         }
@@ -245,7 +246,7 @@ impl KeyScope<'_> {
             return Ok(Vec::new());
         }
 
-        // Nobody can tell whether such a value has a path that is kept.
+        // A value that is no JSON cannot be searched for the kept paths. So any kept path keeps all of it.
         let is_kept = !self.kept.is_empty();
         Ok(vec![DifferenceRow::new(
             &[],
@@ -255,8 +256,8 @@ impl KeyScope<'_> {
         )])
     }
 
-    /// Returns the rows of a feature flag. It is one row, unless a selected or kept path divides it. Its
-    /// [`RULE_FIELDS`] are then still one row, and its other fields have their own.
+    /// Returns the rows of a feature flag. Normally the whole flag is one row. If `--only` or a kept path divides the
+    /// flag, its [`RULE_FIELDS`] still form one row, and each other field has its own.
     fn flag_rows(&self, old: Option<&Value>, new: Option<&Value>) -> Result<Vec<DifferenceRow>, Error> {
         let field_rows = self.member_rows(old, new)?;
         // There is no difference, or already a single one for the whole key.
@@ -283,7 +284,8 @@ impl KeyScope<'_> {
         if in_rule.is_empty() && old.is_some() {
             return Ok(rows);
         }
-        // If a kept path would leave such a fragment, the whole flag stays as the target has it.
+        // A kept path could leave a fragment: a part of a new or deleted flag's rule, or a field of a deleted flag.
+        // Then the whole flag stays as the target has it.
         let splits_rule = is_one_sided && has_kept(&in_rule);
         let outlives_deletion = new.is_none() && has_kept(&rows);
         if splits_rule || outlives_deletion {
@@ -325,7 +327,8 @@ impl KeyScope<'_> {
             let rule = members.filter(|(name, _)| rule_fields.contains(&name.as_str()));
             to_json(Some(&Value::Object(rule.cloned().collect())))
         });
-        // The parts are whole fields of the flag, because a deeper member may have an empty name, and so no path.
+        // Reduce the differences to the flag's top-level fields, such as `variants`. A deeper member may have an empty
+        // name, which no path can express.
         differences.dedup_by(|one, other| one.path[0] == other.path[0]);
         let parts = differences
             .iter()
@@ -362,7 +365,8 @@ impl KeyScope<'_> {
             return Ok(());
         }
 
-        // An object that only one side has is one difference, unless a part of it must stay behind.
+        // An object that both sides have is compared member by member. One that only one side has is a single
+        // difference, unless a part of it must stay behind, because it is not selected or is kept.
         let divides = (old.is_some() && new.is_some()) || !is_selected || keeps_part;
         if divides
             && let (Some(old_members), Some(new_members)) = (divisible_members(old), divisible_members(new))
@@ -443,7 +447,8 @@ pub fn merge(
     if rows.iter().any(|row| row.path.len() == depth) {
         return Ok(new.map(Vec::from));
     }
-    // The rows come from these documents, so no edit fails. Its error could quote a name in a secret.
+    // No edit should fail, because the rows come from these documents. If one does, its error is replaced, because it
+    // could quote a name from a secret.
     let failed = |_| Error::Invalid("nothing is proposed: the values cannot be merged".to_owned());
     budget(old.map_or(0, <[u8]>::len))?;
 

@@ -77,8 +77,9 @@ impl Side {
         entry.key.strip_prefix(&self.prefix[..]).unwrap_or(&entry.key)
     }
 
-    /// Returns whether an entry is a list of what is not promoted. The keys of the prefix and of its folders count
-    /// whatever they hold, because a list in them may be damaged.
+    /// Returns whether an entry is a list of what is not promoted. The prefix itself and any key that ends in a slash
+    /// count whatever their value, because it may be a damaged list. A key that ends in another separator, such as
+    /// `shop:`, counts only if its value looks like a list.
     pub(crate) fn is_list(&self, entry: &KeyWithValue) -> bool {
         let is_folder = matches!(self.name(entry), [] | [.., b'/']);
         is_folder || (!is_open_ended(&entry.key) && mentions_list(&entry.value))

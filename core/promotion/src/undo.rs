@@ -54,9 +54,12 @@ fn undo_flag(key: &[u8], sides: [&Option<Bytes>; 3]) -> Option<Replayed> {
         return None;
     };
 
-    // An unedited audience returns to the usual one, and an edited percentage stays together with its conditions. If
-    // only the conditions are edited, they stay with the lower of the two percentages. The higher one could reach users
-    // whom neither author chose.
+    // Choose the audience after the undo. `usual` is the one before the change, `temporary` the one that the change has
+    // set, and `edited` the present one.
+    // - If nobody has edited it, the usual audience returns.
+    // - If only the conditions are edited, they stay, with the lower of the present and the usual percentage. The
+    //   higher one could reach users whom neither author chose.
+    // - If the percentage is edited, the present audience stays as a whole.
     let [usual, temporary, edited] = [&before, &after, &current].map(Audience::of);
     let wanted = if edited == temporary {
         usual
@@ -74,7 +77,8 @@ fn undo_flag(key: &[u8], sides: [&Option<Bytes>; 3]) -> Option<Replayed> {
         conditions: wanted.conditions.to_vec(),
         share: before.share,
     };
-    // The percentage stays implicit if it was, unless that would mean another one, or leave no rule at all.
+    // A rule may leave its percentage out, and so imply 0 or 100 (see `share`). Keep the spelling from before the
+    // change, unless that would give another percentage than the wanted one, or an empty rule.
     if share(&form) != wanted.share || form == Form::default() {
         form.share = Some(wanted.share);
     }
@@ -83,7 +87,8 @@ fn undo_flag(key: &[u8], sides: [&Option<Bytes>; 3]) -> Option<Replayed> {
         form = current.clone();
     }
 
-    // With the same rule in all three values, an ordinary merge undoes the other fields.
+    // Write the new rule into all three values. The ordinary merge then sees no change of the rule, and undoes only the
+    // other fields.
     let with_new_rule = |value: &Option<Bytes>| Some(Bytes::from(form.write(value.as_ref()?).ok()?));
     let [before, after, current] = sides.map(with_new_rule);
     if before.is_none() || after.is_none() || current.is_none() {
