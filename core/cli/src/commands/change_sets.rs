@@ -27,7 +27,8 @@ use crate::steps::sealed;
 use crate::steps::wait::{Waiter, report_written};
 use crate::time::Time;
 
-/// As the time of a preview, this stands for now: any time in the past does, whatever this host's clock says.
+/// The time with which to preview an immediate publication. The server takes any past time for "now", so this works
+/// even if this host's clock is wrong.
 const NOW_UNIX_MS: i64 = 1;
 
 pub async fn run(
@@ -220,9 +221,11 @@ async fn approve(
         (None, None) => None,
     };
 
-    // The digest tells the server which values over time are approved, and an empty one names none. The values that
-    // were just printed may differ from those that the reviewer saw in `change show`. So their digest is sent only with
-    // --yes, or if `confirm_period` has asked.
+    // The digest identifies the timelines, and tells the server which future values the reviewer approves. It is:
+    // - the one from --values, if that is given;
+    // - or else the present one, if the reviewer has agreed through --yes or the question in `confirm_period`;
+    // - or else empty, which approves none, because the timelines may have changed since the reviewer ran `change
+    //   show`.
     let was_asked = |set: &ChangeSet| stated_period.is_none() && set.period.is_some() && set.amends == 0;
     let confirmed = previewed.filter(|set| yes || was_asked(set));
     let digest = stated_digest
@@ -242,13 +245,16 @@ async fn approve(
     Ok(approved)
 }
 
-/// Returns the temporary change sets whose values a revert would bring back after their end.
+/// Returns the temporary change sets that have ended, but whose values a revert of the change set `id` would restore.
+///
+/// For example, a sale lowers a price for a day, and `id` changes that price during the sale. A revert of `id` in the
+/// next week brings the sale's price back for good.
 async fn ended_temporary_sets(
     client: &Client,
     id: i64,
     revert: &ChangeSet,
 ) -> Result<Vec<(i64, Bytes)>, Failure> {
-    // The revert restores the values from just before the publication, when some temporary change sets may have run.
+    // The revert restores the values from the revision before the publication, so look for temporary change sets there.
     let reverted = client.change_set(id).await?;
     let is_restored = |temporary: &KeyDifference| {
         let mut changes = revert.differences.iter().map(|proposed| &proposed.change);
@@ -271,7 +277,8 @@ async fn ended_temporary_sets(
     Ok(sets)
 }
 
-/// Gives a running temporary change set the values of the change set `values_from`, unless that is 0, or a new end.
+/// Amends a running temporary change set. It gets the values of the change set with the id `values_from`, where 0 keeps
+/// its values, and a new end if `end` is given.
 async fn amend(
     client: &Client,
     step: &Step,
@@ -303,7 +310,7 @@ fn period_of(start: Time, end: Option<Time>) -> Period {
 fn confirm_period(set: &ChangeSet, yes: bool, output: &Output) -> Result<Option<Period>, Failure> {
     if let Some(period) = text::period(set) {
         let period = format!("change set {} {period}", set.id);
-        // The times of an amendment never change.
+        // An amendment (`amends` is not 0) needs no confirmation, because its times never change.
         let yes = yes || set.amends != 0;
         if !yes && (output.is_json() || !leads_terminal()) {
             return Err(Failure::invalid(format!(
@@ -320,8 +327,9 @@ fn confirm_period(set: &ChangeSet, yes: bool, output: &Output) -> Result<Option<
     Ok(set.period)
 }
 
-/// Reads a change set before an action such as its approval, with the warnings for a publication at `at_unix_ms`, field
-/// by field if it `merges`. Returns `None` if the server refuses, because the action then reports that itself.
+/// Reads a change set with the warnings that a publication at `at_unix_ms` would cause. `merges` says that this
+/// publication would write only the changed fields. Returns `None` if the server refuses the preview, because the
+/// action that follows, such as an approval, then reports the reason itself.
 async fn preview(
     client: &Client,
     id: i64,

@@ -20,8 +20,8 @@ const MAX_HOST_ROWS: usize = 8;
 pub async fn run(client: &Client, output: &mut Output) -> Result<ExitCode, Failure> {
     let mut status = health::find(client).await?;
 
-    // Deployments run this on application hosts, to learn whether those can work. A member's backups and certificates
-    // must not fail them.
+    // A deployment runs this on an application host, to learn whether that host can work. So a status without details
+    // counts as healthy if its only problems concern backups and certificates.
     let is_upkeep = |finding: &Finding| {
         matches!(
             Topic::of(&finding.topic),
@@ -32,7 +32,8 @@ pub async fn run(client: &Client, output: &mut Output) -> Result<ExitCode, Failu
         .findings
         .iter()
         .filter(|finding| finding.level == Level::Problem.name());
-    if status.members.is_empty() && problems.all(is_upkeep) {
+    let lacks_details = status.members.is_empty();
+    if lacks_details && problems.all(is_upkeep) {
         status.healthy = true;
     }
 

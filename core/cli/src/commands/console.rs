@@ -85,6 +85,7 @@ async fn disable(server: &LocalServer, output: &mut Output) -> Result<(), Failur
     output.print(text, answer)
 }
 
+/// Returns the line that says how to log in. `new_password` is set only for an administrator who was just created.
 fn how_to_log_in(admin: Option<&str>, new_password: Option<&str>) -> String {
     match (admin.map(quoted), new_password) {
         (Some(name), Some(password)) => {
@@ -150,7 +151,8 @@ fn dry_run_request(asked: &EnableConsole) -> Result<Enable, Failure> {
 fn read_pem(path: &Path) -> Result<String, Failure> {
     let failed = |error| Failure::invalid(cause!("cannot read {}: {error}", quoted(path)));
     let bytes = read_file(path, MAX_FILE_BYTES).map_err(failed)?;
-    // A chain is often pasted, or joined from files with a byte order mark or without a final line break.
+    // A certificate chain is often pasted, or concatenated from several files. That can leave a byte order mark in the
+    // middle, or `-----END …` and `-----BEGIN …` on one line.
     let text = String::from_utf8_lossy(&decode_or_keep(&bytes)).replace("-----BEGIN", "\n-----BEGIN");
     Ok(text
         .replace('\u{feff}', "")
@@ -159,8 +161,8 @@ fn read_pem(path: &Path) -> Result<String, Failure> {
         .collect())
 }
 
-/// Creates a user with the root role, and returns its random password. An existing user is never promoted, because
-/// somebody else may have its login.
+/// Creates a user with the root role, and returns its random password. An existing user is never given that role,
+/// because somebody else may be able to log in as that user.
 async fn add_administrator(client: &Client, name: &str) -> Result<String, Failure> {
     let mut random = [0; 15];
     getrandom::fill(&mut random).map_err(|error| Failure::new(&error.to_string()))?;

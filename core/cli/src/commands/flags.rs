@@ -70,6 +70,7 @@ fn evaluation_context(json: &str, attributes: &[String], id: Option<String>) -> 
         }
         set_attribute(members, path, value);
     }
+    // `targetingKey` is flagd's name for the id of the user.
     members.extend(id.map(|id| ("targetingKey".to_owned(), id.into())));
     Ok(context)
 }
@@ -116,7 +117,7 @@ fn warn(warnings: impl IntoIterator<Item = impl Display>) {
     }
 }
 
-/// Replaces a warning about a sealed flag, because it may quote the rule or its users.
+/// Returns the warning, or a general one if the flag is sealed, because a warning may quote the rule or its users.
 fn masked(warning: String, is_secret: bool) -> String {
     if !is_secret {
         return warning;
@@ -136,6 +137,7 @@ fn problem(invalid: &InvalidFlag, is_secret: bool) -> String {
     }
 }
 
+/// Returns the failure for an invalid flag, without details if the flag is sealed.
 fn refusal(key: &str, invalid: &InvalidFlag, is_secret: bool) -> Failure {
     Failure::invalid(cause!(
         "{}: {}",

@@ -29,7 +29,7 @@ use crate::{clients, input, question};
 use cfgstore_site::host_server::expected_place;
 use wording::AfterLeaving;
 
-/// How often `rotate-ca` asks, once a second, whether all members use the new CA.
+/// How many times `rotate-ca` asks, once a second, whether all members use the new certificate authority (CA).
 const ROTATION_POLLS: usize = 15;
 
 /// Makes this host's store the first member of a cluster, and prints tokens for further machines.
@@ -54,6 +54,7 @@ pub async fn create(
 
     backup_folder::prepare(host_paths(connection)?.data_dir());
     let server = LocalServer::connect(connection).await?;
+    // `switch` asks the server to change its role, and waits until it has restarted in the new one.
     let (role, _) = server.switch("create", &request).await?;
 
     let token = async |kind: Kind, uses| {
@@ -198,8 +199,8 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
     cfgstore_client::join_token::ignore();
     let autostart = false;
     let options = clients::options(connection, autostart)?;
-    // No server is started with --force, because this disk may be a copy of another machine's, whose part the server
-    // would take. Nor is one started on a host that has not joined, where it would create an empty store.
+    // With --force, no server is started: this disk may be a clone of another machine's, and the server would act as
+    // that machine. Nor is one started on a host that has not joined, where it would create an empty store.
     let may_start = !force && options.host_paths().has_joined();
     let is_local = matches!(options.address, Address::Embedded | Address::Unix(_));
 
@@ -222,6 +223,7 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
         }
     };
 
+    // A link ties a directory of PHP code on this host to an environment, from which that code gets its variables.
     let links = readable_links();
     if node.is_some() {
         confirm_leaving(&links, output)?;
@@ -321,7 +323,7 @@ pub async fn rotate_ca(client: &Client, output: &mut Output) -> Result<(), Failu
         if let Ok(report) = client.rotate_ca(&pb::RotateCaRequest { only_report: true }).await {
             waiting_for = report.waiting_for;
         }
-        // The pause comes before the check, because the members need about as long to act on the last report.
+        // Sleep even if no member is awaited any more, because they need about a second to act on the last report.
         tokio::time::sleep(Duration::from_secs(1)).await;
         if waiting_for.is_empty() {
             return output.print(wording::ROTATED.to_owned(), json!({ "rotated": true }));

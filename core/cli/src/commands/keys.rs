@@ -26,7 +26,7 @@ use crate::value::quoted;
 
 /// Returns the kinds of warnings that the user must confirm for `put`, `set` and `unset`. With --yes or --json there
 /// are none.
-fn questions(yes: bool, output: &Output) -> &'static [WarningKind] {
+fn warnings_to_confirm(yes: bool, output: &Output) -> &'static [WarningKind] {
     if yes || output.is_json() {
         return &[];
     }
@@ -219,7 +219,8 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
         }
     };
 
-    let txn = conditional(&key, if_revision).put(&key, value.clone());
+    // The transaction describes the write for the warnings and for --propose. A direct write uses `client.put`.
+    let txn = conditional_txn(&key, if_revision).put(&key, value.clone());
     let mut check = WriteCheck::of_txn(client, &txn, intent.strict)?.named(&key);
     if intent.proposes {
         let code = proposal::propose(check, &txn, &intent.comment, output).await?;
@@ -236,7 +237,7 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
         ..PutOptions::default()
     };
     check.writes[0].expires = ttl.is_some();
-    check.asks_about = questions(yes, output);
+    check.asks_about = warnings_to_confirm(yes, output);
     let revision = check.write_at_once(client.put(&key, value, &options)).await?;
     warn_of_input(output);
     report_written(revision, waiter, output).await?;
@@ -250,7 +251,7 @@ async fn delete(
     intent: Intent,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    let txn = conditional(key, if_revision).delete(key);
+    let txn = conditional_txn(key, if_revision).delete(key);
     let check = WriteCheck::of_txn(client, &txn, intent.strict)?.named(key);
     if intent.proposes {
         return proposal::propose(check, &txn, &intent.comment, output).await;
@@ -272,7 +273,8 @@ async fn delete(
         return Ok(ExitCode::SUCCESS);
     }
 
-    // Scripts delete keys that may be absent, and must not wait for a search for hints each time.
+    // The key did not exist. Skip the search for hints in a script, which may delete absent keys routinely. A name that
+    // ends in a slash gets them anyway, because the user probably means a prefix.
     if !key.ends_with('/') && !io::stderr().is_terminal() {
         return Err(Failure::not_found(key));
     }
@@ -314,11 +316,12 @@ async fn print_watch(
     }
 }
 
-/// Starts a transaction that applies only if the key has the given revision, if there is one.
-fn conditional(key: &str, if_revision: Option<i64>) -> Txn {
+/// Starts a transaction that applies only if the key has the revision `if_revision`. With `None`, it always applies.
+fn conditional_txn(key: &str, if_revision: Option<i64>) -> Txn {
     if_revision.map_or_else(Txn::new, |revision| Txn::new().if_revision(key, revision))
 }
 
+/// Prints the changes of a watch, and returns after `left` of them.
 async fn print_changes(mut watch: Watch, mut left: u64, output: &mut Output) -> Result<(), Failure> {
     while left > 0 {
         let batch = watch.next().await?;

@@ -38,11 +38,11 @@ pub async fn login(token: &str, name: &str, output: &mut Output) -> Result<(), F
         return Err(cfgstore_client::Error::new(cfgstore_client::ErrorKind::Conflict, message).into());
     }
 
-    // The token may work only once, so a repeated command merely renews the login that it has made.
+    // The token may work only once. So if it has created this context already, the command merely renews that login.
     let is_logged_in = folder.0.join(&token_name).exists() && enroll::renew(&folder).await.is_ok();
     if !is_logged_in {
         let staged = IdentityFolder(root.join(&token_name));
-        // Only the login of a CI job is ephemeral, so that the cluster soon forgets it.
+        // This login is permanent. Only that of a CI job is ephemeral, which means that the cluster soon forgets it.
         let is_ephemeral = false;
         if let Err(error) = join(&cluster, &staged, is_ephemeral).await {
             // A permanent failure removes the staging folder. After a transient one it stays: the cluster may have
@@ -53,7 +53,8 @@ pub async fn login(token: &str, name: &str, output: &mut Output) -> Result<(), F
             return Err(error.into());
         }
         fs::write(staged.0.join(&token_name), "").map_err(cannot_write(&staged.0))?;
-        // This fails if there is no earlier context of this name. If one cannot be removed, the rename reports that.
+        // Remove any earlier context of this name. The error is ignored, because usually there is none. If one does
+        // remain, the rename fails.
         let _ = discard(&folder);
         fs::rename(&staged.0, &folder.0).map_err(cannot_write(&folder.0))?;
     }

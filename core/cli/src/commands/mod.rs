@@ -47,7 +47,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 
 pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Failure> {
-    // The host's settings file may choose the store, except for the commands that are listed here.
+    // Most commands apply the host's settings file, which may choose the store. The first four arms are the exceptions.
     let connection = &match &arguments.command {
         // These use files and no store. A restore must take its data directory from the arguments, and not from the
         // settings.
@@ -63,7 +63,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         _ => with_host_settings(arguments.connection)?,
     };
 
-    // Most commands succeed or fail. Those that return early choose their own exit code.
+    // Most commands yield `Ok(())` for success. Those that `return` here choose their own exit code.
     let done = match arguments.command {
         Command::Snapshot(command) => snapshot::run(connection, command, output).await,
         Command::Backup(command) => return backup::run(connection, command, output).await,

@@ -33,7 +33,7 @@ use sides::{Side, Sides};
 
 const NOT_PRUNED: SkipReason = SkipReason("not_pruned", "is only in the target; --prune deletes it");
 const EXISTS: SkipReason = SkipReason("exists", "exists, and --missing only adds");
-/// The server bounds the work of a comparison with such a callback. This command has no bound.
+/// A budget that never ends a comparison. Only the server needs to bound that work.
 const UNLIMITED: Budget = &|_| Ok(());
 
 /// Runs `compare` or `promote`. Unless a change set is proposed, the exit code is a failure if the sides differ, as
@@ -63,7 +63,7 @@ pub async fn run(
     for warning in &plan.warnings {
         output.warn(&format!("warning: {warning}"));
     }
-    warn_of_ends(&sides, output).await;
+    warn_of_temporary_matches(&sides, output).await;
 
     // This begins the last line of the report.
     let mut outcome = "";
@@ -124,7 +124,8 @@ async fn propose(
     let txn = txn(plan, target).await?;
     refuse_frozen(target, plan).await?;
 
-    // Unlike the client that has read the target, this one seals what it writes.
+    // `target.client` leaves values as they are stored. The proposal needs a client that encrypts secrets with the
+    // keyring.
     let client = Client::new(Options {
         keyring: target.keyring.clone(),
         ..target.client.options().clone()
@@ -150,9 +151,10 @@ async fn propose(
     Ok(Some(proposed.map_err(explain)?))
 }
 
-/// Warns if the target has a value of the source only through a temporary change set. That value looks as if it were
-/// promoted already, but the change set's end will undo it.
-async fn warn_of_ends(Sides { source, target, .. }: &Sides, output: &mut Output) {
+/// Warns if the target equals the source only because of a temporary change set. For example, staging has a limit of
+/// 20, and production's limit of 10 is raised to 20 for a day. No difference is found, but production will return to
+/// 10.
+async fn warn_of_temporary_matches(Sides { source, target, .. }: &Sides, output: &mut Output) {
     let is_in_source = |change: &KeyDifference| {
         let name = change.key.strip_prefix(target.prefix.as_bytes());
         let entries = &source.content.entries;
@@ -212,14 +214,15 @@ fn description(arguments: &Promote, sides: &Sides, temporary: &[(i64, Bytes)]) -
     text
 }
 
-/// Fails if a gradual release (a rollout of another change set) is changing one of the keys. The promotion could be
-/// proposed, but the release would hold it up and then outdate it. A release keeps its new value for a key, the
-/// candidate, below `CANARY_PREFIX`.
+/// Fails if one of the keys is frozen, because a gradual release is rolling out another change of it. The promotion
+/// would have to wait for that release, and would then be outdated.
+///
+/// A running release keeps its new value for a key, called the candidate, at `CANARY_PREFIX` followed by that key.
 async fn refuse_frozen(target: &Side, plan: &Comparison) -> Result<(), Failure> {
     let range = Range::prefix([CANARY_PREFIX, target.prefix.as_bytes()].concat());
     let candidates = match target.client.range(&range).await {
-        // From the store's first release on, whoever may read a key may read its candidate. So a denial means that
-        // there has been no release.
+        // A denial means that no release has ever run: the first one grants everybody who may read a key the right to
+        // read its candidate too.
         Err(error) if error.kind == ErrorKind::Denied => return Ok(()),
         found => found?.kvs,
     };

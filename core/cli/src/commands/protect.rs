@@ -101,7 +101,8 @@ fn warn_of_blocked_kill_switches(all: &[ProtectionRule], new: &ProtectionRule, o
 /// Warns of the releases that the new rule may end. `running` is from before the rule was set, because the server may have
 /// ended one of them since.
 fn warn_of_releases(running: &[ChangeSet], rule: &ProtectionRule, output: &mut Output) {
-    // A change set's `prefix` is the common prefix of its keys. With several keys, some may lie below a longer rule.
+    // A change set's `prefix` is the common prefix of its keys. A rule for `/shop/db/` certainly covers a set with the
+    // prefix `/shop/db/pool`. It may also cover a part of one with several keys and the prefix `/shop/`.
     let overlaps = |set: &&ChangeSet| {
         set.prefix.starts_with(&rule.prefix) || (set.keys > 1 && rule.prefix.starts_with(&set.prefix))
     };

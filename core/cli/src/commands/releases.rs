@@ -44,8 +44,8 @@ pub async fn run(client: &Client, command: ReleaseCommand, output: &mut Output) 
     report(&set, output)
 }
 
-/// Repeats a call whose outcome is unknown, as after an election. Its first error stays if that does not help, because
-/// only that one says that the call may have taken effect.
+/// Makes a call, and retries it if its outcome is unknown, as after an election. If the retries fail too, the first
+/// error is returned, because only that one tells the user that the call may have taken effect.
 async fn repeat_if_unsure(call: impl AsyncFn() -> CallResult<ChangeSet>) -> CallResult<ChangeSet> {
     match call().await {
         Err(error) if error.maybe_committed => retry::idempotent(call).await.or(Err(error)),
@@ -60,8 +60,8 @@ async fn start(
     follow: &Follow,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    // A preview gives the warnings for a publication now, for which any time in the past stands. Its failure is
-    // ignored, because the start reports its own.
+    // Preview an immediate publication, to get its warnings. The server takes any past time, such as 1, for "now". A
+    // failed preview is ignored, because the start below reports its own error.
     let (now_unix_ms, merges) = (1, false);
     if let Ok(set) = client.change_set_at(id, now_unix_ms, merges).await {
         warn(client, &set).await;
@@ -102,7 +102,8 @@ async fn status(client: &Client, id: i64, follow: &Follow, output: &mut Output) 
 }
 
 async fn advance(client: &Client, id: i64, step: Option<u32>) -> Result<ChangeSet, Failure> {
-    // The call names the step that it leaves. So neither a repetition nor a decision of the judge at the same moment skips one.
+    // The call names the step to leave, which by default is the present one. That makes it safe to retry: if the first
+    // attempt or the server's judge has advanced the release already, no further step is skipped.
     let step = match step {
         Some(step) => step,
         None => (client.release_status(id).await?.release).map_or(0, |release| release.steps.len() as u32),

@@ -52,10 +52,9 @@ pub async fn run(
             )
         }
 
-        // No schema is drafted for a key that the keyring seals (encrypts), because it would reveal the secret's
-        // structure.
+        // A schema would reveal the structure of a secret, so none is drafted for a key that the keyring encrypts.
         SchemaCommand::Infer { key } if seals(client, &key) => Err(no_draft(&key, &InferError::Sealed)),
-        // A new client without a keyring leaves any other encrypted value encrypted, for the same reason.
+        // A key outside the keyring's patterns may be encrypted too. A client without a keyring cannot reveal that one.
         SchemaCommand::Infer { key } => infer(&connect(connection)?, &key, output).await,
 
         SchemaCommand::List => list(&client.schemas().await?, output),
@@ -168,8 +167,8 @@ fn format_of(file: &Path) -> Format {
     }
 }
 
-/// Reads a schema, and converts it to JSON. A JSON file keeps its bytes, unless it is over the size limit, and may fit
-/// without its white space.
+/// Reads a schema, and converts it to JSON. A JSON file is passed on unchanged. If it exceeds the size limit, it is
+/// compacted instead, because it may fit without its white space.
 fn read_schema(file: &Path) -> Result<Vec<u8>, Failure> {
     let input = Input::of_file(file)?;
     if input.bytes.len() <= MAX_SCHEMA_TEXT_BYTES && is_json(&input.bytes) {

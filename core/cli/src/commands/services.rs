@@ -106,8 +106,8 @@ fn explain_old_agent(error: Error) -> Failure {
     }
 }
 
-/// Prints the result of a change. One that is still pending is a success, because the agent has recorded it and writes it
-/// by itself.
+/// Prints the result of a change. `done` completes the sentence "instance ID …". A change is pending if the agent has
+/// recorded it, but has not written it to the store yet. That is a success, because the agent retries by itself.
 fn report(change: &ServiceChange, done: &str, output: &mut Output) -> Result<(), Failure> {
     let pending = Some(&change.pending).filter(|reason| !reason.is_empty());
     let text = format!("instance {} {done}", printable(&change.id));
@@ -174,7 +174,8 @@ async fn find(connection: &Connection, arguments: Find, output: &mut Output) -> 
     };
 
     if arguments.one {
-        // Any hash is random, because the standard library seeds each process's hasher from the operating system.
+        // This gets a random number without a dependency: each `RandomState` has random keys, so even the hash of 0 is
+        // random.
         let random = RandomState::new().hash_one(0);
         let chosen = Choice::of(&found).pick(random);
         let instance = &found[chosen.ok_or_else(|| nothing_found(&query))?];

@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::server_process;
 
-/// A member that is down must not hold up the status for a whole --timeout.
+/// The timeout for optional calls, so that a member that is down does not delay the status for a whole --timeout.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
@@ -65,8 +65,8 @@ async fn other_members(client: &Client, status: &Status) -> BTreeMap<String, Str
         }));
     }
 
-    // Without a list of the members, the client's own addresses must do. The list needs a majority, which expired
-    // certificates may have cost the cluster.
+    // Fall back to the client's own addresses. Listing the members needs a quorum, and expired certificates, which this
+    // check is for, may be the very reason that there is none.
     let urls = client.options().address.urls();
     let others = urls.iter().filter(|url| is_tls(url) && **url != status.endpoint);
     others.map(|url| (url.clone(), url.clone())).collect()
@@ -74,8 +74,8 @@ async fn other_members(client: &Client, status: &Status) -> BTreeMap<String, Str
 
 /// Describes the certificates of a member that have expired or expire soon.
 async fn member_warnings(mut options: Options, url: String, name: String) -> Vec<String> {
-    // A user who has named the members should be able to reach each. One who uses this host's socket may have no access
-    // to them, so no credentials are sent, and a failure is no warning.
+    // If the user has connected to the members directly, each should be reachable, and a failure deserves a warning. A
+    // user of this host's socket may have no access to them. Then no credentials are sent, and a failure is ignored.
     let expects_access = matches!(options.address, Address::Members(_));
     options.call_timeout = options.call_timeout.min(PATIENCE);
     if !expects_access {

@@ -24,7 +24,8 @@ use crate::sys;
 use crate::time::seconds;
 
 const POLL: Duration = Duration::from_millis(10);
-/// How often to look for the holder of the lock. A client that starts a server holds it for a moment, too.
+/// How many times to look for the server that holds the lock. One look may find a client instead, which holds the lock
+/// for a moment while it starts a server.
 const ATTEMPTS: u32 = 20;
 
 pub async fn run(connection: &Connection, stop: &Stop, output: &mut Output) -> Result<(), Failure> {
@@ -71,11 +72,11 @@ async fn stop_all(store: &Path, limit: Duration, output: &mut Output) -> Result<
     failures.result()
 }
 
-/// Lists the data directories of the agents that clients have started. They lie two levels below a root, in folders
-/// whose names begin with [`AGENTS`].
+/// Lists the data directories of the agents that clients have started. Each is `ROOT/FOLDER/NAME`, where `ROOT` is one
+/// of `host::agent_roots`, and `FOLDER` begins with [`AGENTS`].
 fn agents_in(store: &Path) -> impl Iterator<Item = PathBuf> {
-    // This lists only real subdirectories. They may belong to other users, whose symbolic links must not lead root to
-    // another server.
+    // This lists subdirectories, but no symbolic links. Another user could plant a link, to make the root user stop a
+    // different server.
     let list = |dir: &Path| {
         let entries = dir.read_dir().into_iter().flatten().flatten();
         entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
@@ -126,7 +127,8 @@ async fn stop_in(
     let name = dir.display();
     let id = server.as_ref().map(|server| server.id);
     if reported_id.is_some_and(|reported| Some(reported) != id) {
-        // The server has reported this path, but here it leads to another directory.
+        // The server has reported this path, but does not hold the lock here. It sees another file system, as in a
+        // container.
         return Err(in_another_container(dir));
     }
     let report = json!({ "data_dir": name.to_string(), "stopped": id.is_some(), "pid": id });
@@ -151,7 +153,8 @@ async fn stop_in(
     output.print(format!("stopped process {} in {name}", server.id), report)
 }
 
-/// Opens a data directory's lock file. Its owner may be another user, so this follows no link, and waits for no pipe.
+/// Opens a data directory's lock file. Another user may control that file, so this follows no symbolic link
+/// (`O_NOFOLLOW`), and does not hang on a named pipe (`O_NONBLOCK`).
 fn open_lock(dir: &Path) -> io::Result<File> {
     File::options()
         .read(true)

@@ -35,7 +35,8 @@ pub fn init(arguments: &TlsInit, output: &mut Output) -> Result<(), Failure> {
         let (name, given) = member
             .split_once('=')
             .map_or((member, None), |(name, hosts)| (name, Some(hosts)));
-        // On the clients' side, a common name identifies a user. So a member's certificate has none there.
+        // A common name in a certificate from the clients' authority would be taken for a user's name. So a member gets
+        // one only in its peer certificate.
         for (directory, common_name) in [(&mut for_clients, ""), (&mut for_peers, name)] {
             let hosts = hosts_of(name, given, &directory.path, arguments)?;
             let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
@@ -155,7 +156,8 @@ impl AuthorityDirectory {
         cfgstore_os::create_dirs(&self.path, 0o700)
             .map_err(|error| Failure::internal(cause!("cannot create {}: {error}", self.path.display())))?;
 
-        // Scripts may use --renew for their first run too, so a mistyped name or directory is no error.
+        // Renewing a certificate that does not exist suggests a mistyped name or directory. It is only a warning,
+        // because scripts may use --renew for their first run too.
         let is_first = |(files, _): &&(KeyFiles, Issued)| is_renewal && existing(files).is_none();
         for (files, _) in self.issued.iter().filter(is_first) {
             let signer = if self.is_new {

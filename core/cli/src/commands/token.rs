@@ -59,7 +59,8 @@ async fn create(client: &Client, mut asked: CreateToken, output: &mut Output) ->
             "warning: {prefix:?} does not end with /, so it covers all keys that begin with it"
         ));
     }
-    // A special role replaces the prefixes, because it has the permissions for them.
+    // With --read-only-variables, a role is created with the permissions for the prefixes. The token gets that role
+    // instead of the prefixes themselves.
     if asked.read_only_variables {
         asked.roles = vec![read_only::create_role(client, &asked).await?];
         asked.prefixes.clear();

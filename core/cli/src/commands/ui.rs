@@ -96,7 +96,8 @@ fn print_address(console: &Local, output: &mut Output) -> Result<(), Failure> {
 fn lines_of_stdin() -> io::Result<mpsc::Receiver<()>> {
     let (sender, lines) = mpsc::channel(1);
     std::thread::Builder::new().spawn(move || {
-        // In a background job, the read then fails instead of stopping the process with SIGTTIN.
+        // A background job that reads its terminal is stopped by SIGTTIN. With that signal blocked, the read only
+        // fails.
         cfgstore_os::block_all_signals();
         let mut stdin = io::stdin().lock();
         loop {

@@ -16,8 +16,8 @@ use crate::steps::hints;
 pub struct FolderListing {
     /// The folder's name with its last slash. It is empty for the top level.
     pub folder: Bytes,
-    /// The entries, sorted by name. One whose `key_count` is not 0 is a subfolder. The first may be the key that has
-    /// the folder's name without the slash.
+    /// The entries, sorted by name. An entry is a subfolder if its `key_count` is above 0, and otherwise a key. The
+    /// listing of `/shop` begins with the key `/shop` itself, if that exists besides the folder `/shop/`.
     pub entries: Vec<KeyEntry>,
 }
 
@@ -64,8 +64,8 @@ pub async fn read(
     Ok(FolderListing { folder, entries })
 }
 
-/// Reads the top level. A leading slash is not a level of its own, or the top level of most stores would consist of
-/// `/`. So this combines the content of `/` with the keys that do not begin with a slash.
+/// Reads the top level, which combines the content of `/` with the keys that do not begin with a slash. The keys
+/// `/shop/db` and `motd` are listed as `/shop/` and `motd`. Otherwise most stores would show nothing but `/`.
 async fn read_top_level(client: &Client, depth: u32, with_sizes: bool) -> Result<FolderListing, Failure> {
     let mut entries = all_pages(client, b"/", depth, with_sizes).await?;
     let others = all_pages(client, b"", depth, with_sizes).await?;
@@ -123,11 +123,11 @@ async fn not_found(client: &Client, name: &[u8]) -> Failure {
     let message = cause!("\"{}\" is not a key or a folder that you may read", shown(name));
 
     // The user may have typed only the beginning of a name, or have added or omitted its first slash.
-    let with_other_start = name
+    let with_slash_toggled = name
         .strip_prefix(b"/")
         .map_or_else(|| [b"/", name].concat(), <[u8]>::to_vec);
     let with_sizes = false;
-    for prefix in [name, &with_other_start] {
+    for prefix in [name, &with_slash_toggled] {
         if let Ok(Some(entry)) = first_entry(client, prefix, with_sizes).await {
             let similar = if prefix.ends_with(b"/") {
                 prefix

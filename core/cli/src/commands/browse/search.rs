@@ -124,8 +124,9 @@ async fn in_schemas(client: &Client, search: &SearchKeysRequest, limit: usize) -
             continue;
         };
 
-        // A schema applies to one key, or with `*` to a prefix. Its keys overlap with the searched ones only if one of
-        // the two prefixes continues the other. The longer one, which sorts last, then selects the overlap.
+        // A schema applies to one key, or with `*` to a prefix. List only the keys that are below both that prefix and
+        // the searched one: for `/shop/*` and `/shop/db/`, those below `/shop/db/`. If one prefix continues the other,
+        // it is the one that sorts last. Otherwise no key is below both.
         let start = bound.pattern.trim_end_matches('*').as_bytes();
         let is_one_key = start.len() == bound.pattern.len();
         let prefix = start.max(&search.prefix[..]);
@@ -177,7 +178,8 @@ fn line(SearchHit { found, label }: &SearchHit) -> String {
     match &found.in_value {
         None => key,
         Some(value) if value.path.is_empty() => format!("{key}  {}", printable(&value.excerpt)),
-        // The text was found in a member's name. The excerpt would repeat that name, and look like its value.
+        // The text was found in the name of a JSON field, so only the path is printed. `db.host: host` would look as if
+        // the field's value were "host".
         Some(value) if value.path.replace("\\.", ".").ends_with(&value.excerpt) => {
             format!("{key}  {}", printable(&value.path))
         }

@@ -49,7 +49,8 @@ pub async fn run(
     } else {
         i64::MAX
     };
-    // This transaction serves only the warnings and --propose. A direct write builds its own.
+    // Plan the transaction, for the warnings and for --propose. `transfer_if_unchanged` below plans it again to write
+    // it.
     let txn = client.transfer_txn(&transfer).await?;
     if txn.is_empty() {
         return report_missing(client, &source, arguments.prefix, output).await;
@@ -62,7 +63,7 @@ pub async fn run(
         Range::key(&source)
     };
     let is_copied = |change: &KeyDifference| change.key.starts_with(source.as_bytes());
-    // A scheduled change may have set a source's value only for a while. The copy would keep it, which gets a warning.
+    // Warn if a source has a temporary value, which a scheduled change will take back. The copy would keep it for good.
     let latest_revision = i64::MAX;
     check.temporary = temporary(client, &sources, latest_revision, is_copied).await;
     if arguments.intent.proposes {

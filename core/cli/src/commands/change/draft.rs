@@ -19,16 +19,16 @@ use crate::failure::Failure;
 use crate::value::{quoted, to_line};
 
 const DIRECTORY_PREFIX: &str = "cfgctl-edit-";
-/// The file with the name of the key.
-const KEY: &str = ".key";
+/// The file that contains the name of the edited key.
+const KEY_FILE: &str = ".key";
 /// The file with the value from which the edit began. It is missing for a new key.
-const BASE: &str = ".base";
+const BASE_FILE: &str = ".base";
 /// An empty file, which exists if the value has to be sealed (encrypted) when it is written.
-const SEALED: &str = ".sealed";
+const SEALED_FILE: &str = ".sealed";
 /// Limits the search for unfinished edits in a crowded temporary directory.
 const MAX_SEARCHED_FILES: usize = 10_000;
 
-/// One edit in progress: a directory with the user's text, and with the files [`KEY`], [`BASE`] and [`SEALED`].
+/// One edit in progress: a directory with the user's text, and with [`KEY_FILE`], [`BASE_FILE`] and [`SEALED_FILE`].
 pub struct Draft {
     pub directory: PathBuf,
     /// The file that the user edits.
@@ -57,9 +57,9 @@ impl Draft {
         let directory = builder.tempdir().map_err(failed)?;
 
         let mut draft = Draft::at(directory.path(), key, format);
-        draft.write(&directory.path().join(KEY), key.as_bytes())?;
+        draft.write(&directory.path().join(KEY_FILE), key.as_bytes())?;
         if is_sealed {
-            draft.write(&directory.path().join(SEALED), b"")?;
+            draft.write(&directory.path().join(SEALED_FILE), b"")?;
             draft.is_sealed = true;
         }
         draft.replace(&format.print(base.as_deref()), base)?;
@@ -87,7 +87,7 @@ impl Draft {
             file: directory.join(format!("{name}.{}", format.extension())),
             format,
             base: None,
-            is_sealed: directory.join(SEALED).exists(),
+            is_sealed: directory.join(SEALED_FILE).exists(),
         }
     }
 
@@ -97,7 +97,7 @@ impl Draft {
             .file_name()?
             .as_bytes()
             .starts_with(DIRECTORY_PREFIX.as_bytes());
-        if !is_ours || fs::read(directory.join(KEY)).ok()? != key.as_bytes() {
+        if !is_ours || fs::read(directory.join(KEY_FILE)).ok()? != key.as_bytes() {
             return None;
         }
 
@@ -106,7 +106,7 @@ impl Draft {
             .iter()
             .map(|&format| Draft::at(directory, key, format));
         Some(Draft {
-            base: fs::read(directory.join(BASE)).ok().map(Bytes::from),
+            base: fs::read(directory.join(BASE_FILE)).ok().map(Bytes::from),
             ..drafts.find(|draft| draft.file.exists())?
         })
     }
@@ -128,8 +128,8 @@ impl Draft {
         })
     }
 
-    /// Returns the files of this user's other unfinished edits of the key. If a terminal has hung up, its user never
-    /// saw the message that says where the edit is kept.
+    /// Returns the files of this user's other unfinished edits of the key. The user may not know of them: if the
+    /// terminal hung up, the message that says where an edit is kept was never seen.
     pub fn others(&self, key: &str) -> Vec<PathBuf> {
         let owner = |path: &Path| Some(fs::symlink_metadata(path).ok()?.uid());
         let entries = fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten();
@@ -156,7 +156,7 @@ impl Draft {
     /// Replaces the user's text, and records the value on which the new text is based.
     pub fn replace(&mut self, text: &str, base: Option<Bytes>) -> Result<(), Failure> {
         self.write(&self.file, text.as_bytes())?;
-        let path = self.directory.join(BASE);
+        let path = self.directory.join(BASE_FILE);
         match &base {
             Some(value) => self.write(&path, value)?,
             None if self.base.is_some() => {
@@ -187,9 +187,9 @@ impl Draft {
     pub fn has_files_of_editor(&self) -> bool {
         let own = [
             self.file.clone(),
-            self.directory.join(KEY),
-            self.directory.join(BASE),
-            self.directory.join(SEALED),
+            self.directory.join(KEY_FILE),
+            self.directory.join(BASE_FILE),
+            self.directory.join(SEALED_FILE),
         ];
         fs::read_dir(&self.directory)
             .into_iter()
@@ -222,7 +222,7 @@ pub fn resuming_command(file: &Path) -> String {
             None => (&*text, None),
         };
         match option {
-            // `--resume` must come before a `--`, so that and all later words are held back.
+            // Nothing after `--` counts as an option, so `--resume` must be inserted before it.
             "--" => after_options.extend(std::iter::once(argument).chain(&mut arguments)),
 
             // These options are dropped with their values, except for the name in `--user NAME:PASSWORD`.

@@ -91,8 +91,9 @@ pub async fn run(
 
     let mut signals = Signals::new()?;
     let mut draft = open_draft(&key, arguments, stored, output)?;
-    // Each round runs the editor, which yields `None` unless a signal has ended it, and then reviews the text. An edit
-    // that is finished returns from the function. One that fails or is interrupted leaves the loop, to keep its draft.
+    // Each round runs the editor, and then reviews the text. `editor.run` returns `None` after a normal exit, and
+    // otherwise the signal that has ended the edit. A finished edit returns from the function. A failed or interrupted
+    // one breaks out of the loop, so that `keep_draft` runs.
     let code = loop {
         let outcome = match editor.run(&draft.file, &mut signals).await {
             Ok(None) => tokio::select! {
@@ -175,7 +176,7 @@ fn keep_draft(
     code: Result<ExitCode, Failure>,
     output: &Output,
 ) -> Result<ExitCode, Failure> {
-    // This comes before any message, because the terminal may have hung up.
+    // Remove a draft without work before printing anything, because the terminal may have hung up.
     if draft.is_unchanged() && !draft.has_files_of_editor() {
         draft.remove()?;
         return code;
@@ -206,7 +207,7 @@ async fn review(key: &EditedKey<'_>, draft: &mut Draft, output: &mut Output) -> 
             ));
         }
 
-        // Without a user, a syntax error may go to a log, and must not quote a secret.
+        // In a script, a syntax error may end up in a log, so it must not quote a secret.
         let is_secret = key.is_sealed() && !is_interactive();
         let value = match draft.format.parse(&file, draft.base.as_deref(), is_secret) {
             Ok(value) => value,
@@ -244,7 +245,8 @@ async fn review(key: &EditedKey<'_>, draft: &mut Draft, output: &mut Output) -> 
         }
         show(key, format, stored.clone(), Some(value.clone()), output)?;
         let write = PlannedWrite {
-            // A direct write keeps any lease of the key, so it needs no warning that the key becomes permanent.
+            // `expires` suppresses the warning that a key with a time to live becomes permanent. A direct write keeps
+            // the key's lease, so that warning would be wrong.
             expires: !key.proposes,
             ..PlannedWrite::new(key.name.as_bytes(), Some(sealed.clone()))
         };
@@ -355,8 +357,9 @@ fn outcome_of(answer: Answer, failure: Failure) -> Result<EditOutcome, Failure> 
 fn rebase(key: &str, draft: &mut Draft, mine: &[u8], stored: Option<Bytes>) -> Result<bool, Failure> {
     let format = draft.format;
     let sides = [draft.base.as_deref(), Some(mine), stored.as_deref()];
-    // Documents are merged field by field. That gives two versions, which differ only where the changes overlap. Plain
-    // text is not merged, nor are two different rules of a feature flag, whose mixture neither author chose.
+    // Documents are merged field by field. `merge` returns two versions with the changes of both sides: where the
+    // changes overlap, one has the user's and the other has the store's. So equal versions mean a clean merge. Plain
+    // text is not merged. Nor are two different rules of a feature flag, because neither author chose their mixture.
     let [mine, theirs] = match sides.map(|side| format.document(side)) {
         [base, mine @ Some(_), theirs @ Some(_)] if !mixes_flags(key, sides) => {
             merge(base.as_ref(), mine.as_ref(), theirs.as_ref()).map(|version| {
@@ -385,7 +388,8 @@ fn show(
     after: Option<Bytes>,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    // Without a user, the output may go to a log.
+    // In a script, the output may end up in a log. So nothing of a sealed value is printed, and likely secrets are
+    // masked.
     if !is_interactive() && (output.is_json() || key.is_sealed()) {
         return Ok(());
     }

@@ -34,8 +34,9 @@ impl Editor {
 
     /// Returns the shell command that opens `file`. As in git, the variable is a part of that command.
     fn command(&self, file: &Path) -> Command {
-        // A shell that stayed between the two processes would die of a Ctrl-C that the editor handles, and would not pass
-        // signals on. So a simple command replaces the shell, and for any other the shell ignores Ctrl-C.
+        // A shell between cfgctl and the editor would die of a Ctrl-C that the editor handles, and would not pass
+        // signals on. So for a simple command such as `code --wait`, `exec` replaces the shell with the editor. That is
+        // impossible for `TERM=xterm vi` or `cd /tmp; vi`, where `trap` makes the shell survive Ctrl-C instead.
         let text = self.0.to_string_lossy();
         let begins_with_program = text
             .split_whitespace()
@@ -51,7 +52,8 @@ impl Editor {
         command
     }
 
-    /// Waits until the user has edited the file. Returns the signal that has ended the edit instead, if any.
+    /// Runs the editor on the file, and waits for it. Returns `None` if it exits successfully, or the number of the
+    /// signal that has interrupted the edit.
     pub async fn run(&self, file: &Path, signals: &mut Signals) -> Result<Option<libc::c_int>, Failure> {
         let failed = |why: String| Failure::new(&format!("the editor {:?} failed: {why}", self.0));
         let mut command = self.command(file);
@@ -59,7 +61,7 @@ impl Editor {
         loop {
             tokio::select! {
                 biased;
-                // The terminal sends SIGINT to the editor too, which decides what it means.
+                // SIGINT is ignored, because the terminal sends it to the editor too. Any other signal is forwarded.
                 number = signals.next() => if number != libc::SIGINT {
                     if let Some(process) = child.id() {
                         sys::send_signal(process, number);

@@ -1,9 +1,11 @@
 //! `cfgctl exec` runs a program with keys of the store as its environment variables.
 //!
-//! The variables come from the keys below some prefixes, or from some documents. Either list is a list of layers, in
-//! which the first takes precedence. While the store is unreachable, this host's copy of the keys is used. A document
-//! named `env`, such as `/shop/env`, stands for a .env file: each of its members is a variable. An environment is the
-//! newer form of that, a folder with a key for each variable, which this command skips.
+//! The variables come from the keys below each --prefix, or from the JSON documents that --env names. Each prefix or
+//! document is a layer, and the first layer takes precedence. While the store is unreachable, this host's copy of the
+//! keys is used.
+//!
+//! A document named `env`, such as `/shop/env`, stands for a .env file: each of its fields is a variable. An
+//! environment is the newer form of that, a folder with a key for each variable. This command skips environments.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -44,6 +46,7 @@ impl VariableSource {
         }
     }
 
+    /// Returns whether [`Self::names`] are whole keys, and not prefixes.
     fn has_exact_keys(&self) -> bool {
         matches!(self, VariableSource::Documents(_))
     }
@@ -132,7 +135,8 @@ fn warn_of_surprises(keys: &SourceKeys, prefixes: &[String], output: &mut Output
         ));
     }
 
-    // The document of a .env file supplies its variables unchanged only if it is directly below a prefix.
+    // The variables of an `env` document keep their names only if it is directly below a prefix. With the prefix
+    // `/shop/`, that holds for `/shop/env`. The names from `/shop/api/env` get the document's path before them.
     let is_directly_below_prefix = |key: &[u8]| {
         prefixes
             .iter()
@@ -254,7 +258,7 @@ fn read_host_copy(
         .names()
         .iter()
         .map(|name| copy.read(name, source.has_exact_keys()));
-    // If the copy lacks a document, the outage is reported below instead of a missing key.
+    // `group_by_name` fails if the copy lacks a document. That error is dropped, so that the outage is reported below.
     let keys = group_by_name(source, found.collect::<Result<_, _>>()?).unwrap_or_default();
     if keys.by_name.is_empty() {
         return Err(outage);
@@ -273,6 +277,7 @@ fn group_by_name(source: &VariableSource, of_layers: Vec<Vec<KeyValue>>) -> Resu
             return Err(php::missing(&to_line(prefix)));
         }
 
+        // This filter rejects the keys that belong to an environment.
         let mut is_ordinary = without_variables();
         for kv in kvs {
             if !is_ordinary(&kv.key, &kv.value) {

@@ -81,8 +81,8 @@ impl EditFormat {
             return Ok(document.to_json().into());
         }
 
-        // Decoding has removed any byte order mark and CR. That undoes what the editor has added, but a value that had
-        // them before keeps them.
+        // `decode` has removed any byte order mark and carriage returns, which the editor may have added. But if the
+        // original value already had some, they are intended, and the file is stored as it was saved.
         let base = base.unwrap_or_default();
         let was_clean = decode(base).is_ok_and(|clean| clean.as_bytes() == base);
         let mut text = match str::from_utf8(file) {

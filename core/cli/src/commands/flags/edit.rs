@@ -74,11 +74,11 @@ async fn run(
     let state = describe_state(&edit, &definition, is_secret);
     warn_of_likely_mistakes(&edit, &definition, is_secret);
 
-    // A scheduled change may have set this flag for a while. When it ends, the server takes a write that left the flag
-    // off and unchanged for a kill switch, and keeps the flag off. So such a write is left out, unless the user has
-    // asked for --off.
+    // Skip a write that changes nothing in a flag that is off, if the flag has scheduled changes. Such a write has a
+    // meaning: when a temporary change ends, the server takes the write for a kill switch, and keeps the flag off. That
+    // is wanted only if the user has given --off.
     let (is_on, _) = summary(&definition);
-    let stays_off_implicitly = !(is_new || edit.off || edit.intent.proposes || is_on);
+    let stays_off_implicitly = !is_on && !edit.off && !is_new && !edit.intent.proposes;
     let skips_write = stays_off_implicitly
         && cfgstore_promotion::is_same(&Some(before.into()), &Some(definition.clone().into()))
         && has_scheduled_changes(client, key).await;
@@ -93,7 +93,7 @@ async fn run(
     }
 
     if !edit.yes && !output.is_json() {
-        check.asks_about = questions(&edit, is_new);
+        check.asks_about = warnings_to_confirm(&edit, is_new);
     }
     let write = async { Ok(client.txn(txn.comment(&edit.intent.comment)).await?.revision) };
     let revision = match check.write_at_once(write).await {
@@ -127,7 +127,8 @@ fn set_variants(edit: &FlagEdit, mut definition: Vec<u8>) -> Result<Vec<u8>, Fai
     Ok(definition)
 }
 
-/// Says whether the flag is on, and for whom. `is_switch` stands for `enable` and `disable`, which have no --on.
+/// Says whether the flag is on, and for whom. The tip about --on is left out for `flag enable` and `flag disable`
+/// (`is_switch`), which lack that option.
 fn describe_state(edit: &FlagEdit, definition: &[u8], is_secret: bool) -> String {
     match summary(definition) {
         (true, _) if is_secret => "on; its rule is sealed".to_owned(),
@@ -155,7 +156,7 @@ async fn has_scheduled_changes(client: &Client, key: &str) -> bool {
 }
 
 /// Returns the warnings that the user of a terminal must confirm.
-fn questions(edit: &FlagEdit, is_new: bool) -> &'static [WarningKind] {
+fn warnings_to_confirm(edit: &FlagEdit, is_new: bool) -> &'static [WarningKind] {
     if edit.off {
         // A pure kill switch must wait neither for the warnings nor for an answer.
         if changes_more(edit) {

@@ -22,7 +22,7 @@ use crate::steps::check::WriteCheck;
 use crate::steps::proposal;
 use crate::value;
 
-/// Deeper references are a cycle, or exceed the depth of a flag.
+/// Limits the recursion of [`expand`]. A rule that nests deeper has a cycle of references, or is too deep for a flag.
 const MAX_NESTING: usize = 64;
 
 /// Writes each flag of a file to a key below `folder`, in one revision, or proposes that.
@@ -71,7 +71,8 @@ pub async fn import(
         return proposal::propose(check, &txn, &apply.comment, output).await;
     }
 
-    // With --propose, this is reached only if nothing differs, and nothing may be written.
+    // With --propose, this is reached only if no flag differs. It stays a dry run then, because a proposal must never
+    // write.
     apply.dry_run = intent.proposes;
     let applied = check.write(client.apply(&apply)).await?;
 

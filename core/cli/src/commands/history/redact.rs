@@ -63,7 +63,7 @@ pub async fn run(client: &Client, arguments: &Redact, output: &mut Output) -> Re
     Ok(output.line(advice)?)
 }
 
-/// Fails if the member does not know --secrets. One that does always reports the secrets that it has kept.
+/// Fails if the server is too old to know --secrets, which shows in a response without the field `kept_secrets`.
 fn check_obeys_secrets(done: &RedactResponse) -> Result<(), Failure> {
     if done.kept_secrets.is_none() {
         return Err(Failure::invalid(

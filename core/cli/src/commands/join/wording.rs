@@ -3,7 +3,8 @@
 //! A member holds a replica of the store, and an application host only uses it. An environment is a set of an
 //! application's variables, whose secrets are encrypted.
 //!
-//! A machine that has left still has on its disk whatever it could read, so most of these texts say verb to replace.
+//! A machine that has left still has on its disk whatever it could read, so most of these texts say which keys, tokens
+//! and passwords to replace.
 
 use cfgstore_join::local::Changed;
 use cfgstore_join::{Kind, Node, pb};
@@ -33,7 +34,8 @@ pub enum AfterLeaving {
     JoinedAgain,
 }
 
-/// Describes a new cluster. `member` and `host` are the tokens for further machines, and `environment` is any that exists.
+/// Describes a new cluster. `member` and `host` are the join tokens for further machines. `environment` is the name of
+/// any existing environment, as an example for --env.
 pub fn created(name: &str, endpoint: &str, member: &str, host: &str, environment: Option<&str>) -> String {
     let options = Machine::this().join_options();
     let mut text = format!(

@@ -50,7 +50,7 @@ impl KeyringFile {
         let named = path_of(source)?;
         let unusable =
             |error: io::Error| Failure::invalid(cause!("cannot open {}: {error}", named.display()));
-        // Resolve links, so that `save` replaces the target and not the link.
+        // Resolve symbolic links, so that `save` replaces the target and not the link.
         let path = fs::canonicalize(named).map_err(unusable)?;
         let file = File::open(&path).map_err(unusable)?;
         if !cfgstore_os::try_lock(&file).map_err(unusable)? {

@@ -11,7 +11,8 @@ use cfgstore_client::{ChangeSetState, Client, ErrorKind, KeyValue, Range, Result
 use crate::output::Output;
 use crate::steps::proposal::UNDECIDED;
 
-/// A change set stays well below the servers' default limit of 1.5 MiB, although it also keeps the old values.
+/// The most bytes of keys and new values in one change set. A change set also keeps the old values, and must stay well
+/// below the servers' default limit of 1.5 MiB.
 const BATCH_BYTES: usize = 256 << 10;
 
 /// A key of the store that a change set will still write, because it is open, is being released gradually, or is
@@ -28,7 +29,8 @@ pub struct PendingWrite {
 
 /// Returns the pending changes below a prefix. The client must have no keyring.
 pub async fn pending(client: &Client, prefix: &str) -> Result<Vec<PendingWrite>> {
-    // A server without change sets has none pending. But if some are stored, an incomplete answer could lose their key.
+    // A server that does not support change sets has none pending. But if the store has records of some, the error
+    // stands: overlooking one could let the user drop an encryption key that it needs.
     let no_limit = 0;
     let mut open = match client.change_sets(UNDECIDED, no_limit).await {
         Err(error) if error.kind == ErrorKind::Unsupported && !has_records(client).await => Vec::new(),
@@ -124,6 +126,7 @@ impl Proposer {
                 .collect();
         }
 
+        // The prefixes are sorted, so the last match is the longest.
         let prefix = self
             .prefixes
             .iter()

@@ -95,7 +95,8 @@ fn mode_name(mode: LockMode) -> &'static str {
     }
 }
 
-/// Formats the id of the lease, with which the caller's claim expires, as `cfgctl lease` takes it.
+/// Formats the id of the caller's lease in hexadecimal, as `cfgctl lease` takes it. The caller's claim to the lock ends
+/// when that lease expires.
 fn lease_text(caller: &LockCaller) -> String {
     format!("{:016x}", caller.lease)
 }

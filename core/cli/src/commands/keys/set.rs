@@ -43,8 +43,9 @@ pub async fn write(
         )));
     }
 
-    // The members of a document such as `/shop/env` are environment variables. If one holds JSON as a string, the new
-    // JSON becomes a string too. As a list or an object, it would no longer arrive as one variable.
+    // The fields of a document such as `/shop/env` are environment variables. If one holds JSON in a string, as in
+    // `"HOSTS": "[1]"`, a new value `[2]` is stored as a string too. As a real list, it would reach the program as one
+    // variable for each item.
     if let Some(value @ [b'[' | b'{', ..]) = json.as_deref().map(<[u8]>::trim_ascii)
         && path.contains("/env.")
         && let Ok(Some(document)) = NameReader::without_layers(client)?.find(&path).await
@@ -70,7 +71,7 @@ pub async fn write(
 
     let write = async {
         let (mut check, txn) = prepare.await?;
-        check.asks_about = super::questions(yes, output);
+        check.asks_about = super::warnings_to_confirm(yes, output);
         if strict {
             // --strict sends exactly the checked transaction. After a conflict, `write_path` would try again with a
             // document that was not checked.
@@ -113,7 +114,8 @@ pub fn as_json(value: String, is_text: bool) -> Result<Vec<u8>, Failure> {
     Ok(value.into())
 }
 
-/// Returns whether a value is a JSON number that no reader can hold. A commit hash such as 12e4567 or 0e12345 is one.
+/// Returns whether a value is valid as a JSON number, but too extreme for a float. Such text is more likely a commit
+/// hash: readers would get infinity for 12e4567, and 0 for 0e12345.
 pub fn is_beyond_floats(value: &str) -> bool {
     let Ok(number) = value.trim().parse::<f64>() else {
         return false;

@@ -21,7 +21,7 @@ struct JsonReport {
     rest: Value,
 }
 
-/// The differences as they are printed. They are named as `--only` takes them.
+/// The differences as they are printed. Each is named without the prefix, as in `db.port`, which `--only` accepts.
 #[derive(Default)]
 struct ShownDifferences {
     changes: Vec<KeyDifference>,
@@ -52,6 +52,7 @@ fn shown_differences(plan: &Comparison, sides: &Sides) -> ShownDifferences {
             } else if changes.is_empty() {
                 // The first row of a secret stands for all. It only shows whether the key is added, changed or deleted.
                 let existed = key.revision != 0;
+                // A row with an empty path is about the whole key.
                 let is_deleted = row.after.is_none() && row.path.is_empty();
                 changes.push(difference(
                     name,

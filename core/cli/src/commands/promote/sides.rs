@@ -80,16 +80,18 @@ impl Sides {
         check_prefixes(from.as_bytes(), to.as_bytes(), is_known_as_one_store)?;
         let mut source = Side::read("source", source_client, source_keyring, from.clone()).await?;
         let mut target = Side::read("target", client, keyring, to.clone()).await?;
-        // Two clusters whose members have the same names and addresses have the same id. So with --from-endpoints,
-        // equal ids prove one store only if the prefixes differ. Equal prefixes are taken for two such twins.
+        // Without --from-endpoints, there is only one store. With it, the cluster ids are compared. But two separate
+        // clusters have the same id if their members have the same names and addresses. So if the prefixes are equal
+        // too, two clusters are assumed, because nobody would compare a prefix with itself.
         let is_one_store =
             arguments.from_endpoints.is_none() || (from != to && source.cluster_id == target.cluster_id);
         check_prefixes(from.as_bytes(), to.as_bytes(), is_one_store)?;
 
         // The server decrypts the secrets of environments. Any others need a keyring.
         if arguments.secrets {
-            let has_secrets = |side: &Side| side.content.entries.iter().any(|entry| is_managed(&entry.value));
-            if target.keyring.is_none() && !has_secrets(&source) && !has_secrets(&target) {
+            let has_managed_secrets =
+                |side: &Side| side.content.entries.iter().any(|entry| is_managed(&entry.value));
+            if target.keyring.is_none() && !has_managed_secrets(&source) && !has_managed_secrets(&target) {
                 return Err(Failure::invalid("--secrets needs a --keyring".to_owned()));
             }
             for Side { client, content, .. } in [&mut source, &mut target] {
@@ -139,7 +141,7 @@ impl Side {
             let no_comment = "";
             for result in self.client.write_variables(request, no_comment).await?.results {
                 let key = Bytes::from(environment.key(&result.name));
-                // The server may take a variable for a secret that the source has in plaintext.
+                // The server encrypts a variable that looks like a secret, even if the source has it in plaintext.
                 if result.secret
                     && plan
                         .changed()

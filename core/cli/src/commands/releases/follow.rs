@@ -78,8 +78,8 @@ impl<'a> Follower<'a> {
         };
         let proposed_unix_ms = set.time_unix_ms;
         loop {
-            // An error is ignored, because a closed output would end the command with the exit code 0, which means a
-            // publication.
+            // A failure to print is ignored. cfgctl exits with 0 if its standard output is closed, and a pipeline would
+            // take that for a publication.
             let _ = self.print_news(&set, output);
             match set.state {
                 ChangeSetState::Published => return Ok(()),
@@ -142,7 +142,7 @@ impl<'a> Follower<'a> {
             return output.json(&ChangeSetSummary::of(set));
         }
 
-        // The record also has the steps that began and ended between two reads.
+        // Print each event since the last call, so that a step which began and ended between two reads is not missed.
         let steps = set.reviews.iter().skip(before.events);
         for step in steps.filter(|step| step.kind != NotificationKind::Approved) {
             let time = utc(step.time_unix_ms);

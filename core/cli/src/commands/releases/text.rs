@@ -1,6 +1,8 @@
-//! Shows a gradual release as text. A release gives the values of a change set (a stored proposal) to more readers in
-//! each step. It compares the requests of those readers, the canary, with a baseline of stable ones. A reason may be a
-//! user's text, so it is escaped.
+//! Shows a gradual release as text.
+//!
+//! A release gives the values of a change set (a stored proposal) to more readers in each step. The server compares the
+//! requests of those readers, the canary, with those of readers that have the old values, the baseline. Its verdict
+//! says how the step is going. The reason for a verdict may be a user's text, so it is escaped.
 
 use std::io;
 
@@ -19,6 +21,7 @@ pub fn reason(set: &ChangeSet) -> &str {
     set.release.as_ref().map_or("", |release| &release.reason)
 }
 
+/// Returns the state of a release: its step and the server's verdict, or how it has ended.
 fn status(set: &ChangeSet) -> String {
     let verdict = set.release.as_ref().map(ReleaseProgress::verdict);
     match (set.state, verdict.unwrap_or_default()) {

@@ -56,6 +56,7 @@ async fn readable_keys(client: &Client) -> Result<Vec<KeyValue>> {
             }
         }
 
+        // The range was denied, so list the readable keys and subfolders of this folder.
         let mut request = ListKeysRequest {
             prefix,
             ..ListKeysRequest::default()
@@ -83,7 +84,7 @@ async fn readable_keys(client: &Client) -> Result<Vec<KeyValue>> {
 pub struct ServiceInstances {
     name: String,
     instances: BTreeMap<Bytes, Instance>,
-    /// The changes after that revision. It connects only when it is first used.
+    /// A watch of the changes after that revision. It connects only when it is first used.
     changes: Watch,
 }
 

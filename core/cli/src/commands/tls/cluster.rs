@@ -21,7 +21,8 @@ const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
 const ROOT: &str = "root";
 const ROOT_YEARS: u32 = 2;
-/// The members' certificates end a month apart, so that a missed renewal first costs only one member.
+/// The lifetimes of the members' certificates. They expire a month apart, so that a missed renewal at first takes down
+/// only one member.
 const MEMBER_DAYS: [u32; 5] = [365, 335, 305, 275, 245];
 
 /// Runs the command. It checks everything before it writes the first file, and replaces none. With --join, the files
@@ -51,7 +52,8 @@ pub fn init(arguments: &ClusterInit, output: &mut Output) -> Result<(), Failure>
             .into_iter()
             .filter(|host| !member.hosts.iter().any(|own| own == host));
         let hosts: Vec<&str> = member.hosts.iter().map(String::as_str).chain(loopback).collect();
-        // On the clients' side, a common name identifies a user. So a member's certificate has none there.
+        // A common name in a certificate from the clients' authority would be taken for a user's name. So a member gets
+        // one only in its peer certificate.
         for (directory, common_name) in [(&mut for_clients, ""), (&mut for_peers, member.name)] {
             let subject = Subject::member(common_name, &hosts).valid_for_days(days);
             issue_once(directory, member.name, &subject, &member.hosts)?;
@@ -154,6 +156,7 @@ impl<'a> Member<'a> {
         let client_url = self.url(CLIENT_PORT);
 
         let anywhere = |port| format!("https://0.0.0.0:{port}");
+        // Choose the URLs at which the member listens for other members, and for clients.
         let (peers, clients) = match self.hosts[0].parse::<IpAddr>() {
             Ok(ip) if ip.is_loopback() => (peer_url.clone(), client_url.clone()),
             Ok(_) => (
@@ -201,7 +204,7 @@ export CFGSTORE_CACERT={dir}/ca.crt CFGSTORE_CERT={dir}/{ROOT}.crt CFGSTORE_KEY=
     )
 }
 
-/// Returns the absolute path as a shell and systemd read it.
+/// Returns the absolute path, quoted if necessary, in a form that both a shell and systemd understand.
 fn shell_path(path: &Path) -> Result<String, Failure> {
     let absolute: PathBuf = std::path::absolute(path)?.components().collect();
     match absolute.to_str() {
