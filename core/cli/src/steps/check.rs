@@ -79,7 +79,8 @@ impl<'a> WriteCheck<'a> {
         ))
     }
 
-    /// Checks values that the server has, in its history or in a change set. They must not be decrypted.
+    /// Checks values that come from the server's history or from a change set. The caller must pass them as they are
+    /// stored, without decrypting them.
     pub fn of_stored<'d>(
         client: &'a Client,
         changes: impl IntoIterator<Item = &'d KeyDifference>,
@@ -105,7 +106,7 @@ impl<'a> WriteCheck<'a> {
     pub async fn write<T, E: From<Error>>(&self, write: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         // A failed check fails the command only if a warning could have stopped the write.
         let warnings = match self.warnings(PRESENT).await {
-            Err(error) if self.may_stop() => return Err(error.into()),
+            Err(error) if self.may_prevent_write() => return Err(error.into()),
             warnings => warnings.unwrap_or_default(),
         };
         let has_strict_warning = warnings.iter().any(|warning| warning.kind.is_strict());
@@ -124,11 +125,13 @@ impl<'a> WriteCheck<'a> {
         write.await
     }
 
-    /// Like [`WriteCheck::write`], for a write that must neither wait for a read nor fail with it, such as a script's
-    /// put or a kill switch. Unless a warning could stop it, it is checked afterwards, against the revision before its
-    /// own. `write` yields its revision.
+    /// Like [`WriteCheck::write`], but writes first and checks afterwards, against the revision before the write. So a
+    /// script's put or the switching off of a feature flag neither waits for the check's reads, nor fails with them.
+    ///
+    /// If a warning could prevent the write, the check still comes first. `write` yields the revision that it has
+    /// created.
     pub async fn write_at_once(&self, write: impl Future<Output = Result<i64, Error>>) -> Result<i64, Error> {
-        if self.may_stop() {
+        if self.may_prevent_write() {
             return self.write(write).await;
         }
         let revision = write.await?;
@@ -137,7 +140,7 @@ impl<'a> WriteCheck<'a> {
     }
 
     /// Returns whether a warning could prevent the write. Otherwise a failed check only costs the warnings.
-    fn may_stop(&self) -> bool {
+    fn may_prevent_write(&self) -> bool {
         self.is_strict || (!self.asks_about.is_empty() && is_typed_at_shell())
     }
 
@@ -162,7 +165,8 @@ impl<'a> WriteCheck<'a> {
         facts.is_change_set = self.is_change_set;
         facts.temporary = self.temporary.clone();
 
-        // Loading a keyring may run a program that supplies it. A rollback of plain values must not wait for that.
+        // The keyring is loaded only if needed, because that may run an external program. A rollback of unencrypted
+        // values must not wait for it.
         let may_be_secret =
             |write: &PlannedWrite| !write.is_from_store || write.value.as_deref().is_some_and(is_envelope);
         let needs_keyring = self.writes.iter().any(may_be_secret) || !facts.timelines.is_empty();
@@ -176,7 +180,8 @@ impl<'a> WriteCheck<'a> {
 
     /// Asks the server how scheduled change sets will change the written keys later.
     async fn timelines(&self, revision: i64) -> Result<Option<Vec<Timeline>>, Error> {
-        // The response to a proposal has its timelines anyway, but that is too late for --strict.
+        // A proposal gets its timelines in the server's response, so only --strict needs them beforehand. An amendment
+        // is meant to change scheduled keys, and needs none.
         if (self.is_change_set && !self.is_strict) || self.is_amendment {
             return Ok(None);
         }

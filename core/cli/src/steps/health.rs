@@ -18,8 +18,10 @@ const ASK_EACH: &str = "run `cfgctl endpoint health --cluster`";
 /// The shortest timeout for a verdict. The member that gives it waits two seconds for the others.
 const MIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Asks a member for its verdict. Unlike [`find`], this does not ask for the status of the server's agent. That request
-/// would make a member start a mirror (a copy of the keys in shared memory), and count as an application host.
+/// Asks a member for its verdict, and for nothing else.
+///
+/// [`find`] also asks the local server for its agent status. That request has side effects on a member: it starts a
+/// mirror (a copy of the keys in shared memory), and then counts as an application host.
 pub async fn ask_members(client: &Client) -> Result<ClusterStatus> {
     let mut patient = client.options().clone();
     patient.call_timeout = patient.call_timeout.max(MIN_TIMEOUT);

@@ -20,7 +20,9 @@ use crate::prefixes::is_open_ended;
 use crate::stderr::hint;
 use crate::value::quoted;
 
+/// The most names that one listing of a folder fetches.
 const PAGE_NAMES: u32 = 1_024;
+/// The most fields of a JSON object that a hint lists.
 const MAX_SHOWN_MEMBERS: usize = 10;
 
 /// Reports a failure that is due to a missing key, with hints. `for_prefix` says what to do if it is a prefix.
@@ -125,7 +127,8 @@ pub async fn about_folder(client: &Client, folder: &str) {
     .await;
 }
 
-/// Prints a hint if a watched name is no key but a prefix. A key that is still to come is no mistake.
+/// Prints a hint if a watched name is no key but a prefix. A key that merely does not exist yet gets none, because the
+/// user may be waiting for it.
 pub async fn about_watched(client: &Client, key: &str) {
     let mut search = suggestions(client);
     let folder = as_folder(key);

@@ -35,7 +35,8 @@ impl HostCopy {
         let timeout = options.call_timeout;
         let keyring = options.keyring.clone();
         with_source(options, |source| {
-            // This takes the newest snapshot. The source is used only once, so any clock reading will do.
+            // `advance` moves the source to the newest snapshot. The source is used only this once, so the time that it
+            // is given does not matter.
             let now_ms = 0;
             let stale_ms = source
                 .advance(now_ms, MinRevision::default(), timeout)
@@ -68,8 +69,8 @@ impl HostCopy {
 
     /// Returns all keys below a prefix, or with `is_exact` only the key of that name, decrypted.
     pub fn read(&self, prefix: &[u8], is_exact: bool) -> Result<Vec<KeyValue>, Error> {
-        // A user's mirror has only the keys that the user may read. Outside those, a key may exist although the mirror
-        // lacks it.
+        // A user's mirror covers only the ranges that the user may read. Elsewhere, a missing key proves nothing, so
+        // such a read fails instead of returning too little.
         let is_covered = self.snapshot.covers_prefix(prefix) || (is_exact && self.snapshot.covers(prefix));
         if !is_covered {
             let message = cause!(

@@ -9,7 +9,8 @@ use cfgstore_join::{now, pb};
 
 use crate::value::quoted;
 
-/// Returns whether a recorded author stands for several people, as it does for every command under sudo.
+/// Returns whether the recorded author of an action could be any of several people: it is unknown, `root`, or a unix
+/// account. Every command under sudo is recorded like that.
 fn is_shared(author: &str) -> bool {
     author.is_empty() || is_user(author, "root") || author.starts_with("unix:")
 }
@@ -113,7 +114,8 @@ async fn invitations(client: &Client, user: &str) -> Vec<String> {
     warnings
 }
 
-/// Warns of the secrets that the user has had decrypted, by environment (an application's set of variables).
+/// Warns of the secrets that the server has decrypted for the user. It names each environment (an application's set of
+/// variables) that they belong to.
 async fn reveals(client: &Client, user: &str) -> Vec<String> {
     let request = pb::ListRevealsRequest {
         // The empty name selects all environments.

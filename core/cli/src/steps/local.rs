@@ -26,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(50);
 const MAX_RETRIES: usize = 200;
 
-fn is_restart(error: &Error) -> bool {
+fn is_server_restarting(error: &Error) -> bool {
     error.code == Some(ErrorCode::Disconnected)
 }
 
@@ -105,8 +105,10 @@ impl LocalServer {
         LocalServer::open(connection, may_start).await
     }
 
+    /// Like [`Self::connect`], but starts the server only if `may_start` is set. Fails if the endpoints are remote.
     pub async fn open(connection: &Connection, may_start: bool) -> Result<LocalServer, Failure> {
-        // With autostart, `clients::options` would enforce `require_endpoints`, so it is enabled only afterwards.
+        // `clients::options` enforces `require_endpoints` if it is given `autostart`. To bypass that setting, the
+        // options are built without `autostart`, and the field is set afterwards.
         let autostart = false;
         let options = Options {
             autostart: may_start && !connection.no_start,
@@ -141,8 +143,8 @@ impl LocalServer {
         let mut retries = 0..MAX_RETRIES;
         let answer = loop {
             match self.0.call_json(method.as_bytes(), body.clone()).await {
-                // An earlier command has finished meanwhile, and the server restarts.
-                Err(error) if is_restart(&error) && retries.next().is_some() => sleep(POLL).await,
+                // The server is restarting, because an earlier command has just changed its role.
+                Err(error) if is_server_restarting(&error) && retries.next().is_some() => sleep(POLL).await,
                 result => break result.map_err(without_preamble)?,
             }
         };
@@ -161,7 +163,8 @@ impl LocalServer {
                     refusal: Some(reason),
                     ..
                 }) => return Err(Failure::invalid(reason)),
-                // The server still belongs to no cluster. An older one says why only if the call is repeated.
+                // The server still belongs to no cluster, so the change may have failed. An older server sets no
+                // `refusal`, and gives its reason only as the error of a repeated call.
                 Ok(Role { node: None, .. }) if ["create", "join"].contains(&name) => {
                     self.call::<serde_json::Value>(name, request).await?;
                 }

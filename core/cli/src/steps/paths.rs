@@ -19,7 +19,8 @@ use crate::stderr;
 use crate::steps::{self, hints};
 use crate::value::{self, to_line};
 
-/// Fails if a name that is no key is a path, for a command that takes only keys.
+/// Fails if `name` is no key, but selects a field in one, as `/shop/db.port` does in `/shop/db`. Commands that take
+/// only whole keys call this. A lookup that fails is ignored.
 pub async fn refuse_path(client: &Client, name: &str) -> Result<(), Failure> {
     match NameReader::without_layers(client)?.find(name).await {
         Ok(Some(document)) if document.has_selected_field() => Err(Failure::invalid(
@@ -94,7 +95,7 @@ pub struct SelectedDocument<'a> {
     layers: Vec<LayerEntry<'a>>,
     /// The value that these layers give together.
     value: Bytes,
-    /// The rest of the name, unless the name is the key.
+    /// The path into the document: `pool.size` for the name `/shop/db.pool.size`. It is `None` if the name is the key.
     path: Option<&'a [u8]>,
 }
 
@@ -137,8 +138,8 @@ impl SelectedDocument<'_> {
         self.at_path(&self.value)
     }
 
-    /// For a path that selects nothing, returns `name` with its last dots escaped, if a field has those dots in its own
-    /// name. The fields from a `.properties` file do.
+    /// Suggests another spelling for a path that selects nothing, in case a field has dots in its own name, as those
+    /// from a `.properties` file do. If `/app` is `{"db.url": …}`, the name `/app.db.url` gives `/app.db\.url`.
     pub fn with_dots_in_name(&self, name: &str) -> Option<String> {
         let path = str::from_utf8(self.path?).ok()?;
         if self.selected().is_some() {
@@ -195,8 +196,9 @@ impl<'a> NameReader<'a> {
         NameReader::new(client, &[], merge, latest_revision)
     }
 
-    /// Returns the longest key at the start of a name. A key that the caller may not read is skipped, unless
-    /// another layer has it.
+    /// Splits a name into the longest existing key and a path, and reads that key. Returns `None` if there is no such
+    /// key. A key that the caller may not read counts as missing, but it is an error if only some of its layers are
+    /// readable.
     pub async fn find(&mut self, name: &'a str) -> Result<Option<SelectedDocument<'a>>, Error> {
         let denial = match self.read(name.as_bytes(), None).await? {
             Lookup::Found(document) => return Ok(Some(document)),
@@ -283,7 +285,8 @@ impl<'a> NameReader<'a> {
         false
     }
 
-    /// Explains why [`NameReader::find`] has found no value for a name.
+    /// Explains why [`NameReader::find`] has found no value for a name. `for_prefix` is the advice to print if the name
+    /// turns out to be a prefix of keys.
     pub async fn hint(&self, name: &str, found: Option<SelectedDocument<'_>>, for_prefix: &str) {
         if let Some(error) = &self.obstacle {
             stderr::hint(&format!(
@@ -358,7 +361,8 @@ pub async fn get(
         reader.find(name).await?
     };
 
-    // A path into a sealed value is an error. A script would take "does not exist" as the cue for its default.
+    // A path into a sealed value fails with an error of its own. If it were reported as missing, a script would fall
+    // back to its default value.
     if let Some(document) = &found
         && document.path.is_some()
         && sealed::hides(&document.value, document.selected())

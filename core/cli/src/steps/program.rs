@@ -22,9 +22,10 @@ use crate::output::Output;
 use crate::value::to_line;
 use crate::{stderr, sys};
 
-/// Writes within this time after a change share its restart.
+/// How long to wait for further writes after a change, so that all of them cause only one restart.
 const GATHER_TIME: Duration = Duration::from_millis(250);
-/// The pause after a problem. Some end without a write, such as an outage or an outdated keyring.
+/// The pause before a retry. Waiting for the next write would not do, because an outage or an outdated keyring can be
+/// over without one.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// A program to run, with everything that its starts need besides the variables from the store.
@@ -38,7 +39,7 @@ pub struct ProgramWithVariables<'a> {
     pub withheld: Vec<OsString>,
     /// The keys whose changes may change the variables.
     pub watched: Vec<WatchOptions>,
-    /// This function is called before each start.
+    /// A callback that gets the program's variables before each start.
     pub starting: &'a dyn Fn(&ProcessVariables),
 }
 
@@ -72,6 +73,7 @@ impl ProgramWithVariables<'_> {
         };
 
         if !self.running.watch {
+            // `exec` returns only if it fails.
             return Err(command(&first).exec());
         }
         let (sender, latest_variables) = watch::channel(first);

@@ -57,7 +57,8 @@ pub async fn report_proposed(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the check of a stored change set, whose values must not be decrypted.
+/// Prepares the search for likely mistakes in the values of a stored change set. The caller must have read `set`
+/// without decrypting it.
 pub fn check<'a>(client: &'a Client, set: &ChangeSet, is_strict: bool) -> WriteCheck<'a> {
     // The values of a decided change set will not be written any more.
     let pending = if UNDECIDED.contains(&set.state) {
@@ -133,7 +134,8 @@ pub async fn explain_refusal(client: &Client, id: i64, error: Error, output: &mu
     if error.kind == ErrorKind::Conflict
         && let Ok(set) = client.change_set(id).await
     {
-        // An error of printing is ignored, because a closed output would end the command with success.
+        // A failure to print is ignored. cfgctl treats a closed standard output as success, which would hide the
+        // refusal.
         let _ = if output.is_json() {
             output.json(&ChangeSetDetails::of(&set, Vec::new()))
         } else {

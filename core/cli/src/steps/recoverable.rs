@@ -31,7 +31,7 @@ const POLL: Duration = Duration::from_millis(250);
 /// advice.
 pub const BACKUPS_STAY_HERE: &str = "the recovery key restores secrets such as APP_KEY only from a backup of the store, and no command copies those to another machine";
 
-/// The answer to that question. `No` has the reason and its remedy.
+/// Whether an environment could be restored after the loss of its store. `No` has the reason and its remedy.
 pub enum Recoverable {
     Yes,
     No(Message),
@@ -164,7 +164,8 @@ fn has_backup(overview: &Overview, environment: &Name, variables: &Variables) ->
     }))
 }
 
-/// Loads a backup. Its directory belongs to the store's user, so root follows no link in it, and waits for no pipe.
+/// Loads a backup, or returns `None` if it is unusable. This may run as root in a directory that the store's user
+/// controls. So it follows no symbolic link (`O_NOFOLLOW`), and does not hang on a named pipe (`O_NONBLOCK`).
 fn load(path: &Path) -> Option<Loaded> {
     let mut options = File::options();
     options

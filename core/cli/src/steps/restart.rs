@@ -36,7 +36,8 @@ pub async fn supervise(
             .collect::<io::Result<Vec<_>>>()
     };
 
-    // Under `nohup`, the program must ignore SIGHUP too. It no longer inherits that once this process has a handler.
+    // Under `nohup`, this process ignores SIGHUP, and so must the program. The handler that is installed below prevents
+    // the program from inheriting that, so it is noted first, and restored in `start`.
     let ignores_hangup = sys::ignores_hangup();
     let mut stops = listen(&STOP_SIGNALS)?;
     let mut forwarded = listen(&FORWARDED_SIGNALS)?;
@@ -68,7 +69,8 @@ pub async fn supervise(
                 say("the variables have changed; restarting the program");
                 let status = stop(&mut child, id, SIGTERM, stop_timeout).await?;
 
-                // A signal to stop may have arrived while the program was ending.
+                // A signal to stop may have arrived while the program was ending. The zero timeout polls without
+                // waiting.
                 if timeout(Duration::ZERO, Signal::first_of(&mut stops)).await.is_ok() {
                     return Ok(status);
                 }

@@ -75,8 +75,10 @@ pub fn check_opened(kv: &KeyValue) -> Result<(), Error> {
     }
 }
 
-/// Returns whether a key that is about to be edited is a secret. Fails if the keyring would decrypt it, but write it
-/// back as plaintext.
+/// Returns whether a key that is about to be edited is a secret, which the keyring will encrypt when it is written.
+///
+/// Fails if the stored value is sealed, but the keyring's patterns do not cover the key. The client would then decrypt
+/// the value, and write it back as plaintext.
 pub async fn check_editable(client: &Client, key: &str) -> Result<bool, Error> {
     if seals(client, key) {
         return Ok(true);

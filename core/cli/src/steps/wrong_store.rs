@@ -16,7 +16,7 @@ use crate::clients;
 use crate::server_process::Process;
 use crate::value::quoted;
 
-/// These commands deal with the server itself, and report its state in their own words.
+/// These commands get no warning of an empty store, because they report the server's state in their own words.
 const ABOUT_THE_SERVER: [&str; 7] = ["backup", "cluster", "doctor", "join", "leave", "status", "stop"];
 /// These commands use no store at all.
 const WITHOUT_STORE: [&str; 4] = ["completion", "context", "login", "tls"];
@@ -33,8 +33,8 @@ enum WrongStore {
     StartedEmpty,
 }
 
-/// Returns the data directory of a container's main server, if there is one. It is found through process 1, or else
-/// through `$ETCD_DATA_DIR`, and counts only if it has a server's socket.
+/// Returns the data directory of a container's main server, if there is one. That is the directory of the server which
+/// runs as process 1, or else `$ETCD_DATA_DIR`. It counts only if it contains a server's socket.
 pub fn of_main_server() -> Option<PathBuf> {
     data_dir_of_first_process()
         .or_else(|| Some(std::env::var_os("ETCD_DATA_DIR")?.into()))
