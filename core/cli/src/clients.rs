@@ -33,7 +33,8 @@ pub fn with_host_settings(mut connection: Connection) -> Result<Connection, Fail
     };
     let selected = from_arguments.completed(Selection::of_host)?;
     if connection.endpoints.trim().is_empty() {
-        // A command reads once, so it needs no agent, and some commands must reach each member.
+        // Bypass the agent, by turning `agent:ADDRESSES` into `ADDRESSES`. A command reads only once, so a local copy
+        // gains nothing, and some commands must reach each member.
         connection.endpoints = selected.endpoints.trim_start_matches("agent:").to_owned();
     }
     connection.data_dir = selected.data_dir;
@@ -41,20 +42,24 @@ pub fn with_host_settings(mut connection: Connection) -> Result<Connection, Fail
     Ok(connection)
 }
 
-/// Drops `$CFGSTORE_ENDPOINTS` if --data-dir has chosen the store, and returns whether it did.
+/// Lets --data-dir override `$CFGSTORE_ENDPOINTS`: if the two select different stores, this clears the endpoints.
+/// Returns whether it did.
 pub fn prefer_data_dir(connection: &mut Connection, matches: &ArgMatches) -> bool {
-    let overrides = matches.value_source("endpoints") == Some(ValueSource::EnvVariable)
-        && names_other_store(connection, matches.subcommand_name() == Some("mirror"));
+    let is_from_environment = matches.value_source("endpoints") == Some(ValueSource::EnvVariable);
+    // `cfgctl mirror` starts this host's agent.
+    let starts_agent = matches.subcommand_name() == Some("mirror");
+    let overrides = is_from_environment && data_dir_conflicts_with_endpoints(connection, starts_agent);
     if overrides {
         connection.endpoints.clear();
     }
     overrides
 }
 
-/// Returns whether --data-dir names an embedded store, when endpoints are set too. The directory may instead belong to
-/// this host's agent for those endpoints, and then both options mean the same store. `starts_agent` says that the
-/// command is one that starts such an agent.
-fn names_other_store(connection: &Connection, starts_agent: bool) -> bool {
+/// Returns whether --data-dir and the endpoints are both set, and select different stores.
+///
+/// They conflict if the directory is for an embedded store. They agree if it is the directory of the server that the
+/// endpoints lead to, such as this host's agent. `starts_agent` says that the command starts an agent.
+fn data_dir_conflicts_with_endpoints(connection: &Connection, starts_agent: bool) -> bool {
     let endpoints = connection.endpoints.trim();
     if endpoints.is_empty() {
         return false;
@@ -63,28 +68,34 @@ fn names_other_store(connection: &Connection, starts_agent: bool) -> bool {
         return false;
     };
 
-    // The directory belongs to the endpoints if it has their socket, or the folders of agents.
+    // They agree if the endpoint is a socket in the directory, as with `--data-dir /data` and `unix:/data/socket`, or
+    // if agents keep their folders in the directory. A directory that cannot be read counts as empty.
     let socket = endpoints.strip_prefix("unix:").map(Path::new);
-    let mut entries = dir.read_dir().into_iter().flatten().flatten();
+    let has_socket = socket.is_some_and(|socket| socket.starts_with(dir));
+    let mut entries = dir.read_dir().into_iter().flatten().filter_map(Result::ok);
     let has_agents = entries.any(|entry| {
         entry
             .file_name()
             .as_encoded_bytes()
             .starts_with(AGENTS.as_bytes())
     });
-    if socket.is_some_and(|socket| socket.starts_with(dir)) || has_agents {
+    if has_socket || has_agents {
         return false;
     }
 
-    // Every server leaves a lock file, but only a member has a store. A lock file alone is therefore an agent's.
+    // They conflict if the directory holds a store of its own.
     if role(dir).has_store {
         return true;
     }
-    // A path that cannot be examined counts as existing.
-    let may_exist = |path: &Path| !matches!(path.try_exists(), Ok(false));
-    let is_for_agent =
-        starts_agent || endpoints.starts_with("agent:") || may_exist(&HostPaths::new(dir).lock());
-    !is_for_agent
+
+    // The directory has no store. They agree if an agent is about to use it.
+    if starts_agent || endpoints.starts_with("agent:") {
+        return false;
+    }
+
+    // Every server leaves a lock file, so one without a store shows that an agent has run here. Only a directory that
+    // certainly has no lock file is unused, and is taken for a new embedded store.
+    matches!(HostPaths::new(dir).lock().try_exists(), Ok(false))
 }
 
 /// Creates a client for --endpoints. It starts the embedded store if necessary, unless --no-start is given.
@@ -92,8 +103,8 @@ pub fn connect(connection: &Connection) -> Result<Client, Failure> {
     client(connection, options(connection, !connection.no_start)?)
 }
 
-/// Creates the client. If the connection has a pin, the client stays with that cluster, and follows its list of
-/// members.
+/// Creates the client. A `pin` ties it to one cluster: the client then follows that cluster's list of members, and
+/// treats the servers of any other cluster as unreachable.
 fn client(connection: &Connection, options: Options) -> Result<Client, Failure> {
     match connection.pin.clone() {
         Some(pin) => Ok(Client::pinned_to(options, pin)?),
@@ -108,14 +119,17 @@ pub fn connect_with_keyring(connection: &Connection) -> Result<Client, Failure> 
     client(connection, Options { keyring, ..options })
 }
 
-/// Like `connect`, for a command that neither seals nor decrypts. It uses a keyring only to make its warnings more
-/// precise, so a broken one is no error.
+/// Like `connect`, but the client reads and writes values exactly as they are stored, so a sealed value stays
+/// encrypted.
+///
+/// The client's options still carry the keyring, because warnings consult it, for example to tell whether a restored
+/// value could be decrypted. The command works without it, so an invalid --keyring is ignored.
 pub fn connect_as_stored(connection: &Connection) -> Result<Client, Failure> {
     let options = options(connection, !connection.no_start)?;
-    let keyring = keyring_source(connection)
-        .ok()
-        .flatten()
-        .map(|source| Arc::new(LiveKeyring::new(source)));
+    let keyring = match keyring_source(connection) {
+        Ok(Some(source)) => Some(Arc::new(LiveKeyring::new(source))),
+        Ok(None) | Err(_) => None,
+    };
     Ok(client(connection, Options { keyring, ..options })?.as_stored())
 }
 
@@ -143,10 +157,12 @@ pub fn require_store(connection: &Connection) -> Result<(), Failure> {
     let autostart = false;
     let options = options(&with_host_settings(connection.clone())?, autostart)?;
     let dir = options.host_paths().data_dir().to_owned();
-    if !matches!(options.address, Address::Embedded)
-        || !has_never_run(&options)
-        || cfgstore_os::data_dir::role(&dir).has_store
-    {
+    if !matches!(options.address, Address::Embedded) {
+        return Ok(());
+    }
+    // The embedded store exists if a server has run in the directory, or if the store's files are there.
+    let store_exists = !has_never_run(&options) || role(&dir).has_store;
+    if store_exists {
         return Ok(());
     }
     let hint = "run this on a member, or save a cluster from here with `cfgctl snapshot save FILE`";
@@ -205,11 +221,12 @@ pub fn live_keyring(connection: &Connection) -> Result<Option<Arc<LiveKeyring>>,
     Ok(Some(Arc::new(keyring)))
 }
 
-/// Returns whether the client's keyring seals a key.
+/// Returns whether the client's keyring encrypts the values of `key`, which is a key of the store.
 pub fn seals(client: &Client, key: impl AsRef<[u8]>) -> bool {
     keyring_of(client).is_some_and(|keyring| keyring.covers(key.as_ref()))
 }
 
+/// Returns the client's keyring, or `None` if it has none or the keyring cannot be read.
 pub fn keyring_of(client: &Client) -> Option<Arc<Keyring>> {
     client.options().keyring.as_ref()?.for_reading()
 }

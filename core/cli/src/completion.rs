@@ -72,8 +72,8 @@ fn candidates(shell: Shell, before: &str, after: &str, replaced: &str) -> Vec<St
     let format = |candidate: &CompletionCandidate| {
         let value = candidate.get_value().to_str()?;
         let rest = value.strip_prefix(typed)?;
-        // Before anything is typed, candidates that begin with a hyphen are dropped: options would crowd out the keys,
-        // and such a key would be taken for an option.
+        // For an empty word, offer nothing that begins with a hyphen. Options would crowd out the keys, and a key with
+        // a leading hyphen would be taken for an option.
         if (typed.is_empty() && value.starts_with('-')) || value.contains(is_unprintable) {
             return None;
         }

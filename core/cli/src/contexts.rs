@@ -22,7 +22,8 @@ pub const LOCAL: &str = "local";
 /// The file with the name of the current context.
 pub const CURRENT: &str = ".current";
 
-/// The container image, in which a CI job may run, sets `$CFGSTORE_DATA_DIR` to this. So it is not a user's choice.
+/// The value of `$CFGSTORE_DATA_DIR` in cfgstore's container image. It does not count as the user's choice of a store,
+/// so that a CI job in that image can still log in with a token.
 const DATA_DIR_OF_IMAGE: &str = "/var/lib/cfgstore";
 
 /// Returns an environment variable, unless it is empty.
@@ -137,8 +138,8 @@ fn choose(connection: &Connection, command: [&str; 2]) -> Result<Option<Login>, 
     }
 }
 
-/// For a command that works only on this host, refuses a login that the user has asked for, and mentions one that other
-/// commands would use by default.
+/// Checks the login options of a command that works only on this host. Fails if the user has named a remote context, or
+/// for some commands if a token is set. Otherwise it prints a note if a login is ignored that other commands would use.
 fn check_host_command(connection: &Connection, command: &str, choice: &StoreChoice) -> Result<(), Failure> {
     let refuses_token = ["backup", "service", "mirror"].contains(&command);
     if choice.names_remote_context() || (choice.token.is_some() && refuses_token) {
@@ -171,7 +172,9 @@ fn check_host_command(connection: &Connection, command: &str, choice: &StoreChoi
 /// Returns the login for a command that can work on any store. Fails if the user has named two stores.
 fn chosen_login(choice: StoreChoice) -> Result<Option<Login>, Failure> {
     let names_login = choice.names_remote_context() || choice.token.is_some();
-    if (choice.names_store && names_login) || (choice.has_endpoints && choice.context.is_some()) {
+    // Even the context `local` contradicts endpoints, although it may be combined with a data directory.
+    let has_context_and_endpoints = choice.has_endpoints && choice.context.is_some();
+    if (choice.names_store && names_login) || has_context_and_endpoints {
         return refuse(
             "two stores are named; use either a context or $CFGSTORE_TOKEN, or else --endpoints, --data-dir, \
              $CFGSTORE_ENDPOINTS and $CFGSTORE_DATA_DIR",
@@ -180,7 +183,7 @@ fn chosen_login(choice: StoreChoice) -> Result<Option<Login>, Failure> {
 
     match (choice.context, choice.token) {
         (Some(_), Some(_)) => refuse("both $CFGSTORE_CONTEXT and $CFGSTORE_TOKEN are set; unset one"),
-        // An empty token is an error too: a job that lacks its secret must not deploy to a private store.
+        // An empty token is an error too. A CI job that lacks its secret would otherwise deploy to an embedded store.
         (None, Some(token)) => Login::of_token(token.as_encoded_bytes())
             .map(Some)
             .map_err(|error| Failure::from(error).explained(TOKEN_VARIABLE)),

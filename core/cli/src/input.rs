@@ -16,7 +16,8 @@ use serde_json::value::RawValue;
 use crate::arguments::ValueFormat;
 use crate::failure::Failure;
 
-/// This is far above any server's limit. It keeps `put k @/dev/zero` from exhausting memory.
+/// The most bytes that are read from a file. This is far above any server's limit for a value, and only keeps `put k
+/// @/dev/zero` from exhausting memory.
 const MAX_INPUT_BYTES: usize = 64 << 20;
 
 /// The value of an argument.
@@ -91,7 +92,8 @@ impl Input {
                 let json = value.to_json().into_bytes();
                 let file = self.origin.as_deref().unwrap_or_default();
                 let format_warning = format.warning(&self.bytes, &value).map(|why| self.about(&why));
-                // A `.env` file beside this one may override its variables, which matters more than the format.
+                // Only one warning is returned. That a neighbouring `.env` file overrides some of these variables
+                // matters more than one about the format.
                 let outranked = outranking(Path::new(file), &json).map(|finding| finding.to_string());
                 return Ok((json, outranked.or(format_warning)));
             }

@@ -65,8 +65,8 @@ impl JoinedHost {
     }
 
     async fn diagnose(&self) -> Option<Disconnection> {
-        // An agent without an error is connected. `publish_failed` means that its error is about its local copy of the
-        // keys.
+        // There is nothing to diagnose on a member, or if the agent has no error. With `publish_failed`, the error is
+        // about writing the host's local copy of the keys, and not about the connection.
         if self.is_member() || self.agent.last_error.is_empty() || self.agent.publish_failed {
             return None;
         }
@@ -75,8 +75,8 @@ impl JoinedHost {
             return Some(Disconnection::Unexamined { agent_error });
         };
 
-        // The agent only sees a refused TLS handshake, which gives no reason. So this asks the members whether they
-        // would renew the host's certificate, because that refusal has one.
+        // The agent only sees a refused TLS handshake, which gives no reason. So ask the members whether they would
+        // renew the host's certificate. If they refuse, the kind of the error tells why.
         let endpoints = node.endpoints();
         let no_last_write = 0;
         let check = enroll::check_as_of(&self.folder, &endpoints, node.cluster_id, no_last_write);

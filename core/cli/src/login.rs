@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 pub const TOKEN_VARIABLE: &str = "CFGSTORE_TOKEN";
 /// How often a person's commands ask for new members and CAs.
 const PERIOD: Duration = Duration::from_secs(300);
-/// The same period for long commands, and for CI jobs, which the cluster may forget after a minute.
+/// Replaces [`PERIOD`] while a long command runs, and for CI jobs, whose logins the cluster may forget after a minute.
 const SHORT_PERIOD: Duration = Duration::from_secs(20);
 
 /// How long a command waits for its first login, at least.
@@ -105,9 +105,11 @@ impl Login {
         self.folder.node()
     }
 
-    /// Renews the login, unless that was tried within `period` and the certificate is in the first half of its life. It
-    /// waits at most `patience`. An outage is no error, because the certificate may still work. A login that the
-    /// cluster rejects is one, and so is a failure of the first login.
+    /// Renews the login, and waits at most `patience` for that. It does nothing if the last attempt was within
+    /// `period`, and the certificate is in the first half of its life.
+    ///
+    /// It fails only if the cluster rejects the login, or if there is no certificate yet. An outage is no error,
+    /// because the present certificate may still work.
     pub async fn refresh(&self, period: Duration, patience: Duration) -> Result<()> {
         // The modification time of this file is that of the last attempt.
         let stamp = self.folder.0.join(".checked");
@@ -196,8 +198,9 @@ impl Login {
         Error::new(ErrorKind::Denied, message)
     }
 
-    /// Renews the login for as long as a command runs. The command's next connection reads the new files, and may use
-    /// the members that this puts in `pin`.
+    /// Renews the login for as long as a command runs. The command's next connection reads the new certificate. `pin`
+    /// is the list of the cluster's servers that the command's client may share, and gets the present members each
+    /// time.
     pub async fn maintain(self, pin: ClusterPin) {
         let mut last_attempt_failed = false;
         loop {

@@ -37,8 +37,8 @@ fn is_script_fed_to_shell() -> bool {
 
 /// Fails unless the user agrees.
 pub fn confirm(question: &str) -> Result<(), Error> {
-    let goes_on_alone = false;
-    ask(question, goes_on_alone)
+    let silence_means_yes = false;
+    ask(question, silence_means_yes)
 }
 
 /// Fails unless the user agrees, or has done so with --yes.
@@ -55,20 +55,20 @@ pub fn confirm_unless(is_agreed: bool, question: &str) -> Result<(), Error> {
 
 /// Fails if the user declines to go on despite a warning. With nobody there, the command goes on, as in a script.
 pub fn confirm_warning(question: &str) -> Result<(), Error> {
-    let goes_on_alone = true;
-    ask(question, goes_on_alone)
+    let silence_means_yes = true;
+    ask(question, silence_means_yes)
 }
 
-/// Fails unless the answer is yes. `goes_on_alone` decides what it means if nobody answers in time.
-fn ask(question: &str, goes_on_alone: bool) -> Result<(), Error> {
+/// Fails unless the answer is yes. `silence_means_yes` decides what it means if nobody answers in time.
+fn ask(question: &str, silence_means_yes: bool) -> Result<(), Error> {
     let is_attended = is_child_of_interactive_shell().unwrap_or(false);
     if !is_attended {
-        let outcome = if goes_on_alone { "goes on" } else { "stops" };
+        let outcome = if silence_means_yes { "goes on" } else { "stops" };
         crate::stderr::say(&format!(
             "without an answer, this {outcome} in {PATIENCE_SECS} seconds"
         ));
     }
-    // Scripts for `expect` wait for this end of the line, so it stays even where silence means yes.
+    // The prompt ends in "[y/N]" even where silence means yes, because scripts for `expect` wait for that text.
     eprint!("{question} [y/N] ");
 
     let patience = Timespec {
@@ -89,7 +89,7 @@ fn ask(question: &str, goes_on_alone: bool) -> Result<(), Error> {
         // Either nobody has answered, or the input has ended, as with Ctrl-D. The latter always means no.
         None => {
             eprintln!();
-            goes_on_alone && is_silent
+            silence_means_yes && is_silent
         }
     };
     if !agrees {
@@ -111,7 +111,8 @@ fn is_child_of_interactive_shell() -> Option<bool> {
             continue;
         }
 
-        // The file after --rcfile is no script. An option with `c`, as in `sh -ec`, is followed by a command.
+        // The shell is interactive if all of its arguments are options, none of which contains `c`, as in `sh -ec
+        // COMMAND`. The search ends at --rcfile, because the file name after it is no script.
         let mut arguments = words.take_while(|word| !["--rcfile", "--init-file"].contains(word));
         let is_plain_option =
             |word: &str| word.starts_with("--") || (word.starts_with('-') && !word.contains('c'));

@@ -13,7 +13,7 @@ use cfgstore_client::AgentStatus;
 use cfgstore_client::host::HostPaths;
 pub use cfgstore_site::access::Process;
 
-/// How often `/proc/locks` is read, because it can omit a line while other locks change.
+/// How many times `/proc/locks` is read, because it can omit a line while other locks change.
 const TABLE_READINGS: u32 = 5;
 
 /// Returns the process that has an exclusive `flock` on `file`, if this process can see it.
@@ -75,8 +75,8 @@ fn start_unix_secs(process: &Process) -> Option<i64> {
     Some(boot_secs + i64::try_from(process.start_ticks / cfgstore_os::clock_ticks_per_sec()).ok()?)
 }
 
-/// Returns the `MAJOR:MINOR:INODE` by which `/proc/locks` names a file. The device is that of the mount, which `stat`
-/// does not report on btrfs and overlayfs.
+/// Returns the `MAJOR:MINOR:INODE` by which `/proc/locks` names a file. The device numbers are looked up in the table
+/// of mounts, because on btrfs and overlayfs, `stat` reports different ones.
 fn name_in_lock_table(file: &File) -> io::Result<String> {
     let info = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd()))?;
     let mounts = fs::read("/proc/self/mountinfo")?;
@@ -89,7 +89,7 @@ fn name_in_lock_table(file: &File) -> io::Result<String> {
         let (major, minor) = mount.split(' ').nth(2)?.split_once(':')?;
         Some((major.parse().ok()?, minor.parse().ok()?))
     };
-    // A process in a chroot does not see the mount that contains its root.
+    // Fall back to `stat`, because a process in a chroot does not see the mount that contains its root.
     let (major, minor) = mount_device().unwrap_or((libc::major(metadata.dev()), libc::minor(metadata.dev())));
     Ok(format!("{major:02x}:{minor:02x}:{}", metadata.ino()))
 }

@@ -42,7 +42,7 @@ pub fn warn_of_users(restore: &cfgstore_backup::Restore, output: &mut Output) {
         .filter(|name| name != "root")
         .partition(|name| name.starts_with(HOST_USER_PREFIX));
 
-    // Every joined cluster has the users of its own members, so those alone deserve no warning.
+    // The users of machines alone deserve no warning, because each member that has joined has one.
     if !people.is_empty() {
         output.warn(&format!(
             "warning: this brings back the backup's users ({}) with their logins, rights and tokens; afterwards, repeat \
@@ -65,8 +65,8 @@ pub fn warn_of_unseen_hosts(restore: &cfgstore_backup::Restore, output: &mut Out
     }
 }
 
-/// Says how to get the newer values back. A restore may ask nothing, so its warnings must also help whoever reads them
-/// afterwards.
+/// Says how to get back the values that are newer than the backup. A restore may run without asking for confirmation,
+/// so its warnings must also help somebody who reads them when it is done.
 pub fn way_back() -> String {
     Machine::this().fit(&format!(
         "Afterwards, a host that links them has its newer values for {} days: `sudo cfgctl env export ENV --before-restore` \

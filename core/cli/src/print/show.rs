@@ -18,7 +18,7 @@ use crate::value::to_line;
 
 /// Values are truncated to this many characters.
 const MAX_SHOWN: usize = 120;
-/// If two values differ only later, this many characters before their first difference are shown.
+/// If two values differ only beyond [`MAX_SHOWN`], they are shown from this many characters before the difference.
 const CONTEXT: usize = 40;
 
 /// Output style. Colours are used only on a terminal.
@@ -86,7 +86,8 @@ impl DifferenceStyle {
     fn documents(&self, difference: &KeyDifference) -> Option<(Value, Value)> {
         let (old, new) = difference.documents()?;
 
-        // The paths would show the inside of an envelope, or of the placeholder for a redacted value.
+        // An encrypted value, and the placeholder for one that `cfgctl redact` has destroyed, are JSON objects too. But
+        // their fields mean nothing to the user.
         let mut values = difference.before.iter().chain(&difference.after);
         let is_redacted = values.any(|value| is_placeholder(value));
         if old.is_sealed() || new.is_sealed() || is_redacted {
@@ -246,7 +247,8 @@ fn is_reordered(old: &Value, new: &Value) -> bool {
         }
         (Value::Object(old), Value::Object(new)) => {
             let positions: HashMap<_, _> = new.iter().enumerate().map(|(at, (name, _))| (name, at)).collect();
-            // Each member that remains has its new position and its old value here, in the old order.
+            // Walk through the remaining members in their old order, each with its new position. The order is unchanged
+            // if those positions ascend.
             let mut kept = old
                 .iter()
                 .filter_map(|(name, value)| Some((*positions.get(name)?, value)));

@@ -14,9 +14,10 @@ use rustix::process::{
 /// Blocks all signals, so that they wait for [`next_signal`], and makes orphans become this process's children.
 pub fn become_init() {
     cfgstore_os::block_all_signals();
-    // SAFETY: this installs no handler. If the parent ignored the signal, the kernel would discard exit codes.
+    // An ignored SIGCHLD is inherited, and would make the kernel discard the children's exit codes. So it is reset.
+    // SAFETY: this installs no handler.
     unsafe { libc::signal(libc::SIGCHLD, libc::SIG_DFL) };
-    // An emulator may lack the call, and process 1 does not need it.
+    // The error is ignored: an emulator may lack the call, and process 1 adopts orphans even without it.
     let _ = set_child_subreaper(Some(getpid()));
 }
 
@@ -38,6 +39,7 @@ pub fn next_signal(timeout: Duration) -> Option<c_int> {
 /// children that Ctrl-Z has suspended, because no shell would.
 pub fn reap() -> Option<(u32, ExitStatus)> {
     loop {
+        // This returns `None` both if there are no children, and if none of them has exited or stopped.
         let (id, status) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED).ok()??;
         match status.stopping_signal() {
             None => {

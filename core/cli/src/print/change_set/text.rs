@@ -87,8 +87,10 @@ fn has_just_missed(set: &ChangeSet) -> bool {
         .is_some_and(|review| review.kind == NotificationKind::Missed)
 }
 
-/// Returns whether the scheduled start is held back, because it would produce a value that no reviewer has approved. A
-/// listing has no timelines, so it knows this only of a start whose time has come.
+/// Returns whether the scheduled start is held back, because it would produce a value that no reviewer has approved.
+///
+/// The timelines predict that. A change set from a listing has none, and shows it only afterwards: it has missed its
+/// time, but is still scheduled.
 fn is_held_back(set: &ChangeSet) -> bool {
     let mut steps = set.timelines.iter().flat_map(|timeline| &timeline.steps);
     let is_foreseen =
@@ -117,8 +119,9 @@ pub fn timelines(client: &Client, set: &ChangeSet, reveals: bool) -> Vec<String>
         )
     }));
 
-    // Suggest an amendment if the proposal overwrites a value that a running temporary change set has set. The id 0
-    // means that there is none. A dry run has that id too, and cannot be used to amend another.
+    // If the proposal overwrites a value of a running temporary change set, suggest amending that change set instead.
+    // `edits_temporary` is its id, or 0 if there is none. A dry run (`set.id` 0) gets no suggestion, because it is not
+    // stored, and so cannot be used in the command.
     let overwritten = set
         .timelines
         .iter()
@@ -299,7 +302,7 @@ fn print_requirements(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
 }
 
 fn print_changes(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
-    // A reviewer must see all that is approved.
+    // No value is cut, because a reviewer must see everything that they approve.
     let style = DifferenceStyle::of_stdout().unabridged();
     let is_json = |value: &[u8]| Format::Json.parse(value).is_ok();
     for difference in &set.differences {
