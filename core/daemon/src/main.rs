@@ -17,6 +17,7 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
 fn main() -> ExitCode {
+    // The build runs the program in a special mode to generate its manual pages.
     if let Some(code) = cfgstore_process::write_manuals_if_asked(Flags::command, None) {
         return code;
     }
@@ -83,7 +84,8 @@ fn start_logging(logging: &Logging) -> Result<(), Box<dyn Error>> {
         .filter
         .parse()
         .map_err(|error| format!("--log-level: {error}"))?;
-    // A misspelt level is a valid filter, because it is taken for the name of a module.
+    // A misspelt level, such as `--log-level warning`, is a valid filter, because it is taken for the name of a module.
+    // Warn if the whole filter is one such name.
     let only_module = filter.iter().find(|(module, _)| *module == logging.filter);
     if let Some((word, _)) = only_module
         && !logging.json

@@ -3,8 +3,9 @@
 //! A backup is an archive with a snapshot of the store and a *manifest* with the other inputs of a restore, such as the
 //! cluster's CA. Its file name has its time, the id of its store, and its kind, which says why it was taken.
 //!
-//! A backup is *confirmed* if a majority of the members has confirmed that its data was current. All kinds but
-//! [`UNCONFIRMED`] are.
+//! A backup is *confirmed* if a majority of the members has confirmed that its data was current. Every kind except
+//! [`UNCONFIRMED`] is confirmed. The kind [`VARIABLES`] follows a change of *variables*, which are the settings of an
+//! *environment*, the replacement for an application's `.env` file.
 
 use std::fs::{self, File};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -45,8 +46,8 @@ impl BackupFiles {
         format!("{:x}", self.ctx.member.cluster_id())
     }
 
-    /// Returns this store's backups, the newest first. Those dated in the future are left out, or they would displace
-    /// new ones.
+    /// Returns this store's backups, the newest first. Backups dated in the future are left out. They would always
+    /// count as the newest, so retention would delete the really new ones.
     pub fn of_this_store(&self) -> io::Result<Vec<Backup>> {
         let mut backups = list(&self.dir)?;
         backups.retain(|backup| backup.store == self.store_id() && backup.time_ms <= now_unix_ms() as i64);
@@ -71,7 +72,8 @@ impl BackupFiles {
         backups.into_iter().find(|backup| backup.store != self.store_id())
     }
 
-    /// Returns the manifest that a backup of `state` would have now.
+    /// Returns the manifest that a backup of `state` would have now. Only a member of a cluster with join tokens has a
+    /// `config.node`, and only its manifest lists the members and has the *keychain* with the cluster's CAs.
     pub fn manifest(&self, state: &State) -> io::Result<Manifest> {
         let config = &self.ctx.config;
         // Only the hook's program is noted, because its arguments may contain a password.
@@ -87,7 +89,7 @@ impl BackupFiles {
             let keychain = IdentityFolder::of_host(&config.data_dir).keychain();
             let keychain = keychain.map_err(io::Error::other)?;
             let (mut members, ids) = permanent_records(state);
-            // This member comes first.
+            // Move this member to the front: its sort key is `false`, which comes before `true`.
             members.sort_by_key(|(name, _)| *name != node.name);
             let hasher = BuildHasherDefault::<DefaultHasher>::new();
             // The scheduler compares this hash with that of the newest backup, to notice changed machines, tokens or
@@ -99,8 +101,8 @@ impl BackupFiles {
         Ok(manifest)
     }
 
-    /// Returns whether a variable of an environment, or a key that encrypts such variables, was written after
-    /// `saved_revision`. A deletion needs no backup.
+    /// Returns whether a variable, or an encryption key of variables, was written after `saved_revision`. A deletion
+    /// needs no backup.
     pub fn has_new_variables(&self) -> bool {
         let state = self.ctx.member.state();
         let saved_revision = self.saved_revision.load(Ordering::Relaxed);
@@ -145,8 +147,9 @@ impl BackupFiles {
             deletable.retain(|backup| backup.kind == VARIABLES);
         }
 
-        // The list is used from its end, where the oldest are. Backups of variables go first. Somebody had a reason for
-        // each manual one, so those go last.
+        // The loop below pops from the end. So the order of deletion is: backups of variables, then the other automatic
+        // ones, and last the manual ones, which somebody took for a reason. The sort is stable, so the oldest of each
+        // group goes first.
         deletable.sort_by_key(|backup| (backup.kind != MANUAL, backup.kind == VARIABLES));
         let mut to_delete = Vec::new();
         while free < needed {
@@ -172,12 +175,13 @@ impl BackupFiles {
         let source = snapshot_source(&self.ctx);
         let state = self.ctx.member.state();
         let manifest = self.manifest(&state)?;
+        // A cluster's data always lists its members, so an empty list means that replication has not caught up.
         if manifest.keychain.is_some() && manifest.members.is_empty() {
             return Err(io::Error::other("this member has not received the data yet"));
         }
 
-        // There must be room for the archive, for its extracted copy, and for a snapshot that the store takes by
-        // itself.
+        // The factor 3 makes room for the archive, for the copy that `verify` extracts, and for a snapshot that the
+        // store may take by itself meanwhile.
         let snapshot = EtcdSnapshot::new(State::clone(&state), source);
         self.make_room(&dir, kind, 3 * snapshot.database_bytes() + RESERVE_BYTES)?;
         pack(&part.file, &manifest, &snapshot)?;

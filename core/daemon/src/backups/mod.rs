@@ -52,12 +52,12 @@ pub(crate) struct Backups {
     interval: Duration,
     /// The summary that the server's status and metrics show.
     state: watch::Sender<BackupState>,
-    /// The present problem of each task that has one.
+    /// The present problem of each task that has one, by the task's name, such as `schedule` or `hook`.
     problems: Mutex<BTreeMap<&'static str, String>>,
 }
 
-/// Returns the directory for backups that a flag or a variable names. Our systemd unit uses the variable, because older
-/// programs would refuse a flag, and `--config-file` would override it.
+/// Returns the directory from `--backup-dir`, or else from `CFGSTORE_BACKUP_DIR`. The packaged systemd unit sets the
+/// variable instead of the flag, because an older server would refuse the flag, and `--config-file` would override it.
 fn chosen_dir(flags: &BackupFlags) -> Option<PathBuf> {
     let of_unit = std::env::var_os("CFGSTORE_BACKUP_DIR").map(PathBuf::from);
     std::path::absolute(flags.backup_dir.clone().or(of_unit)?).ok()
@@ -196,8 +196,8 @@ impl Backups {
         timeout(2 * TICK, self.files.ctx.member.ready()).await.is_ok()
     }
 
-    /// Returns whether this is a single host whose store was never written. A backup of it would only hide those that
-    /// matter.
+    /// Returns whether this is a single host whose store was never written. Such a store gets no automatic backup,
+    /// because the empty backup would become the newest, and hide earlier ones with data.
     fn is_unused(&self) -> bool {
         self.files.ctx.config.node.is_none() && self.files.ctx.member.state().revision() <= 1
     }
@@ -229,8 +229,9 @@ impl Backups {
         self.set_problem("data", None);
     }
 
-    /// Warns for as long as a restored member lacks the hook that the backup's member had. Settings are not restored,
-    /// so the restore has named that hook in a file.
+    /// Warns after a restore if the backed-up member had `--on-backup`, and this one has not. A restore does not bring
+    /// back flags, so it leaves the file [`LOST_BACKUP_HOOK`]. The warning ends when the flag is set or the file is
+    /// deleted.
     async fn report_lost_hook(&self) {
         let file = self.files.ctx.config.data_dir.join(LOST_BACKUP_HOOK);
         if self.files.hook.is_some() {
@@ -251,8 +252,8 @@ impl Backups {
         while !self.interval.is_zero() {
             let started = Instant::now();
             let problem = self.take_if_due(&mut checked_revision).await.err();
-            // The pause is as long as the work, so that however often hosts join, backups take at most half of the
-            // time.
+            // After a failure, the pause doubles. After a success, it is as long as the work was, so that backups take
+            // at most half of the time, however often hosts join.
             delay = if problem.is_some() {
                 2 * delay
             } else {
@@ -265,8 +266,8 @@ impl Backups {
     }
 
     /// Takes a backup if the interval has passed, or if the cluster's machines or tokens differ from those in the
-    /// newest backup. `checked_revision` is the last revision at which they were found equal, which spares reading that
-    /// backup again.
+    /// newest backup. `checked_revision` is the last revision at which no backup was needed. While the store stays at
+    /// that revision, the newest backup need not be read again.
     async fn take_if_due(&self, checked_revision: &mut i64) -> Result<(), String> {
         let backups = self.run_blocking(BackupFiles::of_this_store).await?;
         let state = self.files.ctx.member.state();
@@ -298,12 +299,12 @@ impl Backups {
 
         // Without a majority, the data may be stale, so the backup waits. That is a problem only once it is well
         // overdue.
+        let is_overdue = |backup: &Backup| age_of(backup).saturating_sub(self.interval) > MAX_RETRY_DELAY;
         if self.is_confirmed().await {
             let kind = if is_due { SCHEDULED } else { MEMBERSHIP };
             self.run_blocking(|files| files.write(kind)).await?;
             self.state.send_modify(|state| state.newest = Some(now()));
-        } else if newest.is_some_and(|backup| age_of(backup).saturating_sub(self.interval) > MAX_RETRY_DELAY)
-        {
+        } else if newest.is_some_and(is_overdue) {
             return Err(BackupProblem::Overdue.into_text());
         }
         Ok(())
@@ -336,7 +337,8 @@ impl Backups {
             let Some(newest) = backups.iter().find(|backup| backup.kind != UNCONFIRMED) else {
                 return Ok(false);
             };
-            // After a start, the first check above compared with revision 0. Repeat it with the backup's real revision.
+            // After a start, `saved_revision` is 0, so the check above took every variable for new. Repeat the check
+            // with the revision of the newest backup.
             files.load_saved_revision(&newest.file);
             Ok(files.has_new_variables())
         };
@@ -399,7 +401,7 @@ impl Backups {
             problems.insert(source, problem);
         }
 
-        // A full disk gives the schedule and the variables the same problem.
+        // Two tasks can report the same text, for example on a full disk. Show it once.
         let mut all = Vec::from_iter(problems.values().cloned());
         all.dedup();
         self.state.send_modify(|state| state.problems = all);

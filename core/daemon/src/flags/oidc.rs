@@ -121,7 +121,8 @@ impl OidcFlags {
             return Err(missing(ROLE));
         }
         let parse = |rule: &String| {
-            // The last equals sign counts, because the name of a group from LDAP contains some too.
+            // Split at the last equals sign, because a group from LDAP contains some too: `cn=ops,dc=example=admin`
+            // gives the role `admin`.
             let (group, role) = rule.rsplit_once('=').unwrap_or_default();
             if group.trim().is_empty() || role.trim().is_empty() {
                 return Err(StartError::config(ROLE, format!("{rule:?} is not GROUP=ROLE")));

@@ -109,7 +109,9 @@ impl ServiceFlags {
             address: address.to_owned(),
             host_ttl: self.service_host_ttl,
             services_dir: self.services_dir.clone(),
+            // Health checks that run a command use this function.
             run_command: |command| Box::pin(crate::hooks::run_silently(command)),
+            // Without the flag, this is `None`, which allows loopback and the host's service address.
             check_networks: self.service_check_networks.as_ref().map(parse_all).transpose()?,
             recovery_interval: self.service_recovery_interval,
             datacenter: parse_datacenter(&self.datacenter)
@@ -156,7 +158,7 @@ impl ServiceFlags {
         Ok(others)
     }
 
-    /// Returns the listeners for DNS and for Consul's API. One without addresses is left out.
+    /// Returns the listeners for DNS and for Consul's API. A listener whose flag names no address is left out.
     pub fn listeners(&self) -> Result<Vec<Box<dyn Listener>>, StartError> {
         let mut listeners = Vec::<Box<dyn Listener>>::new();
         let urls = listed(&self.listen_dns_urls);

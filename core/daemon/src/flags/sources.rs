@@ -1,8 +1,12 @@
 //! Collects the server's flags from the command line, the environment and files, with the same precedence as etcd.
 //!
-//! A configuration file overrides all other sources. Without one, the environment supplies the flags that the command
-//! line omits. A server that a client starts has no command line of the user's, so it also takes the flags of a file in
-//! its data directory. Each source is turned into `--name=value` arguments, so that clap checks them all alike.
+//! With `--config-file`, that file is the only source. Otherwise the command line comes first, and `ETCD_…` variables
+//! supply the flags that it omits. Each source is turned into `--name=value` arguments, so that clap checks them all
+//! alike.
+//!
+//! A client that finds no server starts one itself (*autostart*). The user cannot give that server a command line, so
+//! it also reads the *autostart file* in its data directory, which has the lowest precedence. An *agent* is a server
+//! without a store, which forwards to the members of a cluster.
 
 use std::any::TypeId;
 use std::collections::BTreeSet;
@@ -76,6 +80,7 @@ impl Flags {
         let typed_names = names_in(&arguments);
         let arguments = with_environment(arguments, &environment);
         let matches = command().try_get_matches_from(&arguments)?;
+        // A variable is *outranked* if the command line gives its flag another value.
         let mut outranked_variables = outranked_by_flags(&environment, &typed_names, &matches);
 
         let config_file = matches
@@ -129,7 +134,8 @@ fn command() -> clap::Command {
     etcd_only::add_to(Flags::command().args_override_self(true))
 }
 
-/// Normalizes a flag to two dashes and its current name. Go also accepts a single dash.
+/// Normalizes a flag to two dashes and its current name: `-experimental-foo` becomes `--foo`. etcd, like other Go
+/// programs, also accepts a single dash.
 fn normalized(argument: OsString) -> OsString {
     let Some(text) = argument.to_str() else {
         return argument;
@@ -221,7 +227,8 @@ fn outranked_by_flags(
     environment.iter().filter_map(name_if_outranked).collect()
 }
 
-/// Returns the warning about variables that flags outrank, and its remedy.
+/// Returns the warning about variables that flags outrank, and its remedy. `are_flags_of_image` says that the flags
+/// come from the container image's default command, and not from the user.
 fn describe_outranked(variables: &[String], are_flags_of_image: bool) -> (String, String) {
     let warning = format!(
         "the server ignores {}, because its flags take precedence",
@@ -287,6 +294,7 @@ fn from_file(path: &Path, program: Option<&OsString>) -> Result<ArgMatches, clap
 /// Looks for [`AUTOSTART_FILE`] in the data directory. For an agent it also looks in the parent directory, because the
 /// name of an agent's own directory changes with its members.
 fn find_autostart_file(matches: &ArgMatches) -> Option<PathBuf> {
+    // Only an agent has `--endpoints`. `ancestors` starts with the directory itself, so two levels include its parent.
     let levels = if matches.contains_id("endpoints") { 2 } else { 1 };
     let directories = matches.get_one::<PathBuf>("data_dir")?.ancestors().take(levels);
     directories
@@ -329,7 +337,8 @@ fn with_autostart_file(path: &Path, mut arguments: Vec<OsString>) -> Result<ArgM
 
     // Insert the file's flags right after the program's name.
     arguments.splice(1..1, flags.into_iter().map(OsString::from));
-    // The client quotes only the end of the log, so the cause must not be followed by the usage.
+    // Keep only the first line of clap's error. The client shows the user just the end of the server's log, where
+    // clap's usage text would hide the cause.
     command().try_get_matches_from(arguments).map_err(|error| {
         let text = error.to_string();
         text.lines()
@@ -399,7 +408,8 @@ fn add_section(
     Ok(())
 }
 
-/// Returns the flag for a key in one of etcd's sections, or `None` for an unknown section.
+/// Returns the flag for a key in one of etcd's sections, or `None` for an unknown section. For example, `cert-file`
+/// under `peer-transport-security` is the flag `peer-cert-file`.
 fn in_section(section: &str, key: &str) -> Option<String> {
     let is_allow_list = key.starts_with("allowed-");
     Some(match section {
@@ -435,16 +445,17 @@ fn takes_text(argument: &Arg) -> bool {
         TypeId::of::<Secret>(),
     ];
     let value_names = argument.get_value_names().unwrap_or_default();
-    texts
+    let is_parsed_as_text = texts
         .iter()
-        .any(|text| argument.get_value_parser().type_id() == *text)
-        && !argument.is_hide_set()
-        && !value_names
-            .iter()
-            .any(|name| name == "TIME" || name == "RETENTION")
+        .any(|text| argument.get_value_parser().type_id() == *text);
+    let is_time = value_names
+        .iter()
+        .any(|name| name == "TIME" || name == "RETENTION");
+    is_parsed_as_text && !argument.is_hide_set() && !is_time
 }
 
-/// Converts YAML's spellings of an integer or a boolean to that of the command line.
+/// Converts YAML's spellings of an integer or a boolean to that of the command line: `0x10` becomes `16`, and `True`
+/// becomes `true`. `name` is the flag.
 fn respelled(name: &str, text: &str) -> String {
     let integer = match text.split_at_checked(2) {
         Some(("0x", digits)) => i64::from_str_radix(digits, 16),

@@ -5,9 +5,12 @@
 //! token once, at its start or while it runs, and records the token's id. It must also start during an outage of the
 //! cluster, so it retries a transient failure, and exits only on a *refusal*, which is a permanent one.
 //!
-//! A [`Node`] is the host's own record of its identity in a cluster. An *ephemeral* host is one that the cluster may
-//! forget when it is gone. A *mirror* is the copy of the data in shared memory from which local programs read. The
-//! *entrypoint* is `cfgctl entrypoint`, which starts this server in a container.
+//! - A [`Node`] is the host's own record of its identity in a cluster.
+//! - An *agent* is the server of an application host (`Kind::Host`). It has no store, and follows the members.
+//! - An *ephemeral* host is one that the cluster may forget when it is gone.
+//! - A *mirror* is the copy of the data in shared memory from which local programs read.
+//! - The *entrypoint* is `cfgctl entrypoint`, which starts this server in a container.
+//! - To *set aside* a store or an identity is to move its files to a subfolder, where they are no longer used.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -35,8 +38,8 @@ pub(super) const TICK: Duration = Duration::from_secs(1);
 const REPORT_PERIOD: Duration = Duration::from_secs(20);
 pub(super) const MAX_RETRY_DELAY: Duration = Duration::from_secs(8);
 
-/// The token that the client or entrypoint which has started this server passes on stdin. It is read at once, so that
-/// it does not stay in the pipe.
+/// The token on stdin, if a client or the entrypoint has started this server and passes the token that way. The server
+/// reads it early in its start, so that the secret does not stay in the pipe.
 pub(super) static PIPED_TOKEN: LazyLock<Option<Secret>> = LazyLock::new(|| {
     let has_starter = is_autostarted() || has_entrypoint();
     if !has_starter || std::env::var_os(join_token::FILE_VARIABLE)? != join_token::PIPED {
@@ -76,7 +79,7 @@ fn new_token(node: &Node) -> Option<Token> {
 
 /// Joins the token's cluster, and commits the change at once. The caller must hold the host's `join_lock`.
 async fn join_by_itself(host: &Host, token: &Token) -> Result<()> {
-    // An administrator has chosen the rights of a host that joined by a command.
+    // A permanent host has joined by a command, with rights that an administrator chose. A token must not change them.
     let keep_rights = host.node()?.is_some_and(|node| !node.is_ephemeral);
     let request = local::Join {
         token: token.expose(),
@@ -139,7 +142,8 @@ async fn is_foreign(host: &Host, node: &Node, token: &Token) -> bool {
 pub(super) async fn check_at_start(host: &Host) -> ServeResult<()> {
     let Some(node) = host.node()? else { return Ok(()) };
     if let Err(error) = token_of_environment() {
-        // A joined host may lose its token, but a damaged one may have been meant for another cluster.
+        // A joined host no longer needs its token, so a missing or unreadable one is only a warning. But text that
+        // looks like a damaged token may have been meant for another cluster, and stops the start.
         let is_damaged = matches!(token_text(), Some(Ok(text)) if text.expose().contains(Token::PREFIX));
         if is_damaged {
             withdraw_mirrors(host)?;
@@ -154,7 +158,9 @@ pub(super) async fn check_at_start(host: &Host) -> ServeResult<()> {
         return Ok(());
     }
 
-    // Release 0.3.0 did not record that `cfgctl join` had overruled the token, but it set that cluster's identity aside.
+    // The token is foreign, but `cfgctl join` may since have moved the host out of the token's cluster on purpose. An
+    // identity from release 0.3.0 does not record that. The evidence is then a set-aside identity that trusts the
+    // token.
     let folder = host.folder();
     if folder.lacks_environment_token()
         && IdentityFolder::former(&host.data_dir).any(|former| former.trusts(&token))
@@ -207,6 +213,7 @@ pub(super) async fn join_at_start(host: &Host) -> ServeResult<bool> {
         // Programs would read the empty store until the cluster's first copy arrives.
         withdraw_mirrors(host)?;
     } else if host.data_dir.join(data_dir::LEFT).exists() {
+        // The host has left a cluster, whose data may still be in the mirrors.
         withdraw_mirrors(host)?;
     }
 
@@ -228,8 +235,8 @@ pub(super) async fn join_at_start(host: &Host) -> ServeResult<bool> {
         return Ok(false);
     }
 
-    // A client that has started this server shows the reason for a failure only if the server exits, and then tries
-    // again.
+    // If a client has started this server, fail at the first error. The client shows the reason only if the server
+    // exits, and does the retrying itself.
     let may_retry = !is_autostarted();
     keep_joining(host, may_retry).await?;
     Ok(false)
@@ -274,7 +281,8 @@ async fn is_refusal(host: &Host, error: &Error) -> bool {
         _ if copied_clusters.is_empty() => true,
         // A failure in TLS may come from an unrelated server at the members' addresses.
         (ErrorKind::Tls, _) => false,
-        // A restored store has another id, and does not know the tokens that are younger than its backup.
+        // The cluster does not know the token. That is final only if it is the cluster of the copy. A cluster that was
+        // restored from a backup has another id, and has merely lost the tokens that are younger than the backup.
         (ErrorKind::Denied, Ok(Some(token))) if error.message.contains(enroll::UNKNOWN_TOKEN) => {
             let answering = enroll::discover(&token).await;
             // An older member sends the id 0, and is taken for the original cluster.
@@ -328,6 +336,7 @@ pub(super) async fn renew(host: &Host, agent: &Agent) -> ServeResult<()> {
             host.is_new_container.set(false);
             agent.follow_restore(node.cluster_id);
         }
+        // "Unregistered" means that the cluster has forgotten or removed this host.
         let is_unregistered = renewed.as_ref().is_err_and(enroll::is_unregistered);
         let may_return = |error: &Error| folder.node().is_ok_and(|node| host.may_return(&node, error.kind));
         let result = match (renewed, token_of_environment()) {
@@ -346,7 +355,8 @@ pub(super) async fn renew(host: &Host, agent: &Agent) -> ServeResult<()> {
         if data_dir::is_pending(&host.data_dir) {
             return Ok(());
         }
-        // A copy in a volume is for an outage, and must not start a container that the cluster refuses.
+        // A new container may have started from the identity and the data that another container left in its volume.
+        // That is meant to bridge an outage, so the server exits if the cluster answers with a refusal.
         let is_first_failure = logged_reason.is_empty();
         if is_unregistered
             && is_first_failure
@@ -388,7 +398,7 @@ async fn follow_new_token(host: &Host, refused_token: &mut String) -> bool {
     match join_by_itself(host, &token).await {
         Ok(()) => true,
         Err(error) if enroll::is_transient(&error) => false,
-        // The next start refuses the token of another cluster.
+        // The token is for another cluster. Restart, so that `check_at_start` refuses it and removes the mirrors.
         Err(_) if is_foreign(host, &node, &token).await => true,
         Err(error) => {
             tracing::warn!(target: LOG, reason = error.message, "cannot use {TOKEN_VARIABLE}, so this host stays as it is");
@@ -407,7 +417,8 @@ fn has_lost_members(agent: &Agent, renewed: &Node) -> bool {
 /// Empties the mirrors if the cluster has removed this host. A restored cluster has not removed a host that it never
 /// knew, so that host keeps its values.
 async fn withdraw_if_removed(folder: &IdentityFolder, agent: &Agent, error: &Error) {
-    // Without a time of its last write, a host is denied only by the cluster whose id it has recorded.
+    // Ask again, to tell a removal from a restore. With 0 as the time of the last write, the answer is `Denied` only if
+    // the cluster still has the id that this host has recorded.
     let no_last_write = 0;
     if let Ok(node) = folder.node()
         && is_denied(&enroll::check_as_of(folder, &node.endpoints(), node.cluster_id, no_last_write).await)
@@ -420,7 +431,8 @@ async fn withdraw_if_removed(folder: &IdentityFolder, agent: &Agent, error: &Err
 async fn until_next_renewal(folder: &IdentityFolder, agent: &Agent, delay: Duration) {
     let due = Instant::now() + REPORT_PERIOD;
     sleep(delay).await;
-    // The timer stands still while a machine is suspended, so the certificate is compared with the clock.
+    // The timer stands still while a machine is suspended. So also compare the certificate with the wall clock, and
+    // renew as soon as half of its lifetime is over.
     while Instant::now() < due && agent.is_following() && !is_half_over(&folder.certificate()) {
         sleep(TICK).await;
     }

@@ -134,8 +134,8 @@ async fn create(host: &Host, running: &Running, request: local::Create) -> Resul
     host.flags.check_for_joining().map_err(refused)?;
     check_single_host(running)?;
 
-    // The store's users would gain access to the cluster, which the administrator must confirm. They are checked now,
-    // and again when the server has stopped.
+    // Unless the administrator has confirmed it with `keep_users`, the store's users must not gain access to the new
+    // cluster. They are checked now, and again when the server has stopped. `None` skips both checks.
     let store_to_check = if request.keep_users {
         None
     } else {
@@ -153,6 +153,7 @@ async fn create(host: &Host, running: &Running, request: local::Create) -> Resul
     let staged = data_dir::stage(&host.data_dir, Stage::New)?;
     let folder = IdentityFolder::of_host(&staged);
     let name = request.name.unwrap_or_else(host_name);
+    // `found` writes the identity of a founding member. The keychain holds the new cluster's CA.
     folder.found(
         &name,
         request.address.clone(),
@@ -180,7 +181,8 @@ async fn restore(host: &Host, running: &Running) -> Result<()> {
     let restored = IdentityFolder::of_host(&staged).node().ok();
     host.settings(restored.as_ref()).map_err(refused)?;
 
-    // The wanted ports can be tried only if the running member does not hold them itself.
+    // Check that the restored member's ports are free, by binding them briefly. Skip that if the running member holds
+    // the same ports.
     let present_address = present.and_then(|node| node.address);
     if let Some(wanted) = restored.and_then(|node| node.address)
         && present_address.is_none_or(|address| address.ports() != wanted.ports())
@@ -190,7 +192,8 @@ async fn restore(host: &Host, running: &Running) -> Result<()> {
     Ok(data_dir::commit(&staged, Replace::Store)?)
 }
 
-/// Fails if the store could not become a cluster.
+/// Fails if the store could not become a cluster: it has peers already, has an alarm that blocks writes, or has clients
+/// that authentication would lock out.
 fn check_single_host(running: &Running) -> Result<()> {
     let is_alone = |ctx: &Context| {
         ctx.member

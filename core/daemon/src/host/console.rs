@@ -90,6 +90,7 @@ fn website_of(settings: &Settings, folder: &Path) -> Result<Website> {
     } else if name == "localhost" {
         (Ipv4Addr::LOCALHOST, address.client_port).into()
     } else {
+        // Listen on the IP address in the URL. `to_bind_again` may fall back to all interfaces, see `load`.
         let [for_clients, _for_peers] = address.to_bind_again(folder);
         for_clients
     };
@@ -164,8 +165,8 @@ fn load(folder: &Path) -> Result<Option<SavedConsole>> {
     };
     let site = website_of(&settings, folder)?;
 
-    // `track_absence` records in the folder that this machine has the IP address. If the address is missing early in a
-    // later boot, `website_of` then keeps to it, and does not fall back to all interfaces.
+    // `track_absence` records in the folder whether this machine has the IP address. Early in a later boot, the network
+    // may not be up yet. The record then keeps `website_of` from falling back to all interfaces.
     if !site.listen.ip().is_unspecified() {
         let address = Address {
             host: site.listen.ip().to_string(),
@@ -174,6 +175,7 @@ fn load(folder: &Path) -> Result<Option<SavedConsole>> {
         address.track_absence(folder);
     }
 
+    // Without TLS, the files are empty and the result of this check is ignored.
     let files = KeyFiles::named(folder, "tls");
     let pem = [&files.cert_file, &files.key_file].map(|file| fs::read_to_string(file).unwrap_or_default());
     let checked = files.check_for_browsers(&pem, &site.name);
@@ -257,9 +259,9 @@ impl Serving {
             has_sso: host.flags.oidc.is_set(),
         };
 
-        // Passwords work even if single sign-on does not, so the console then opens without it. It still differs from
-        // `wanted` at the next refresh, which therefore tries single sign-on again. An unchanged console skips reading
-        // the flags' files.
+        // Reading the flags of single sign-on (SSO) opens files, so that is skipped if the console is open as wanted.
+        // If the reading fails, the console opens without SSO, because passwords still work. The next refresh then
+        // finds that `has_sso` differs, and tries again.
         let is_open = self.open.as_ref() == Some(&wanted);
         let mut sso = if is_open { Ok(None) } else { host.flags.oidc.read() };
         wanted.has_sso &= sso.is_ok();
@@ -268,6 +270,7 @@ impl Serving {
             self.reopen(member, &folder, wanted, usable_sso).await?;
         }
 
+        // The console is open. Report the problems that did not prevent that.
         sso.map_err(|error| failed(error).hint("correct that flag of cfgstored, or its file"))?;
         saved.certificate_flaw.map_or(Ok(()), |flaw| Err(failed(flaw)))
     }
@@ -340,8 +343,8 @@ impl Serving {
             .filter(|(_, user)| user.has_role(ROOT))
             .map(|(name, _)| name.into())
             .collect();
-        // The command is repeated to renew a certificate, which must not bring back an administrator whom the team has
-        // deleted.
+        // Administrators repeat `cfgctl ui enable` to renew a certificate. If the console is already in use, that must
+        // not ask for a new administrator, because the team may have deleted that user on purpose.
         let is_in_use = folder.exists() && people().count() > 0;
         Ok(Enabled {
             listen: site.listen,

@@ -33,8 +33,8 @@ use super::{Host, Running};
 
 /// Names the kinds of data in a host's own store that joining would set aside, or returns `None` if it has none.
 ///
-/// Its services do not count, because the host registers them again. Nor do roles, because its local access rules get
-/// theirs through the token.
+/// Registered services do not count, because the host registers them again. Roles do not count either: the roles that
+/// the host's `--local-access` rules need come with the token.
 pub(super) fn own_content(state: &State) -> Option<String> {
     // As in etcd, a range from and to a zero byte covers all keys.
     let all_keys = Range {
@@ -80,7 +80,8 @@ pub(super) struct ClusterRelation {
 }
 
 impl ClusterRelation {
-    /// Returns whether the cluster has the machine's CA, and so is its own cluster or a restored copy of that.
+    /// Returns whether the cluster has the machine's CA, and so is its own cluster or a restored copy of that. This
+    /// holds if the cluster has a record of the machine, or has answered that the machine is not registered.
     fn is_related(&self) -> bool {
         self.record.as_ref().err().is_none_or(enroll::is_unregistered)
     }
@@ -122,8 +123,8 @@ struct Joining<'a> {
     token: Token,
     /// The token's cluster.
     cluster: Cluster,
-    /// The id of the token that the server was started with, or empty. It is recorded as handled, so that a command
-    /// overrules it.
+    /// The id of the token in the server's environment, or empty. The new identity records it as already used, so that
+    /// this token does not undo a `cfgctl join` at the next start.
     environment_token: String,
 }
 
@@ -146,6 +147,7 @@ pub(super) async fn prepare(
         token,
     };
     match host.node()? {
+        // A machine without an identity has no previous name or address to inherit.
         None => joining.enroll_with_keys(None).await.map(Some),
         Some(node) => joining.join_again(node, changed).await,
     }
@@ -234,12 +236,13 @@ impl Joining<'_> {
         };
 
         // The cluster answers `Conflict` if a token would change a known machine without a command. This disk may be a
-        // copy, whose new token must not change the original. So it enrolls anew, and the cluster forgets an identity
-        // that is no longer used.
+        // clone of another machine's, and must not change that machine's identity. So it enrolls with a new identity.
+        // If the old one is no longer used, the cluster forgets it.
         if self.joins_by_itself() && error.kind == ErrorKind::Conflict {
             return self.enroll(None).await.map(Some);
         }
-        // The leader deletes the record of a removed member a little later, which may be just now.
+        // A removed member's record is deleted shortly after the removal, possibly between `relation` and `update`. If
+        // a second look confirms that the record is gone, enroll anew.
         if !self.joins_by_itself() && enroll::is_unregistered(&error) {
             let record = enroll::check(&self.host.folder(), self.cluster.endpoints()).await;
             if record.as_ref().is_err_and(enroll::is_unregistered) {
@@ -249,9 +252,9 @@ impl Joining<'_> {
         Err(error)
     }
 
-    /// Like [`relation`], but recognises a member's own cluster even if that has lost its majority through new
-    /// addresses. Members that have swapped their addresses fail each other's checks, as those of another cluster
-    /// would.
+    /// Calls [`relation`], and corrects one wrong diagnosis. If members have swapped or changed their addresses, they
+    /// fail each other's TLS checks, and the member's own cluster looks foreign. For a member whose token is from its
+    /// own CA, this reports the real problem: the cluster has no majority.
     async fn relation(&self, node: &Node) -> Result<ClusterRelation> {
         let folder = self.host.folder();
         let found = relation(&folder, node, &self.cluster).await;
@@ -265,7 +268,8 @@ impl Joining<'_> {
         if found.as_ref().is_err_and(|error| error.kind == ErrorKind::Tls) {
             return Err(JoinRefusal::NoMajority { endpoints }.into());
         }
-        // A member that has moved can still win an election, although the others cannot pass a call on to it.
+        // A member at a new address can still win an election, although the others cannot reach it. So check its
+        // address too, even if it does not seem cut off.
         let has_moved = || node.address.as_ref().is_some_and(|address| !address.is_local());
         if !is_cut_off && !has_moved() {
             return found;
@@ -324,6 +328,7 @@ impl Joining<'_> {
 
     /// Registers a new identity, by default with the name and address of the `previous` one.
     async fn enroll(&self, previous: Option<&Node>) -> Result<Commit> {
+        // A single host has a store of its own, but no identity. Its content is lost unless it is empty or set aside.
         let single_host = self.running_member().filter(|ctx| ctx.config.node.is_none());
         let guarded_store = match single_host {
             Some(ctx) if !self.request.set_aside => Some(GuardedStore::of(ctx)),
@@ -446,7 +451,8 @@ impl Joining<'_> {
             return Err(JoinRefusal::MemberStillNeeded { name: &node.name }.into());
         }
 
-        // Only a member has an address, so this compares the role too. A member that moves counts as having a new role.
+        // Only a member has an address, so equal addresses also mean equal roles (member or application host). A member
+        // that moves counts as having a new role. The `roles` of a record are something else: its access rights.
         let keeps_role = desired.address == node.address;
         let has_used_token = keeps_role && record.token_id == self.token.id();
         let mut enrolled = record.clone();
@@ -519,7 +525,8 @@ impl Joining<'_> {
             ..desired.clone()
         };
         let members = at_old_address.others_first();
-        // In this request, the flag means that no person has asked. The cluster then refuses any change.
+        // In this request, `is_ephemeral` has another meaning: the machine joins by itself, without a command. The
+        // cluster then refuses any change to the identity.
         let asked = Node {
             is_ephemeral: self.joins_by_itself(),
             ..desired.clone()
@@ -605,7 +612,7 @@ impl GuardedStore {
     }
 }
 
-/// Returns an identity if a new one should inherit its name and address. An ephemeral one passes on nothing.
+/// Returns `node` as the identity whose name and address a new one inherits, or `None` if it is ephemeral.
 fn if_permanent(node: &Node) -> Option<&Node> {
     if node.is_ephemeral { None } else { Some(node) }
 }

@@ -1,9 +1,12 @@
 //! Keeps a file by which a program on this host can tell, without a call, whether its join token is for the host's
 //! cluster.
 //!
-//! The server cannot check that token itself if it was started without it. So the file lists the parts of this
-//! cluster's tokens, one on each line: the fingerprints of its CAs, the addresses of its members, and the ids of
-//! accepted tokens. Earlier lines stay, because `cfgctl join` overrules a token that programs still have.
+//! A program can have a join token that the server has never seen, and must not read another cluster's data by mistake.
+//! So the file lists the parts by which this cluster's tokens are recognised, one on each line: the fingerprints of its
+//! CAs, the addresses of its members, and the ids of accepted tokens.
+//!
+//! Earlier lines stay. After `cfgctl join` has moved the host to another cluster, programs that still have the old
+//! token must keep working.
 
 use std::convert::Infallible;
 use std::fs;
@@ -17,8 +20,9 @@ use super::automatic::{MAX_RETRY_DELAY, id_of_environment_token};
 
 const MAX_LINES: usize = 100;
 
-/// Adds the id of the token that the server has just accepted at its start. It does not create the file, which would
-/// then list only the CAs that this host trusts now, and not those of older tokens.
+/// Adds the id of the token that the server has just accepted at its start. Creating the file is left to [`maintain`],
+/// which gets all of the cluster's CAs. Here only the CAs that the host trusts now are known, and a file with just
+/// those would refuse older tokens.
 pub(super) fn update_at_start(host: &Host, node: &Node) {
     if host.data_dir.join(KNOWN_CLUSTERS).exists() {
         let accepted_token = id_of_environment_token();
@@ -92,7 +96,8 @@ fn wanted_lines(
     authorities: &[String],
     accepted_token: Option<String>,
 ) -> Vec<String> {
-    // Release 0.3.0 changed clusters without this file, so the CAs of the identities that it has set aside count too.
+    // Release 0.3.0 did not write this file. If the host changed clusters under that release, the CAs of its earlier
+    // clusters are only in the former identities, which a join keeps in the data directory. List those CAs too.
     let former_identities =
         IdentityFolder::former(&host.data_dir).filter(IdentityFolder::lacks_environment_token);
     let former_authorities = Vec::from_iter(former_identities.flat_map(|former| former.trusted()));

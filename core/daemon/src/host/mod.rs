@@ -53,10 +53,11 @@ struct Host {
     /// servers.
     supervisor: Supervisor,
     console: console::Console,
-    /// Held while the host joins or leaves. That may itself remove this member from the cluster, and
+    /// Held while the host joins or leaves. Such a command may itself remove this member from the cluster, and
     /// [`Host::supervise`] must not react to the removal before the command has ended.
     join_lock: tokio::sync::Mutex<()>,
-    /// Set until the cluster has confirmed a container's identity, which another container may have left in its volume.
+    /// Whether this is a container whose identity the cluster has not confirmed yet. Until then, the identity may be
+    /// one that an earlier container has left in the volume.
     is_new_container: std::cell::Cell<bool>,
     /// Why the last [`StopReason::Switch`] failed.
     switch_failure: std::cell::RefCell<Option<String>>,
@@ -71,7 +72,7 @@ enum StopReason {
 }
 
 /// Serves until a signal arrives or the server must give up.
-// The box keeps the future's code in this library.
+// With a boxed future, the server's code is compiled in this library, and not in the binary that calls it.
 pub fn serve(flags: Flags) -> futures_util::future::LocalBoxFuture<'static, ServeResult<()>> {
     Box::pin(run(flags))
 }
@@ -112,6 +113,7 @@ async fn run(flags: Flags) -> ServeResult<()> {
             // An agent that has already been refused must not report that it is ready.
             biased;
             reason = host.supervise(&running) => reason,
+            // `announce` prints the line on stdout that says that the server is ready.
             never = running.announce(host.folder().has_node()) => match never {},
             Termination { name, .. } = signals.next() => {
                 tracing::info!(target: LOG, signal = name, "shutting down");
@@ -181,7 +183,8 @@ impl Host {
     /// Returns the host's identity in its cluster. It has none as a single host, and if flags choose the cluster.
     fn node(&self) -> cfgstore_client::Result<Option<Node>> {
         let folder = self.folder();
-        // A damaged identity must not lead to a private store.
+        // A key without its record also counts, so that a damaged identity is an error. The host would otherwise start
+        // as a single host with an empty store.
         let has_joined = folder.has_node() || folder.identity().key_file.exists();
         if !has_joined || self.flags.has_endpoints() {
             return Ok(None);
@@ -190,8 +193,11 @@ impl Host {
     }
 
     /// Returns whether a host may join again without a command after its cluster has refused it. Only an *ephemeral*
-    /// host may, which is one that the cluster can forget while it is away (`NotFound`). If it was removed (`Denied`),
-    /// it may not, except for a new container that has only found the removed identity in its volume.
+    /// host may, which is one that the cluster can forget while it is away. It depends on the `refusal`:
+    ///
+    /// - `NotFound`: the cluster has forgotten the host, so it may join again.
+    /// - `Denied`: the host was removed, so it may not. The exception is a new container, which has only found the
+    ///   removed identity in its volume.
     fn may_return(&self, node: &Node, refusal: ErrorKind) -> bool {
         let was_forgotten = refusal == ErrorKind::NotFound;
         let is_of_earlier_container = refusal == ErrorKind::Denied && self.is_new_container.get();
@@ -205,12 +211,14 @@ impl Host {
 
     /// Completes any pending switch or automatic join, and starts the server of the resulting role.
     async fn start(&self) -> ServeResult<Running> {
+        // With `--endpoints`, the server is an agent that is set up by hand, and join tokens do not apply.
         if !self.flags.has_endpoints() {
             self.finish_switch()?;
             if self.node()?.is_none() {
                 // Remove the file that keeps older servers from starting a store on an application host.
                 let is_application_host = false;
                 data_dir::guard_against_older_versions(&self.data_dir, is_application_host);
+                // A *seed* is a file with a copy of the cluster's data, which an agent serves until it has joined.
                 let serves_seed = automatic::join_at_start(self).await?;
                 if serves_seed {
                     return Ok(self.seed_settings()?.start().await?);
@@ -238,6 +246,7 @@ impl Host {
     /// Starts a member or an agent of a cluster with join tokens.
     async fn start_joined(&self, mut node: Node) -> ServeResult<Running> {
         let folder = self.folder();
+        // The founder is the member that has just created or restored the cluster.
         if node.is_founding {
             node.founded = cfgstore_join::now();
         }
@@ -278,8 +287,8 @@ impl Host {
         Box::pin(self.start()).await
     }
 
-    /// Commits the switch of a former member to an agent. In that role it starts no private store, and can take
-    /// `cfgctl join`.
+    /// Commits the switch of a former member to an agent. As an agent, the host does not open an empty store of its
+    /// own, and still accepts `cfgctl join`.
     fn become_agent(&self, node: Node) -> ServeResult<()> {
         tracing::warn!(target: LOG, "this member was removed, or has lost its data; `cfgctl join` adds it again");
         let staged = data_dir::stage(&self.data_dir, Stage::New)?;
@@ -324,13 +333,15 @@ impl Host {
             },
         };
 
-        // A member goes on until its files are taken away, or its cluster has removed it.
+        // A member runs until its data directory is moved or deleted (`displaced`), or its cluster has removed it. A
+        // member with a join token also watches for a removal that Raft does not tell it of.
         tokio::select! {
             reason = server.displaced() => return Err(reason.into()),
             () = server.removed() => {}
             () = superseded::wait_until_removed(self, server), if node.is_some() => {}
         }
 
+        // Wait for a running `cfgctl join` or `cfgctl leave`, which may have caused the removal.
         let _join_guard = self.join_lock.lock().await;
         let Some(node) = self.node()? else {
             // Exit with status 0, like etcd: the removal was intentional, and a supervisor should not restart the process.

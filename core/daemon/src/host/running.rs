@@ -41,7 +41,7 @@ impl Running {
         either!(self, registry())
     }
 
-    /// Returns the URLs at which the server offers a further protocol, such as `dns`.
+    /// Returns the URLs at which the server offers one of its optional protocols, such as `dns`.
     pub fn listening(&self, protocol: &str) -> &[String] {
         either!(self, listening().of(protocol))
     }
@@ -63,8 +63,10 @@ impl Running {
         self.context().is_some_and(|ctx| ctx.config.peer_urls.is_empty())
     }
 
-    /// Creates or removes two empty files that clients check without a call. `NETWORKED` says that the store is not
-    /// private to this host. `AWAITS_CLUSTER` says that the server has `--require-membership`, but is in no cluster.
+    /// Creates or removes two empty files in the data directory, which clients check without calling the server:
+    ///
+    /// - `NETWORKED` exists unless the store is private to this host.
+    /// - `AWAITS_CLUSTER` exists if the server has `--require-membership`, but is in no cluster.
     pub fn write_marker_files(&self) {
         let is_private = matches!(self, Running::Member(server) if server.urls().is_empty());
         data_dir::set_mark(&self.data_dir().join(data_dir::NETWORKED), !is_private);
@@ -100,7 +102,8 @@ impl Running {
                 if !client_is_waiting {
                     server.ready().await;
                 }
-                // The client that has started this server sets the variable to have this warning logged.
+                // A client that starts a server without having been given a cluster sets this variable. The warning
+                // tells the user that the store is private to this host.
                 if std::env::var_os(PRIVATE_BY_DEFAULT).is_some() && !has_joined {
                     tracing::warn!(target: LOG, "{}; {}", RequireEndpoints::WARNING, RequireEndpoints::REMEDY);
                 }

@@ -160,6 +160,7 @@ fn configure_joined_member(config: &mut Config, node: &Node, address: &Address, 
     // The default of one learner (a member that does not vote yet) would let only one member join at a time.
     config.max_learners = usize::MAX;
 
+    // `to_bind_again` returns the two socket addresses on which to listen.
     let [client_port, peer_port] = address.to_bind_again(&folder.0);
     config.listen = vec![ListenAddress::TcpTls(client_port)];
     config.advertise_client_urls = vec![format!("https://{}", address.endpoint())];
@@ -172,9 +173,9 @@ fn configure_joined_member(config: &mut Config, node: &Node, address: &Address, 
     client_tls.settings.identity = Some(folder.identity());
     client_tls.settings.ca_file = Some(folder.client_authorities());
 
-    // All hosts have certificates from the cluster's CA, but only those of members contain the name `MEMBER_HOST`. That
-    // name admits a peer. Its source address is not compared with the address in its certificate, from which it can
-    // differ, as behind NAT.
+    // All hosts have certificates from the cluster's CA, but only those of members contain the name `MEMBER_HOST`. So a
+    // peer is admitted by that name alone. `verify_client_address` is off, because behind NAT a peer's source address
+    // differs from the address in its certificate.
     let peer_tls = &mut config.peer_tls.settings;
     peer_tls.identity = Some(folder.identity());
     peer_tls.ca_file = folder.tls().ca_file;

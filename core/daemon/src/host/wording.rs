@@ -1,7 +1,8 @@
 //! Puts the refusals and warnings about joining and leaving a cluster into sentences. Nothing here decides anything.
 //!
 //! A *member* replicates the cluster's store, and an *application host* only uses it. A [`Node`] is a machine's own
-//! record of its identity in a cluster.
+//! record of its identity in a cluster. To *set aside* a store is to move its files to a subfolder. An *environment* is
+//! a named set of variables, and a *linked site* is a directory of PHP scripts that gets its variables from one.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -37,32 +38,19 @@ pub(super) enum JoinRefusal<'a> {
     /// The request has `--keep-rights`, but the machine needs a new identity.
     NoRightsToKeep,
     /// The token is for the member's own cluster, which has no majority at `endpoints`.
-    NoMajority {
-        endpoints: &'a [String],
-    },
+    NoMajority { endpoints: &'a [String] },
     /// The server has a flag that only a member can serve.
-    FlagOfMembers {
-        flag: &'a str,
-    },
+    FlagOfMembers { flag: &'a str },
     /// The requested address does not lead to this machine.
-    ForeignAddress {
-        host: &'a str,
-    },
+    ForeignAddress { host: &'a str },
     /// The host's own store has `content`. `environments` lists its environments, and may be empty.
-    OwnContent {
-        content: &'a str,
-        environments: &'a str,
-    },
+    OwnContent { content: &'a str, environments: &'a str },
     /// One of three members would become an application host.
-    MemberStillNeeded {
-        name: &'a str,
-    },
+    MemberStillNeeded { name: &'a str },
+    /// The members run a release that cannot change a host's role or rights.
     MembersTooOld,
     /// A member no longer has its address `host`. It now reaches the cluster from `own_ip`.
-    LostAddress {
-        host: &'a str,
-        own_ip: IpAddr,
-    },
+    LostAddress { host: &'a str, own_ip: IpAddr },
 }
 
 impl From<JoinRefusal<'_>> for Error {
@@ -140,12 +128,13 @@ fn how_to_move(environments: &str) -> String {
 
 /// A part of a request that a successful join has not carried out.
 pub(super) enum JoinWarning<'a> {
+    /// The request names another name, but a working member cannot be renamed.
     MemberKeepsName,
     /// The machine's former identity stays registered.
-    StillListed {
-        node: &'a Node,
-    },
+    StillListed { node: &'a Node },
+    /// The members run a release that cannot change a host's rights.
     MembersTooOld,
+    /// The token was revoked or has expired, so the host keeps its present rights.
     TokenHasEnded,
     /// A token in the environment does not change the rights that an administrator has chosen.
     KeepsChosenRights,
@@ -180,7 +169,9 @@ pub(super) enum LeaveRefusal {
     ClusterOfFlags,
     /// The server's join token would make it join again at once.
     TokenInEnvironment,
+    /// The machine is the cluster's last member.
     OnlyMember,
+    /// The members run a release that cannot let a host leave.
     MembersTooOld,
     /// The call to the cluster has failed.
     NotLetGo(Error),
@@ -218,23 +209,17 @@ impl From<LeaveRefusal> for Error {
 /// Why a server does not start.
 pub(super) enum StartRefusal<'a> {
     /// The token in the environment is for another cluster than that of `node`.
-    ForeignToken {
-        token: &'a Token,
-        node: &'a Node,
-    },
+    ForeignToken { token: &'a Token, node: &'a Node },
     /// Joining with the token in the environment would set this content aside.
-    OwnContent {
-        content: String,
-    },
+    OwnContent { content: String },
     /// The host's private key is gone. `is_only_member` says that no other member could admit the host again.
     LostKey {
         error: Error,
         name: &'a str,
         is_only_member: bool,
     },
-    DamagedCertificate {
-        error: Error,
-    },
+    /// The host's certificate is damaged, and asking the members for a new one has failed with `error`.
+    DamagedCertificate { error: Error },
 }
 
 impl From<StartRefusal<'_>> for Box<dyn std::error::Error> {

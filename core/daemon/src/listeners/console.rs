@@ -175,7 +175,8 @@ impl Entrance for Connection {
                 return Err(Status::failed_precondition(NO_USERS));
             }
 
-            // Any call but the two of single sign-on needs a login.
+            // The two calls of single sign-on are the login itself, so they need none. Every other call must first pass
+            // `admit_user`, which checks the user's login.
             let ctx = self.port.host.member().expect("an agent refuses the flag");
             let answer = match (&self.port.sso, head.uri.path()) {
                 (Some(sso), "/console/sso/start") => sso.start().boxed().await?,

@@ -1,6 +1,7 @@
 //! Serves Consul's HTTP API at `--listen-consul-urls`, so that programs written for Consul can use cfgstore.
 //!
-//! The protocol is in [`cfgstore_consul`]. This file checks its flags, binds its ports, and hands it each connection.
+//! The protocol is in [`cfgstore_consul`]. This file checks the flags, binds the ports, and passes each connection to
+//! that crate.
 
 use cfgstore_consul::{Consul, Settings};
 use cfgstore_server::{Host, HostConfig, ListenAddress, Listener, Port, Socket, StartError};
@@ -55,6 +56,7 @@ impl Listener for ConsulListener {
     fn serve(self: Box<Self>, sockets: Vec<Socket>, host: Host) -> BoxFuture<'static, ()> {
         let config = host.config();
         let is_loopback = sockets.iter().all(Socket::is_loopback);
+        // Warn if other machines can reach the API while nothing makes them log in. A `secure` server requires a login.
         if !is_loopback && !config.secure && !host.is_auth_enabled() {
             tracing::warn!(
                 target: "cfgstore_server::listeners::consul",
@@ -70,7 +72,7 @@ impl Listener for ConsulListener {
             head_timeout: config.header_timeout,
         };
         let consul = Consul::new(settings, host.discovery());
-        // Limit the blocking queries, so that they cannot take all of the server's connections.
+        // Limit Consul's blocking queries (long polls), so that they cannot take all of the server's connections.
         consul.fit_into(host.max_connections());
 
         let serve_port = |socket: Socket| {

@@ -1,6 +1,6 @@
 //! Answers DNS queries for the addresses of registered services, over UDP and TCP at `--listen-dns-urls`.
 //!
-//! The protocol is in [`cfgstore_dns`]. This file binds its ports, and hands it the sockets.
+//! The protocol is in [`cfgstore_dns`]. This file binds the ports, and passes the sockets to that crate.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -12,7 +12,8 @@ use tokio::net::UdpSocket;
 
 pub(crate) const FLAG: &str = "--listen-dns-urls";
 
-/// With port 0, the system chooses a port for UDP. That one may be taken for TCP, so binding is tried this often.
+/// The number of attempts to bind port 0. The system then chooses a free UDP port, but the same number may be in use
+/// for TCP.
 const ATTEMPTS_WITH_PORT_0: usize = 16;
 
 pub(crate) struct DnsListener {
@@ -33,7 +34,8 @@ impl DnsListener {
                 )
             };
             let address = url.strip_prefix("udp://").ok_or_else(refusal)?;
-            // `ListenAddress` knows no udp://, so the address is parsed as an HTTP one. `url` reverses this.
+            // `ListenAddress` cannot parse `udp://`, so parse `udp://127.0.0.1:8600` as `http://127.0.0.1:8600`.
+            // `Listener::url` below restores the scheme for display.
             let parsed = ListenAddress::parse(&format!("http://{address}")).map_err(|_| refusal())?;
             addresses.extend(parsed.iter().filter_map(|address| address.tcp().copied()));
         }
@@ -94,9 +96,9 @@ impl Listener for DnsListener {
                 "{FLAG} answers other hosts without a login or a rate limit: keep its port off the internet"
             );
         }
-        // `visitors` returns the authenticator. DNS has no logins, so one without a connection (`None`) serves all
-        // clients.
-        let dns = Dns::new(settings, host.discovery(), host.visitors(None, "dns"));
+        // DNS has no logins, so all clients share one authenticator, which belongs to no connection.
+        let no_connection = None;
+        let dns = Dns::new(settings, host.discovery(), host.visitors(no_connection, "dns"));
         Box::pin(async move {
             let over_udp = udp.into_iter().map(|socket| dns.serve_udp(socket));
             let over_tcp = sockets.into_iter().map(|socket| {
@@ -106,7 +108,7 @@ impl Listener for DnsListener {
                     async move { dns.serve_tcp(stream).await }
                 })
             });
-            // A question changes nothing, so the stop need not wait for it.
+            // A DNS query changes nothing, so a shutdown need not wait for those in progress.
             tokio::select! {
                 _ = async { tokio::join!(join_all(over_udp), join_all(over_tcp)) } => {}
                 () = host.stopped() => {}

@@ -5,8 +5,9 @@
 //! runs its [`connection`]: it takes requests from the [`transport`] and serves [`reads`], [`writes`] and
 //! [`watch_requests`] in order, with the rights of its identity.
 //!
-//! The background work reaches each connection through its [`link`]. The [`hub`] matches the tree's events with
-//! the [`watches`], and [`sessions`] renews the leases. These two modules state the rules for order and expiry.
+//! Background tasks reach each connection through its [`link`], a handle that they share with it. The [`hub`] matches
+//! the tree's events with the [`watches`], and [`sessions`] renews the leases that keep sessions alive. These two
+//! modules state the rules for order and expiry.
 //!
 //! # Limits
 //!
@@ -20,18 +21,20 @@
 //! - A revision can have at least 175,000 events, of which a deletion causes two. If the member cannot report every
 //!   event, also after it has received a snapshot, it closes the connections with watches, and their clients set those
 //!   again.
-//! - A login exceeds the limits on logins, which also count wrong super digests. The client then tries again.
+//! - Logins are rate-limited, and a wrong digest of ZooKeeper's superuser counts too. A client that is disconnected for
+//!   this reason tries again.
 //!
 //! A client that exceeds one of the following gets an error code:
 //!
-//! - Beyond the limit on watches, a further 250,000 are reserved for connections with at most 1,000. Each 256 bytes of
-//!   a path count as a further watch. `QuotaExceeded` for `setWatches` also closes the connection.
+//! - Once the limit on watches is reached, a reserve of 250,000 remains for connections that have at most 1,000
+//!   watches. Each 256 bytes of a path count as a further watch. `QuotaExceeded` for `setWatches` also closes the
+//!   connection.
 //! - A response has names and data of at most 2,000,000 nodes (`MarshallingError`).
 //! - A multi checks or expands at most 16 MiB of ACLs (`BadArguments`).
 //! - A connection has at most 32 ids and one user. A digest has at most 4,096 bytes, and its name 256 (`AuthFailed`).
 //! - A truncated request gets `MarshallingError`. An unknown one gets `Unimplemented`, and ends the connection.
 //!
-//! # What other clients see
+//! # How clients of the other APIs see the tree
 //!
 //! Null data is an empty value. Setting an ACL is a put of the unchanged value. The end of a session is one revision,
 //! and its id is that of its lease. Any key with a lease, such as a lock, is an ephemeral node. Keys below
@@ -39,9 +42,11 @@
 //! by children.
 //!
 //! An implied node becomes a key when a ZooKeeper client writes to it, creates a child of it, or deletes its last
-//! child. If a schema applies to it or the client's roles do not cover it, it is pinned instead: it keeps its ACL and
-//! its counter of sequential names without a key, until it gets data. A change that writes no other key puts the empty
-//! key `/_cfgstore/tree`, which has no history, to get a revision.
+//! child. If a schema applies to that key or the client's roles do not cover it, the node is *pinned* instead: the tree
+//! keeps its ACL and its counter of sequential names without a key, until the node gets data.
+//!
+//! Every change needs a revision. So a change that writes no other key puts the empty key `/_cfgstore/tree`, which has
+//! no history.
 //!
 //! # Other details
 //!
@@ -86,13 +91,13 @@ struct ZooKeeper {
     host: Host,
     hub: hub::Hub,
     traffic: metrics::ZooKeeperTraffic,
-    /// The memory for pending requests. ZooKeeper's clients have their own, because they send requests before they log
-    /// in.
+    /// The memory budget for pending requests. It is separate from that of the other APIs, because ZooKeeper's clients
+    /// send requests before they log in.
     requests: MemoryBudget,
 }
 
-/// The listener at `--listen-zookeeper-urls`. It holds `None` until `start`, and for good on an agent or without that
-/// flag.
+/// The listener at `--listen-zookeeper-urls`. It holds `None` until `start` has run. On an agent, which has no store,
+/// or without that flag, it stays `None`.
 #[derive(Default)]
 pub(crate) struct ZooKeeperListener(Option<Arc<ZooKeeper>>);
 
