@@ -21,8 +21,8 @@ use crate::membership::lead::Coordinator;
 use crate::repair::Repair;
 use crate::space::LogSpace;
 
-/// The number of samples that span [`Health::limit`]. Counting samples instead of time keeps a pause of the process
-/// from looking like a stall.
+/// The number of sampling intervals in [`Health::limit`]. The history thus has one sample more, and its oldest is as
+/// old as the limit. Counting samples instead of time keeps a pause of the process from looking like a stall.
 const SAMPLES: usize = 10;
 
 /// Work that has been waiting for five election timeouts, and at least 5 s.
@@ -31,7 +31,7 @@ pub enum Stall {
     /// A write to the log has not returned.
     #[error("its disk does not complete writes")]
     Disk,
-    /// The member has not applied what the leader has committed.
+    /// The member has not applied the entries that the leader has committed.
     #[error("it lags behind the leader")]
     Lag,
     /// The member leads, but no majority has stored its entries.
@@ -52,7 +52,7 @@ pub enum Stall {
 struct Sample {
     /// The leader's commit index, which heartbeats carry.
     committed: u64,
-    /// The end of the log if this member leads, otherwise 0.
+    /// The index of the last log entry if this member leads, otherwise 0.
     proposed: u64,
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct Health {
     limit: Duration,
     /// Oldest first. It is empty while there is no leader.
     samples: Mutex<VecDeque<Sample>>,
-    /// Whether the last sample showed a stall. It keeps locks off the path of a write.
+    /// Whether the last sample showed a stall. While it is false, [`Health::is_stalled_by`] takes no lock.
     was_stalled: AtomicBool,
     /// Whether somebody has asked for the member's progress, so that the disk is probed at the next sample.
     wants_probe: AtomicBool,
@@ -123,14 +123,15 @@ impl Health {
     /// See [`Member::is_current`](crate::Member::is_current). A member that has just found a leader gets no grace
     /// period, because it may have been away for hours.
     pub(crate) fn is_current(&self) -> bool {
+        // `present` returns the id of the present leader, or `None` if there is none.
         match self.leadership.present() {
             None => false,
             Some(id) if id == self.leadership.own_id() => !self.has(Stall::Lag),
             Some(_) => {
                 let now = self.sample();
                 let mut samples = self.samples.lock().ignore_poison();
-                // The target is the oldest sample, because under constant writes the member would never reach the
-                // newest.
+                // A follower is current once it has applied the entries that were committed at the oldest sample. Under
+                // constant writes, it would never reach the newest sample.
                 if samples.is_empty() {
                     samples.push_back(now);
                 }
@@ -144,11 +145,12 @@ impl Health {
             // A full disk has its own alarm.
             Stall::Disk => self.space.log.writer().busy_for() >= self.limit && !self.space.is_full(),
             Stall::Link => self.leadership.blocked().is_some(),
-            // Even a candidate with an empty log (`None`) is allowed unless a repair restricts the vote.
+            // `allows(None)` asks whether the member may vote for a candidate with an empty log. That is false only
+            // while a repair restricts its vote.
             Stall::Repair => !self.repair.allows(None),
             Stall::Lag => self.overdue_sample().is_some_and(|then| !self.has_applied(then)),
-            // Entries that this member had proposed back then are still uncommitted. The minimum is 0 unless it led
-            // then and leads now.
+            // The entries that this member had proposed at the old sample are still uncommitted. `proposed` is 0 for a
+            // follower, so the minimum makes this false unless the member led then and leads now.
             Stall::Replication => self.overdue_sample().is_some_and(|then| {
                 let now = self.sample();
                 now.committed < then.proposed.min(now.proposed)
@@ -179,6 +181,7 @@ impl Health {
         self.stall()
     }
 
+    /// Appends a sample, and drops the oldest if the history is full. Without a leader, it clears the history instead.
     fn record_sample(&self) {
         let sample = self.leadership.present().map(|_| self.sample());
         let mut samples = self.samples.lock().ignore_poison();

@@ -1,10 +1,13 @@
-//! Keeps a member that may have lost an acknowledged log record from voting as if it never had it.
+//! Restricts the vote of a member whose log was damaged, until the log is repaired.
 //!
-//! The member moves to a term far beyond any vote that it may have forgotten, so it follows only a leader that is
+//! Such a member may have lost a record that it had acknowledged. If it voted as usual, it could help elect a leader
+//! that lacks a committed entry.
+//!
+//! So the member moves to a term far beyond any vote that it may have forgotten, and follows only a leader that is
 //! elected afterwards. Until it is repaired, it supports a candidate, itself included, only if that candidate's log
 //!
-//! - has an entry of such a leader, who had all committed entries; or
-//! - is at least as new as those of all other voters, one of which has each committed entry.
+//! - has an entry from a leader of that term or a later one, because every leader has all committed entries; or
+//! - is at least as new as the logs of all other voters, because each committed entry is in one of those.
 //!
 //! The second rule lets a cluster recover in which no majority is undamaged. The member is repaired once its own log
 //! meets either rule. Until then, the empty file `repair-TERM` preserves the restriction across restarts.
@@ -26,8 +29,9 @@ use crate::wal::format::{self, Record};
 use crate::wal::log::Log;
 use crate::{failover, platform};
 
-/// How many terms a damaged member skips. Pre-votes keep terms from growing without an election, so a member misses far
-/// fewer than this. The exception is a lost vote in the very election that another member's repair has caused.
+/// How many terms a damaged member skips. Pre-votes keep terms from growing without an election, so a forgotten vote is
+/// far fewer terms ahead than this. The one exception: another damaged member has just skipped ahead too, and the
+/// forgotten vote was cast in the resulting election.
 const SKIPPED_TERMS: u64 = 10_000;
 
 /// Returns a term beyond any in which the member may have voted.
@@ -48,7 +52,8 @@ pub(crate) fn enter_term(log: &mut Log, term: u64) -> io::Result<()> {
     })])
 }
 
-/// Records the need for a repair. This must precede anything that erases the evidence.
+/// Creates the file `repair-TERM`. Call this before cutting off the damaged part of the log, which is the only other
+/// evidence of the damage.
 pub(crate) fn begin(log: &Log, data_dir: &Path) -> io::Result<()> {
     let name = format!("{REPAIR}{}", safe_term(log));
     write_file_atomically(&*log.settings.disk, data_dir, &name, &[])
@@ -122,7 +127,8 @@ impl Repair {
                 ends.push(response.map(|response| response.last_log_id));
             }
 
-            // Once all have responded, it is enough to reach the newest of their logs.
+            // Once all have responded, the second rule of the header applies: lower the requirement to their newest
+            // log.
             if ends.iter().all(Option::is_some) {
                 // The outer `Option` says whether a voter has responded, and the inner one is `None` for an empty log.
                 let newest_end = ends.into_iter().flatten().max().flatten();

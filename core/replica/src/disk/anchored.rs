@@ -24,17 +24,19 @@ type FileId = (u32, u32, u64);
 pub(crate) struct AnchoredDisk {
     /// The anchor's path and the file that it named. It is `None`, and nothing is checked, if that file is unknown.
     anchor: Mutex<Option<(PathBuf, FileId)>>,
-    /// The file that was found missing or replaced. This is final, even if the file returns.
+    /// The path at which the anchor was found missing or replaced. Once set, it stays set, even if the file returns.
     displaced: OnceLock<PathBuf>,
 }
 
 fn id_of(path: &Path) -> Result<FileId, Errno> {
-    // A query of the timestamps would make the next write update the inode, and NFS ask its server.
+    // Ask only for the inode. Asking for timestamps would make the next write update the inode, and would make NFS
+    // contact its server.
     let found = statx(CWD, path, AtFlags::STATX_DONT_SYNC, StatxFlags::INO)?;
     Ok((found.stx_dev_major, found.stx_dev_minor, found.stx_ino))
 }
 
 impl Disk for AnchoredDisk {
+    /// Makes the file at `path` the anchor. If that file is already missing, the directory counts as displaced.
     fn anchor(&self, path: &Path) {
         let mut anchor = self.anchor.lock().ignore_poison();
         *anchor = match id_of(path) {
@@ -45,6 +47,7 @@ impl Disk for AnchoredDisk {
         };
     }
 
+    /// Records for good that the directory is displaced. Only the first `path` is kept.
     fn displace(&self, path: &Path) {
         self.displaced.get_or_init(|| path.to_owned());
     }
@@ -65,6 +68,8 @@ impl Disk for AnchoredDisk {
     fn is_missing(&self, path: &Path) -> bool {
         id_of(path) == Err(Errno::NOENT)
     }
+
+    // `check_in_place`, which the trait provides, fails if `displaced` returns a path.
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         self.check_in_place()?;

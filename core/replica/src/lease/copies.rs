@@ -1,8 +1,11 @@
-//! Each member's copy of the deadlines of expiring keys, which a new leader continues with.
+//! Keeps each member's copy of the deadlines of expiring keys, so that a new leader continues their countdowns.
 //!
-//! Nobody renews the lease of such a key, so it would never end if each leader began its time again. A member therefore asks
-//! the leader for the remaining times, and keeps them in memory and in a file. No wall clock takes part: a copy only ages
-//! while its member runs, so it may end a key late, but never early.
+//! An expiring key has a lease that nobody renews. If each new leader restarted the lease's full TTL, frequent
+//! elections would keep the key forever. So each member asks the leader for the remaining times, and keeps them in
+//! memory and in a file.
+//!
+//! No wall clock is used: a copy ages only while its member runs. If a member saves "40 s left" and is down for an
+//! hour, it restarts with 40 s left. A key may therefore expire late, but never early.
 //!
 //! An outdated record is thus still correct. The file is overwritten in place and never synced, and each record has its own
 //! checksum. `core/replica/formats/checkpoint.md` describes the format.
@@ -29,7 +32,7 @@ const RECORD_BYTES: usize = 16;
 const HEADER: &[u8; RECORD_BYTES] = b"CFGSEND\x1a\x01\0\0\0\0\0\0\0";
 /// The most leases in one request to the leader. It bounds how long the renewals of locks wait behind such a request.
 const ASKED_AT_ONCE: usize = 1_024;
-/// The pause between two copies is one second, plus one for each such number of leases.
+/// The pause between two rounds is one second, and grows by another second for each multiple of this many leases.
 const COPIED_PER_SECOND: usize = 10_000;
 
 /// The remaining seconds of a lease, and when the leader has reported them.
@@ -88,9 +91,10 @@ pub(crate) async fn run(
 /// leader, and returns `None` if a request fails.
 async fn ask_leader(published: &Published, requests: &LeaseRequests) -> Option<Vec<TimeLeft>> {
     let mut answers = Vec::new();
+    // The id of the last lease of the previous batch.
     let mut after = 0;
     loop {
-        // A state is not kept while waiting, because it holds the records that a compaction discards.
+        // Hold no state across an `await`, because a state keeps the records alive that a compaction has discarded.
         let ids: Vec<i64> = published.state().key_leases(after).take(ASKED_AT_ONCE).collect();
         let Some(&last) = ids.last() else {
             return Some(answers);
@@ -100,7 +104,7 @@ async fn ask_leader(published: &Published, requests: &LeaseRequests) -> Option<V
         let response = asked.await.ok()?;
         let times = response.ok()?;
         let now = Instant::now();
-        // A lease that has ended has the time -1.
+        // The leader reports -1 for a lease that has ended. The conversion to `u32` fails then, which drops the lease.
         let answer = |(lease, secs)| {
             Some(TimeLeft {
                 lease,
@@ -130,7 +134,7 @@ fn write(disk: &dyn Disk, data_dir: &Path, answers: &[TimeLeft]) -> io::Result<(
     file.write_all_at(&out, 0)
 }
 
-/// Reads the saved deadlines. A key whose record is missing or damaged begins its time again.
+/// Reads the saved deadlines, by lease id. A lease whose record is missing or damaged restarts with its full TTL.
 pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> HashMap<i64, Instant> {
     let file = disk.open(&data_dir.join(DEADLINES));
     let bytes = file.and_then(|file| read_file(&*file)).unwrap_or_default();
@@ -146,8 +150,8 @@ pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> HashMap<i64, Instant> {
         let is_intact = record.get_u32_le() == crc;
         is_intact.then(|| time_left.deadline())
     };
-    // The end of the file may be left from a longer copy, so the first record of a lease must win. A map keeps the
-    // last one that is inserted, hence the reverse order.
+    // The file is never truncated, so its end may hold stale records of an earlier, longer copy. The first record of a
+    // lease must therefore win. A map keeps the last value that is inserted, hence the reverse order.
     records
         .chunks_exact(RECORD_BYTES)
         .rev()

@@ -3,8 +3,8 @@
 //! A redaction removes old values from the store, but the member's log and snapshots still have them on disk.
 //!
 //! To *scrub* is to write a new snapshot, and to delete the older snapshots and log segments. The store records the
-//! revision of the last redaction, and the file `scrubbed` that of the last one whose files are gone. So a member also
-//! scrubs after a crash, and after it has received the redaction within a snapshot.
+//! revision of the last redaction. The file `scrubbed` records the revision of the last redaction that was scrubbed. A
+//! member scrubs whenever the two differ, and so also after a crash, or after receiving the redaction in a snapshot.
 
 use std::time::Duration;
 
@@ -29,7 +29,8 @@ pub(super) struct Scrub {
 }
 
 impl Shared {
-    /// Returns the revision of the last redaction whose files are gone. An unreadable file only repeats the work.
+    /// Returns the revision of the last redaction that was scrubbed. A missing or unreadable file gives `None`, which
+    /// only makes the member scrub again.
     pub(super) fn read_scrubbed(&self) -> Option<i64> {
         let file = self.snapshots.disk().open(&self.data_dir.join(SCRUBBED)).ok()?;
         Some(i64::from_le_bytes(read_file(&*file).ok()?.try_into().ok()?))
@@ -40,7 +41,7 @@ impl Maintenance {
     /// Waits until the files from before the redaction at `revision` are gone.
     pub(crate) async fn scrubbed(&self, revision: i64) {
         self.shared.wake.notify_one();
-        // The sender lives as long as this handle.
+        // Waiting fails only if the sender is dropped, and `self` keeps it alive.
         let _ = self
             .shared
             .scrubbed
@@ -92,9 +93,10 @@ impl Maintenance {
         // Make the log continue in a new segment, because the active one cannot be removed.
         wait_briefly(|| writer.leave_segment(scrub.segment)).await?;
         // A segment is removed only if the snapshot covers all its entries, so wait until the store has applied them.
-        let next = writer.index().lock().next();
-        wait_briefly(|| shared.published.position().index() + 1 >= next).await?;
+        let next_index = writer.index().lock().next();
+        wait_briefly(|| shared.published.position().index() + 1 >= next_index).await?;
 
+        // Have the worker write the new snapshot, and delete the older ones.
         let position = shared.published.position();
         let (done, finished) = oneshot::channel();
         let index = position.index();
@@ -104,7 +106,8 @@ impl Maintenance {
             return None;
         }
 
-        // Raft purges its log only up to a snapshot that it knows.
+        // Raft purges its log only up to a snapshot that it knows. So tell it of the new one, and wait until its
+        // metrics show that snapshot.
         raft.trigger().snapshot().await.ok()?;
         raft_has(raft, |metrics| is_from(&metrics.snapshot, index)).await;
         let keeps_only_new_snapshot = true;

@@ -11,6 +11,7 @@ use super::users::{add_older_member, unpack};
 use crate::position::items;
 use crate::{Member, MemberConfig, ProposeError};
 
+/// Returns a put with the server's rights, which may write the server's keys.
 fn server_put(key: &str, value: &str) -> Command {
     let Command::Put(put) = put(key, value) else {
         unreachable!()
@@ -34,6 +35,7 @@ async fn nothing_changes_while_an_older_member_remains() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(0);
     let member_id = add_older_member(member, FeatureLevel::Drafts).await;
+    // A client has written a key under a prefix that the new level reserves for the server.
     write(member, "/_cfgstore/canary/old", "client").await;
     let first = server_put("/_cfgstore/release/1", "server");
     let refused = member.propose(Caller::internal(), first.clone()).await;
@@ -52,7 +54,8 @@ async fn nothing_changes_while_an_older_member_remains() {
 async fn no_release_starts_while_a_member_of_a_lower_level_remains() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(0);
-    // Each row has the level of an older member, and the higher level that the command needs.
+    // A *release* is the gradual rollout of a value. Each pair has the level of an older member, and the higher level
+    // that the command needs. The command sets the one option that needs `level`.
     for (older, level) in [
         (FeatureLevel::ServerKeys, FeatureLevel::Releases),
         (FeatureLevel::Releases, FeatureLevel::Sticky),
@@ -128,8 +131,8 @@ async fn a_member_that_catches_up_from_a_snapshot_refuses_clients_too() {
     cluster.shutdown().await;
 }
 
-/// The archive is a data directory of the first program with level 4. Its snapshot has the level and one key of the
-/// server, and its log has the server's transaction that wrote the other one.
+/// The archive is a data directory from the first release with feature level 4. Its snapshot has that level and the key
+/// `/_cfgstore/protect/a`. Its log has the server's transaction that wrote `/_cfgstore/release/1`.
 #[tokio::test]
 async fn a_data_directory_of_level_4_opens() {
     let dir = unpack("level-4.tar.gz");
