@@ -1,9 +1,10 @@
 //! Refuses writes that would leave the variables of an environment unusable.
 //!
 //! An environment such as `shop/prod` has a key for each variable in its folder, `/shop/prod/env/`. Variables may refer
-//! to each other, so a write is checked together with the others, and with the candidates, which are the values that a
-//! running *release* tries out on a part of the requests. A candidate's key is its variable's key after
-//! [`CANARY_PREFIX`].
+//! to each other, so a write is checked together with the environment's other variables.
+//!
+//! A running *release* tries out new values, its *candidates*, on a part of the requests. Those are checked too. The
+//! key of a candidate is [`CANARY_PREFIX`] followed by the key of its variable.
 //!
 //! These checks depend on other keys, so they run when a command is applied. A store without environments pays nothing.
 
@@ -31,7 +32,8 @@ const MAX_RELEASES: usize = 3;
 /// A key with its new value, or `None` if it is deleted.
 pub type Write<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// The destructive changes that a request has asked for by name.
+/// The destructive changes that a request has explicitly asked for. Each variant allows more than the one before, so
+/// they are compared with `<`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Intent {
     /// The writer may not know that its keys are variables.
@@ -42,7 +44,7 @@ pub enum Intent {
     Explicit,
 }
 
-/// The environments of a state with their folders, sorted by those.
+/// The declared environments, as pairs of a folder and a name, sorted by folder.
 pub(crate) type Environments = Arc<[(Bytes, Name)]>;
 
 impl State {
@@ -152,7 +154,8 @@ impl State {
             .try_for_each(|(environment, writes)| self.check_environment(environment, writes, intent))
     }
 
-    /// Checks a put, a deletion, or a transaction that will run `ops`.
+    /// Checks a put, a deletion or a transaction. `ops` returns the operations that the transaction's comparisons have
+    /// selected, and is called only if needed.
     pub(crate) fn check_variables_of<'a>(
         &'a self,
         command: &'a Command,
@@ -179,6 +182,7 @@ impl State {
             writes.extend(match op {
                 TxnOp::Put(put) => self.written_by(put)?,
                 TxnOp::DeleteRange(delete) => self.deleted_by(delete)?,
+                // `ops` already includes the operations of nested transactions.
                 TxnOp::Range(_) | TxnOp::Txn(_) => None,
             });
         }
@@ -196,8 +200,8 @@ impl State {
         Ok(Some((&put.key, Some(&put.value))))
     }
 
-    /// Returns the write that deletes a single key. For a range it returns `None`, and fails if that touches an
-    /// environment.
+    /// Returns the write that deletes a single key. The deletion of a range is refused if it overlaps an environment's
+    /// folder, and otherwise gives `None`.
     fn deleted_by<'a>(&self, delete: &'a DeleteRange) -> Result<Option<Write<'a>>, Error> {
         match KeyRange::new(&delete.key, &delete.range_end) {
             KeyRange::Single(key) => Ok(Some((key, None))),
@@ -208,8 +212,8 @@ impl State {
         }
     }
 
-    /// Reads the environments from their records. Below their feature level, any such record is a client's, and is
-    /// ignored.
+    /// Rebuilds the list of environments from the keys below [`DECLARED_PREFIX`]. Until the store has the feature level
+    /// for environments, any client could write such keys, so they are ignored.
     pub(crate) fn load_environments(&mut self) {
         if self.feature_level < FeatureLevel::Environments {
             return;
@@ -222,6 +226,7 @@ impl State {
         });
         let by_folder = BTreeMap::from_iter(names.map(|name| (Bytes::from(name.folder()), name)));
 
+        // Each environment has built-in roles, so the permissions must know the list.
         if !self.environments().eq(by_folder.values()) {
             self.auth = self.auth.with_environments(by_folder.values());
         }
@@ -262,7 +267,8 @@ fn check_with_releases(environment: &Name, values: BTreeMap<&[u8], &[u8]>) -> Re
         return Err(Problem::TooManyReleases.of(environment.as_str()));
     }
 
-    // A combination has one bit for each release, which says whether a request gets its candidates.
+    // A combination has one bit for each release, which says whether a request gets its candidates. With two releases,
+    // that makes four sets of values: neither, the first, the second, and both.
     for combination in 0..1_u32 << releases.len() {
         let is_chosen = |release| {
             let bit = releases.range(..release).count();

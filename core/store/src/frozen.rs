@@ -1,9 +1,10 @@
-//! The keys of running releases, which only [`Command::Release`](crate::Command::Release) writes.
+//! Keeps the keys of running releases *frozen*, so that only [`Command::Release`](crate::Command::Release) writes them.
 //!
-//! A release tries new values, its candidates, on a part of the requests, and compares them with the stored values. So
-//! those must stay as they are.
+//! A *release* tries out new values, its *candidates*, on a part of the requests, and compares those requests with the
+//! ones that get the stored values. The stored values must therefore not change meanwhile.
 //!
-//! A key is frozen while its candidate exists below [`CANARY_PREFIX`]. The store reads nothing else of a release.
+//! A key is frozen while its candidate exists, at [`CANARY_PREFIX`] followed by the key. That is all that the store
+//! knows about a release.
 
 use cfgstore_common::namespace::CANARY_PREFIX;
 
@@ -27,10 +28,11 @@ impl State {
     }
 
     fn first_candidates(&self, keys: KeyRange<'_>, limit: usize) -> Vec<&Record> {
-        // Below this level, any key with that prefix is a client's.
+        // Until the store has this feature level, keys with that prefix are ordinary ones that a client has written.
         if self.feature_level < FeatureLevel::Releases {
             return Vec::new();
         }
+        // Translate the range into the same range below the prefix.
         let start = [CANARY_PREFIX, keys.start()].concat();
         let end = match keys {
             KeyRange::Single(_) => return Vec::from_iter(self.get(&start)),
@@ -56,7 +58,7 @@ impl State {
             return Ok(());
         };
 
-        // A candidate begins with the id of its release. Up to 18 digits cannot overflow.
+        // A candidate's value begins with the id of its release in decimal digits. Up to 18 digits fit into an `i64`.
         let digits = candidate
             .value()
             .iter()
@@ -76,8 +78,8 @@ impl State {
         self.check_not_frozen(KeyRange::Single(key))?;
         self.check_approved(key, consent)?;
         let is_leased = self.get(key).is_some_and(|record| record.lease() != 0);
-        // A key that the store deletes by itself cannot stay as it is. Besides keys with a lease, those are ZooKeeper's
-        // containers and nodes with a time to live.
+        // A key that the store deletes by itself cannot be frozen. That is a key with a lease, or a *reapable* node of
+        // the ZooKeeper tree: a container, or a node with a time to live.
         let is_reapable = || {
             let Some(tree) = &self.tree else { return false };
             tree.reapable_key(key).is_some_and(|reapable| reapable == key)
@@ -90,10 +92,10 @@ impl State {
         Ok(())
     }
 
-    /// Updates what the state caches about releases. Most writes then need no search for a candidate.
+    /// Recomputes the cached flag `has_frozen_keys`, which spares most writes the search for a candidate.
     pub(crate) fn load_releases(&mut self) {
         self.has_frozen_keys = !self.first_candidates(KeyRange::From(b""), 1).is_empty();
-        // The permission checks must also know that releases exist.
+        // The permission checks have their own flag for whether the store supports releases.
         if self.feature_level >= FeatureLevel::Releases && !self.auth.has_releases() {
             self.auth = self.auth.with_releases();
         }

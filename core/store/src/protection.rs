@@ -24,9 +24,9 @@ use crate::key::{KeyRange, prefix_range_end};
 use crate::prefix_filter::PrefixFilter;
 use crate::state::State;
 
-/// Followed by the protected prefix.
+/// The store key of a rule is this, followed by the protected prefix.
 pub const PROTECT_PREFIX: &[u8] = b"/_cfgstore/protect/";
-/// Followed by an application or an environment, this is the role of its approvers.
+/// The start of an approver's role, which continues with an application or an environment: `cfgstore:approver:shop`.
 pub const APPROVER_PREFIX: &str = "cfgstore:approver:";
 /// Maximum number of rules. A change needs a new feature level.
 pub const MAX_PROTECTIONS: usize = 2_000;
@@ -42,9 +42,11 @@ pub struct Protection {
     pub role: String,
     /// Whether a change must be released in steps. Such a rule needs [`FeatureLevel::Releases`].
     pub requires_release: bool,
-    /// Whether that release must compare responses. Such a rule needs [`FeatureLevel::Responses`].
+    /// Whether that release must compare the responses of requests with the old and the new values. Such a rule needs
+    /// [`FeatureLevel::Responses`].
     pub compares_responses: bool,
-    /// The role that may turn flags off at once, or empty. Such a rule needs [`FeatureLevel::Teams`].
+    /// The role that may use the *kill switch*, which turns feature flags off without waiting for approvals or a
+    /// release. It is empty if there is none. Such a rule needs [`FeatureLevel::Teams`].
     pub kill_switch_role: String,
 }
 
@@ -99,7 +101,7 @@ impl Protection {
     pub fn value(&self) -> Bytes {
         let release = if self.requires_release { " release" } else { "" };
         let responses = if self.compares_responses { " responses" } else { "" };
-        // The name of a role may contain anything, including the next separator.
+        // Escape spaces, because a role's name could otherwise contain ` role=`, which starts the next field.
         let kill_switch = match self.kill_switch_role.as_str() {
             "" => String::new(),
             role => format!(" kill-switch={}", role.replace('%', "%25").replace(' ', "%20")),
@@ -152,7 +154,8 @@ impl Protection {
     /// approver of each of its environments, such as `shop/prod`.
     pub fn accepts(&self, state: &State, roles: &[String]) -> bool {
         roles.iter().any(|own| {
-            // The rule's role must equal the user's, or continue it with a slash.
+            // The rule's role must equal the user's, or continue it with a slash: a user with `cfgstore:approver:shop`
+            // satisfies a rule for `cfgstore:approver:shop/prod`.
             let Some(rest) = self.role.strip_prefix(own.as_str()) else {
                 return false;
             };
@@ -161,7 +164,8 @@ impl Protection {
         })
     }
 
-    /// Returns the users whose approvals count for this rule now.
+    /// Returns the users whose approvals count for this rule now. An approver must have the rule's role, and must not
+    /// be the author. While authentication is off, names are unverified, so no approval counts.
     pub fn approved_by<'a>(&self, state: &State, consent: &'a Consent) -> Vec<&'a str> {
         let auth = &state.auth;
         let has_role = |name: &str| {
@@ -203,9 +207,11 @@ impl Protections {
         self.rules.partition_point(|rule| rule.prefix.as_ref() <= key)
     }
 
-    /// Returns the indexes of the rules that cover `key`, the longest prefix first. `after` is the first rule after
-    /// `key`. A prefix of `key` is also a prefix of the last rule before `key`, so only that rule and its parents can
-    /// match.
+    /// Returns the indexes of the rules that cover `key`, the longest prefix first. `after` is the index of the first
+    /// rule that sorts after `key`.
+    ///
+    /// Only the rule just before `after` and its parents can match. For example, with rules for `/a/` and `/a/b/`, the
+    /// key `/a/c` sorts after `/a/b/`. That rule does not match, but its parent `/a/` does.
     fn covering(&self, after: usize, key: &[u8]) -> impl Iterator<Item = usize> {
         successors(after.checked_sub(1), |index| self.parents[*index])
             .filter(|index| key.starts_with(&self.rules[*index].prefix))
@@ -217,7 +223,7 @@ impl Protections {
             return None;
         }
         let start = keys.start();
-        // A range that starts among the reserved keys and does not reach past their end contains no others.
+        // Reserved keys are never protected, so a range that lies entirely among them overlaps no rule.
         let has_only_reserved_keys =
             || is_reserved(start) && !keys.contains(&prefix_range_end(RESERVED_PREFIX));
         if keys.is_empty() || has_only_reserved_keys() {
@@ -231,7 +237,8 @@ impl Protections {
 }
 
 impl Txn {
-    /// Returns whether any branch sets or removes a rule. A range that begins elsewhere skips the rules.
+    /// Returns whether any branch sets or removes a rule. Checking the start of a deleted range is enough, because a
+    /// deletion that starts outside [`PROTECT_PREFIX`] skips the keys of the rules.
     pub(crate) fn writes_protection(&self) -> bool {
         self.success.iter().chain(&self.failure).any(|op| match op {
             TxnOp::Put(put) => put.key.starts_with(PROTECT_PREFIX),
@@ -326,7 +333,8 @@ impl State {
             });
         }
 
-        // A key that is deleted automatically would change without a change set.
+        // Refuse a prefix with keys that the store deletes by itself, because they would change without a change set.
+        // Those are keys with a lease, and ZooKeeper's containers and nodes with a time to live (`reapable_key`).
         let end = prefix_range_end(&prefix);
         let mut records = self.live.records(KeyRange::new(&prefix, &end));
         let leased = records.find(|record| record.lease() != 0 && !is_reserved(record.key()));
@@ -337,8 +345,8 @@ impl State {
         }
     }
 
-    /// Reads the rules from their keys. Below the feature level of the server's keys, any such key is a client's, and
-    /// is ignored.
+    /// Reads the rules from their keys. Until the store has [`FeatureLevel::ServerKeys`], any client could write such
+    /// keys, so they are ignored.
     pub(crate) fn load_protections(&mut self) {
         if self.feature_level < FeatureLevel::ServerKeys {
             return;

@@ -24,7 +24,7 @@ use crate::write::{Origin, Writer, expiring_cost_bytes, record_cost_bytes};
 /// Which old values a redaction removes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Redacting {
-    /// The encrypted secrets of an environment stay, so that a rollback can still use them.
+    /// Only plaintext is removed. The encrypted secrets of an environment stay, so that a rollback can still use them.
     #[default]
     Plaintext,
     /// All old values are removed.
@@ -35,7 +35,7 @@ impl State {
     /// Returns the revision of the last redaction, if there was one.
     pub fn last_redaction(&self) -> Option<i64> {
         let record = self.get(REDACTION_KEY)?;
-        // Below the feature level of redactions, a client may have written this key.
+        // Until the store has the feature level for redactions, this is an ordinary key that a client may have written.
         self.is_server_key(REDACTION_KEY).then(|| record.mod_revision())
     }
 
@@ -45,7 +45,8 @@ impl State {
         self.is_placeholder(record.value()) && self.is_old_version(record)
     }
 
-    /// Returns whether a redaction removes such a value.
+    /// Returns whether a redaction would remove this value if it were an old one. A placeholder has been removed
+    /// already.
     pub fn is_redactable(&self, key: &[u8], value: &[u8], values: Redacting) -> bool {
         let is_kept = values == Redacting::Plaintext
             && self.environment_of(KeyRange::Single(key)).is_some()
@@ -55,6 +56,7 @@ impl State {
 
     /// Returns the key and the revision of each old value that a redaction of these keys would remove.
     pub fn redactable(&self, keys: KeyRange<'_>, values: Redacting) -> BTreeSet<(&[u8], i64)> {
+        // Look in both places: the change log, and the watch history (`retained_puts`).
         let logged = self.all_logged_changes().map(|change| &change.record);
         let logged_in_range = logged.filter(|record| keys.contains(record.key()));
         let records = logged_in_range.chain(self.retained_puts(keys));
@@ -64,7 +66,7 @@ impl State {
             .collect()
     }
 
-    /// Checks that a value may be written.
+    /// Checks that a value to be written is not the placeholder of a redacted one, as it could be in a rollback.
     ///
     /// # Errors
     /// [`CommandError::Redacted`] if it is a placeholder.
@@ -108,7 +110,8 @@ impl State {
         let before = self.clone();
         let keys = BTreeSet::from_iter(redaction.keys.iter().map(|key| &key[..]));
 
-        // The watch history has each old value beside the record that has replaced it.
+        // In the watch history, an old value is stored with the record that has replaced it, its `successor`. So walk
+        // through each key's versions, the newest first, and replace the previous value of each.
         let versions = |key: &&[u8]| successors(before.newest(key), |record| before.predecessor(record));
         for successor in keys.iter().flat_map(versions) {
             if let Some(old) = before.previous(successor)
@@ -122,6 +125,7 @@ impl State {
             }
         }
 
+        // Then do the same in the change log.
         let logged = before.all_logged_changes().map(|change| &change.record);
         let old = logged
             .filter(|record| keys.contains(record.key()) && before.loses_value(record, redaction.values));

@@ -1,9 +1,10 @@
 //! The record of *reveals*. In a reveal, a member decrypts secrets for a user.
 //!
-//! Each user has an *account* with their reveals. The record is not stored as a key, so it advances no revision, wakes
-//! no watch and does not count towards the quota. Its limits drop the oldest reveals of whoever has the most. No loss
-//! is silent: an account counts the reveals that it has dropped, and a *gap* marks a time in which anybody's reveals
-//! may be missing.
+//! The record says who has seen which secrets, for audits. Each user has an *account* with their reveals. The record is
+//! not stored as a key, so it advances no revision, wakes no watch and does not count towards the quota.
+//!
+//! When the record is full, the largest account loses its oldest reveals. No loss is silent: an account counts the
+//! reveals that it has dropped, and a *gap* marks a period in which anybody's reveals may be missing.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ const MAX_ACCOUNT_BYTES: usize = 256 << 10;
 const MAX_TOTAL_BYTES: usize = 8 << 20;
 const MAX_ACCOUNTS: usize = 2_000;
 const MAX_GAPS: usize = 100;
-/// The size that a reveal counts for besides its texts.
+/// The fixed size that each reveal is charged, in addition to the lengths of its texts.
 const ENTRY_BYTES: usize = 192;
 /// An identical reveal within this time of the first one only raises that one's count.
 const MERGE_MS: i64 = 24 * 3_600_000;
@@ -28,7 +29,7 @@ pub enum RevealReport {
     Start,
     /// The member has decrypted secrets for somebody.
     Reveal {
-        /// The verified user whose limit it counts against.
+        /// The authenticated user, to whose account the reveal is added.
         account: String,
         /// The secrets and their reader.
         reveal: Reveal,
@@ -40,15 +41,16 @@ pub enum RevealReport {
 /// One reading of secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reveal {
-    /// The reader, named like an author.
+    /// The reader's name, in the same form as the author of a change in the history.
     pub person: String,
     /// Where the call came from.
     pub place: String,
-    /// Empty for the recovery key, which opens every environment.
+    /// The environment, such as `shop/prod`. It is empty for a download of the recovery key, which decrypts all
+    /// secrets.
     pub environment: String,
     /// The revision that wrote the newest of the values.
     pub revision: i64,
-    /// The sorted names, separated by spaces.
+    /// The names of the revealed variables, sorted and separated by spaces.
     pub names: String,
 }
 
@@ -80,7 +82,7 @@ impl Occurrences {
 pub struct RevealGap {
     /// The reason.
     pub cause: GapCause,
-    /// The member whose audit log has them, or empty.
+    /// The member whose audit log has the missing reveals, or empty.
     pub member: String,
     /// The start, or 0 for the beginning of the store.
     pub from_unix_ms: i64,
@@ -91,7 +93,7 @@ pub struct RevealGap {
 /// Why reveals are missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GapCause {
-    /// The store was below the feature level.
+    /// The store did not record reveals yet, because it was below the feature level for that.
     NotStarted = 0,
     /// A member could not write them.
     Unwritten = 1,
@@ -256,7 +258,7 @@ impl Reveals {
             let name = name.clone();
             let size_bytes = largest.size_bytes;
             let mut account = self.take(&name);
-            // A larger step keeps the number of these searches small.
+            // Shrink by an eighth, and not by one reveal, so that the search for the largest account runs rarely.
             account.shrink_to(size_bytes * 7 / 8);
             self.insert(&name, account);
         }
@@ -280,13 +282,14 @@ impl Reveals {
             self.gaps.push(gap);
         }
 
-        // Only these two causes can occur again and again. Beyond the limit, the oldest such gap is merged away.
+        // Only the causes `Unwritten` and `Restored` can occur again and again. Beyond the limit, the oldest such gap
+        // is merged into the single gap with the cause `Full`.
         let mut repeatable = (0..self.gaps.len())
             .filter(|&index| matches!(self.gaps[index].cause, GapCause::Unwritten | GapCause::Restored));
         if repeatable.clone().count() > MAX_GAPS
             && let Some((oldest, next)) = repeatable.next().zip(repeatable.next())
         {
-            // The gap of a restore has no end of its own, so the start of the next one bounds it.
+            // The gap of a restore has 0 as its end, so extend the merged period at least to the start of the next gap.
             let until_unix_ms = self.gaps[oldest].until_unix_ms.max(self.gaps[next].from_unix_ms);
             let from_unix_ms = self.gaps.remove(oldest).from_unix_ms;
             self.widen_full_gap(from_unix_ms, until_unix_ms);

@@ -4,7 +4,8 @@
 //! Each belongs to the server from some *feature level* on, which is a number that a store raises when it first uses a
 //! newer feature. Below that level, clients may write there. Every snapshot and backup has the level.
 //!
-//! A deletion or rollback reaches these keys only if its range lies within one namespace. A wider one skips them.
+//! A deletion or rollback affects these keys only if its range lies within one namespace. A wider range, such as that
+//! of all keys, skips them. A client's write of a range within one namespace is refused.
 
 use cfgstore_common::namespace::{
     ENVIRONMENT_PREFIX, INVITE_PREFIX, JOIN_PREFIX, NAMESPACES, Namespace, REDACT_PREFIX, Writers,
@@ -67,9 +68,9 @@ impl State {
         })
     }
 
-    /// Deletes the clients' keys in the namespaces that the server takes over at `level`, so that nobody mistakes them
-    /// for the server's. This precedes the rise of the level, so the history keeps these keys as it keeps ordinary
-    /// ones.
+    /// Deletes the keys that clients have written in the namespaces that the server takes over at `level`, so that
+    /// nobody mistakes them for the server's. Call this before raising the level. The history then still treats these
+    /// keys as ordinary ones, and keeps their values.
     pub(crate) fn clear_server_keys(&mut self, level: FeatureLevel, time_unix_ms: i64) {
         let mut of_clients = Vec::new();
         for &Namespace { prefix, .. } in NAMESPACES

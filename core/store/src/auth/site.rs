@@ -3,11 +3,13 @@
 //!
 //! Each declared environment, such as `shop/prod`, has two of them: one reads its variables, and one also writes them.
 //!
-//! Nobody adds or grants these roles. Every caller may narrow itself to one, and then has what both that role and its
-//! own roles allow. So a host needs no administrator for them, and they never outlast the host's own rights.
+//! These roles are never created or granted. Any caller may restrict itself to one, and may then do only what both that
+//! role and its own roles allow. So a host needs no administrator to use them, and they never exceed the host's own
+//! rights.
 //!
-//! The roles of `shop/prod` cover the prefixes `/shop/prod/` and `/shop/prod.state/`, except for the parts that belong
-//! to other environments. Both may write there, but only one may write the variables in `/shop/prod/env/`.
+//! Both roles of `shop/prod` may read and write below `/shop/prod/` and `/shop/prod.state/`, except for the parts that
+//! belong to other environments. Only `cfgstore:site-writer:shop/prod` may also write the variables in
+//! `/shop/prod/env/`. `cfgstore:site:shop/prod` may just read them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -116,8 +118,8 @@ impl Sites {
         permissions
     }
 
-    /// Returns the prefixes of other sites within a prefix. That of `shop` contains those of `shop/staging`, for
-    /// example.
+    /// Returns the prefixes of other sites that lie within `prefix`. For example, `/shop/` contains `/shop/staging/`
+    /// and `/shop/staging.state/`.
     fn prefixes_inside(&self, prefix: &str) -> Vec<String> {
         let start = prefix.trim_start_matches('/');
         self.0
@@ -128,8 +130,9 @@ impl Sites {
     }
 }
 
-/// Returns the permissions of an application: those of the reading roles of its `own` environments, and the use of
-/// further `prefixes`. In these, it cannot write the variables of any of `all` environments.
+/// Returns the permissions of an application. It gets those of the reading site role of each of its `own` environments.
+/// It may also read and write below the further `prefixes`, but may not write variables there. `all` lists every
+/// declared environment.
 pub fn application_permissions(own: &[Name], prefixes: &[String], all: &[Name]) -> Vec<Permission> {
     let sites = Sites::new(all.iter());
     let mut permissions = Vec::new();
@@ -160,13 +163,14 @@ pub fn application_permissions(own: &[Name], prefixes: &[String], all: &[Name]) 
     permissions
 }
 
-/// Returns a site's two prefixes. The Composer package keeps locks, cached values and maintenance mode under the
-/// second.
+/// Returns a site's two prefixes. cfgstore's PHP package keeps locks, cached values and the flag for maintenance mode
+/// under the second.
 fn prefixes_of(environment: &Name) -> [String; 2] {
     [environment.prefix(), format!("/{environment}.state/")]
 }
 
-/// Returns the permissions on a prefix without some longer prefixes: one for each range between those.
+/// Returns the permissions on `prefix` without the `excluded` prefixes inside it. For example, `/a/` without `/a/env/`
+/// gives two ranges: from `/a/` up to `/a/env/`, and from the end of `/a/env/` to the end of `/a/`.
 fn permissions_except(kind: PermissionKind, prefix: &str, mut excluded: Vec<String>) -> Vec<Permission> {
     excluded.sort_unstable();
     let mut key = Bytes::from(prefix.to_owned());

@@ -2,12 +2,15 @@
 //! [`FeatureLevel::FairHistory`](crate::FeatureLevel) on.
 //!
 //! Evicting the oldest changes would let one busy key, or a flood of keys, erase everybody's history. So a selection
-//! first takes the old changes of keys with very large histories. If that is not enough, it spares the prefixes that
-//! use little room and the newest changes, and shortens the longest of the other histories.
+//! has three steps:
 //!
-//! The selection depends only on the retained changes, so a put keeps no accounts. It visits the whole log, and
-//! therefore finds room for thousands of puts at once. Members must agree on it:
-//! a change to its order or its constants needs a new feature level.
+//! 1. It evicts the old changes of keys with very large histories. If that frees enough, it stops.
+//! 2. It divides half of the log's limit fairly among key prefixes. A prefix that fits into its share is *spared*.
+//! 3. It shortens the longest of the other histories, but keeps the log's newest changes.
+//!
+//! The selection depends only on the retained changes, so a put needs no extra bookkeeping. It visits the whole log,
+//! and therefore makes room for thousands of puts at once. All members must select the same changes, so a change to the
+//! algorithm or its constants needs a new feature level.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -28,7 +31,8 @@ const KEY_BYTES: u64 = MAX_CHANGE_LOG_BYTES / 8;
 const RECENT_BYTES: u64 = MAX_CHANGE_LOG_BYTES / 8;
 /// The room that is shared among prefixes, so that a flood of keys below one does not displace the others.
 const RESERVED_BYTES: u64 = MAX_CHANGE_LOG_BYTES / 2;
-/// This many of a key's newest changes go last. Undoing its last change needs the one before it too.
+/// This many of a key's newest changes are evicted last. It is two, because undoing the last change needs the value of
+/// the one before it.
 const LAST_CHANGES: u32 = 2;
 
 /// A prefix's share of the reserved room is divided among longer prefixes if it has at least this size. A smaller share
@@ -37,6 +41,7 @@ const LAST_CHANGES: u32 = 2;
 const MIN_DIVIDED_BYTES: u64 = 256 << 10;
 /// The smallest share that is divided to separate a folder.
 const MIN_FOLDER_BYTES: u64 = 8 << 10;
+/// A change above this size is *large*, and is separated from its neighbours even within a small share.
 pub(super) const LARGE_CHANGE_BYTES: u32 = 8 << 10;
 /// The most nested splits.
 const MAX_DEPTH: usize = 32;
@@ -48,7 +53,7 @@ const MAX_COMPARED_BYTES: usize = (MAX_DEPTH + 1) * (MAX_SKIPPED_BYTES + 1);
 
 const EVICTED_AT_ONCE: usize = 256;
 
-/// The selected changes. They go when their room is needed, so that no write waits for all of them.
+/// The selected changes. They are evicted in small batches as room is needed, so that no write waits for all of them.
 #[derive(Clone, Default)]
 pub(crate) struct Selected {
     sorted: Arc<Vec<Position>>,
@@ -94,8 +99,9 @@ struct Candidate {
     /// The index of its [`Chain`].
     chain: u32,
     bytes: u32,
-    /// Orders a key's changes by age. It is the total size of the key's newer changes. For the key's [`LAST_CHANGES`],
-    /// it is instead their number (0 or 1), which is less than any size, so they go last.
+    /// How much newer history its key has, by which a key's changes are ordered. It is 0 for the newest change, and 1
+    /// for the second newest ([`LAST_CHANGES`]). For any older change, it is the total size of the newer ones in bytes,
+    /// which is always larger.
     newer: u32,
 }
 
@@ -106,7 +112,7 @@ impl Candidate {
     }
 }
 
-/// The totals of one key's changes.
+/// The totals of one key's *chain*, which is the sequence of its changes.
 struct Chain<'a> {
     record: &'a Record,
     bytes: u32,
@@ -146,7 +152,7 @@ fn select(changes: &Map<Position, LoggedChange>, mut size_bytes: u64) -> Vec<boo
 
 /// Divides [`RESERVED_BYTES`] among the prefixes of all keys, and marks the chains that fit.
 fn spare_reserved_room(chains: &mut [Chain<'_>]) {
-    // Each split reads the keys again, which is much quicker if they lie side by side.
+    // Copy all keys into one buffer. Each split reads them again, which is much quicker if they lie side by side.
     let mut text = Vec::new();
     let mut ends = vec![0];
     for chunk in chains.chunks(PREFETCH_WIDTH) {
@@ -180,9 +186,9 @@ fn evict_by_rank(all: &[Candidate], chains: &[Chain<'_>], evicted: &mut [bool], 
         }
     }
 
-    // Evict until the log has three quarters of its limit, which the spared changes alone never exceed. Then go on with
-    // the small changes of up to the next rank, except for a key's last ones. They would be next, so selecting them now
-    // saves a pass.
+    // First evict until the log is down to three quarters of its limit. That is always possible, because the spared and
+    // recent changes take less. Then go on, up to one rank beyond the last one needed, and stop at a large change or at
+    // one of a key's last changes. These extra changes would be evicted next, so selecting them now saves a pass.
     let mut needed_rank = 0;
     for at in by_rank.into_iter().flatten() {
         let change = &all[at as usize];
@@ -205,8 +211,9 @@ fn candidates(changes: &Map<Position, LoggedChange>) -> (Vec<Candidate>, Vec<Cha
     let mut chains = Vec::new();
     let oldest = changes.iter().next().map(|(position, _)| *position);
 
-    // The log is read from the newest change on, and each change names its key's previous one. This map gives the chain
-    // that continues at each such position, so no key is compared. The order of the map is never used.
+    // The log is read from the newest change to the oldest, and each change has the position of its key's previous one.
+    // `expected` maps each such position to its chain, so that no keys need to be compared. A change at any other
+    // position starts a new chain. The map is never iterated, so its order cannot differ between members.
     let mut expected = HashMap::<Position, u32, FixedState>::default();
     for (position, change) in changes.iter().rev() {
         let index = expected.remove(position).unwrap_or_else(|| {
@@ -279,6 +286,8 @@ fn spare_small_prefixes(
     for (done, (bytes, part)) in parts.iter().enumerate() {
         let share = room / (parts.len() - done) as u64;
         room -= share.min(*bytes);
+        // A part that is too large is split further if its share is large, or if it mixes several keys with a large
+        // change or with a subfolder. Otherwise none of its keys is spared.
         let has_large = || part.len() > 1 && part.iter().any(|&at| all[at].large > 0);
         let has_folder = || {
             share >= MIN_FOLDER_BYTES

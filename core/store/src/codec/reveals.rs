@@ -1,7 +1,10 @@
 //! Encodes and decodes the record of *reveals*, which says for whom a member has decrypted which secrets.
 //!
 //! A command carries one [`RevealReport`]. A snapshot has a [`RevealAccount`] with each user's reveals, and a
-//! [`RevealGap`] for each time in which reveals may be missing. The parent module documents the format.
+//! [`RevealGap`] for each period in which reveals may be missing.
+//!
+//! Each `put_…` function appends fields to `out`, and the matching method of [`Input`] reads them in the same order.
+//! The parent module documents the format.
 
 use super::input::{DecodeError, Input};
 use super::{put_bytes, put_count, put_i64};
@@ -63,6 +66,7 @@ fn put_occurrences(when: Occurrences, out: &mut Vec<u8>) {
 impl Input<'_> {
     pub(super) fn reveal_report(&mut self) -> Result<RevealReport, DecodeError> {
         let kinds = [ReportKind::Start, ReportKind::Reveal, ReportKind::Gap];
+        // `one_of` reads one byte as an index into the list. Its text names the field in an error.
         Ok(match self.one_of("report of reveals", &kinds)? {
             ReportKind::Start => RevealReport::Start,
             ReportKind::Reveal => RevealReport::Reveal {
@@ -75,11 +79,10 @@ impl Input<'_> {
 
     /// Reads an account. The caller has already read its name, which [`put_account`] writes first.
     pub(super) fn reveal_account(&mut self) -> Result<RevealAccount, DecodeError> {
+        let reveal_with_times = |input: &mut Self| Ok((input.reveal()?.into(), input.occurrences()?));
         Ok(RevealAccount {
             dropped: self.occurrences()?,
-            reveals: self
-                .list(|input| Ok((input.reveal()?.into(), input.occurrences()?)))?
-                .into(),
+            reveals: self.list(reveal_with_times)?.into(),
         })
     }
 

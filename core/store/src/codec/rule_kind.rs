@@ -1,7 +1,7 @@
 //! The kinds of [`RuleItem`](super::RuleItem), and the feature level that a program needs to decode each.
 //!
-//! Such an item is a part of a snapshot besides its keys and leases, for example a schema or a user. The number of its
-//! kind is stored, and so never changes.
+//! A `RuleItem` is any part of a snapshot other than its keys and leases, for example a schema or a user. The number of
+//! its kind is written to disk, and so must never change.
 //!
 //! A *feature level* is a number that a store raises when it first uses a newer feature. A program cannot read data of
 //! a higher level than its own.
@@ -77,10 +77,11 @@ impl RuleKind {
     }
 }
 
-/// Returns the level that a program needs to read a snapshot of `state`. It can exceed the store's level,
-/// because a restore and a jump of the clock change the state without a command.
+/// Returns the level that a program needs to read a snapshot of `state`. It can exceed the store's own level. Only
+/// commands raise that, but a restore or a jump of the clock can add items of a newer kind without a command.
 pub fn snapshot_level(state: &State) -> FeatureLevel {
-    // A jump of the clock leaves a lag of the store's time, and a restore records the former store as an ancestor.
+    // A `Lag` item records how far the store's time is behind the clock after a jump. An `Ancestor` item records the
+    // store from whose backup this one was restored.
     let lag = (state.change_log.time.lag_ms != 0).then_some(RuleKind::Lag);
     let ancestor = (!state.ancestors().is_empty()).then_some(RuleKind::Ancestor);
     let rules = lag.into_iter().chain(ancestor).map(RuleKind::level);
