@@ -1,7 +1,8 @@
 //! Stops a server whose data directory was removed, moved or replaced.
 //!
-//! The directory's lock then excludes nobody, so the next client starts a second server at the same path. The first one
-//! must no longer acknowledge writes or hold locks, and must leave that path alone.
+//! The lock file in that directory then no longer keeps others out, so the next client starts a second server at the
+//! same path. The first server must therefore stop acknowledging writes and holding clients' locks, and must not touch
+//! that path again.
 //!
 //! The same holds if only the file `lock`, the log's directory `wal` or its newest segment is *displaced* in that way.
 //! The server then stops within about 0.1 seconds and exits with status 1, and a member reports its locks as lost. An
@@ -26,13 +27,17 @@ use crate::placed::{CHECK_INTERVAL, Placed, Repair};
 use crate::stop::Stop;
 use crate::sys;
 
-/// The time between two checks of the lock file and the log. It bounds the time in which two servers can both have a
-/// holder of the same lock. inotify would be faster, but closing it stalls the exit of a killed server, whose
-/// connections then still accept writes.
+/// The time between two checks of the lock file and the write-ahead log. It bounds how long two servers can both grant
+/// the same lock to their clients.
+///
+/// Polling is used although inotify would be faster. Closing an inotify descriptor delays the exit of a killed server,
+/// and its connections would still accept writes meanwhile.
 const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Watches the lock file and the write-ahead log of `member`, and stops the server when one of them is displaced. An
 /// agent has no such log, and passes `None`. [`Placed`] remembers which file a path named.
+///
+/// It also reopens the server's text log, `log_file`, if that is removed or rotated.
 pub(crate) async fn run(paths: HostPaths, lock: Placed, member: Option<Member>, stop: &Stop) {
     let mut log_file = LogFile::of_stderr(&paths);
     let mut log_file_checks = tokio::time::interval(CHECK_INTERVAL);
@@ -55,6 +60,7 @@ pub(crate) async fn run(paths: HostPaths, lock: Placed, member: Option<Member>, 
         }
     };
 
+    // Tell the member, so that it writes no more files. `abandon` then stops the server with this error.
     if let Some(member) = &member {
         member.displace(displaced);
     }
@@ -76,6 +82,8 @@ impl LogFile {
     /// Returns `None` if stderr goes anywhere else than to the data directory's log file.
     fn of_stderr(paths: &HostPaths) -> Option<LogFile> {
         let stderr = File::from(io::stderr().as_fd().try_clone_to_owned().ok()?);
+        // Pair the log's path with the file that stderr writes to. If the path names another file, stderr goes
+        // elsewhere.
         let file = Placed::of(paths.log(), &stderr.metadata().ok()?);
         if file.is_displaced() {
             return None;

@@ -39,27 +39,32 @@ pub(crate) struct HeldLock {
     pub rule: Option<String>,
 }
 
-/// Identifies the file on which the marks were made: the boot id, and the device and inode of [`LOCK_HOLDERS`].
+/// Identifies the file [`LOCK_HOLDERS`] during one boot: the boot id, and the file's device and inode.
 type HoldersFileId = (String, u64, u64);
 
 /// The content of [`HELD_LOCKS`].
 #[derive(Default, Serialize, Deserialize)]
 struct SavedLocks {
+    /// The file on which the holders of these locks have made their marks.
     place: HoldersFileId,
+    /// The locks, by lease id.
     locks: BTreeMap<i64, HeldLock>,
 }
 
 /// The locks that pass between two servers of a host. The default value has no files, and so passes on nothing.
 #[derive(Default)]
 pub(crate) struct Handover {
+    /// The absolute path of the data directory.
     pub data_dir: String,
-    /// By lease, the locks whose holders have no stream to this server.
+    /// The locks whose holders have no stream to this server, by lease id. They were either adopted from the previous
+    /// server, or are left for the next.
     pub locks: watch::Sender<BTreeMap<i64, HeldLock>>,
-    /// The locks that are listed in case of a crash, while their streams last.
+    /// Further locks to list in the file, in case this server crashes. See [`Handover::keep_listed`].
     crash_listed: Mutex<Vec<Weak<(i64, HeldLock)>>>,
-    /// Counts the streams that hold a lock. Each has a receiver until its lock is released or left here, so a stopping
-    /// server can wait for all of them.
+    /// Counts the streams that hold a lock, and never sends a value. Each stream keeps a receiver until it has released
+    /// its lock or passed it to [`Handover::leave`]. A stopping server waits until no receiver remains.
     pub streams: watch::Sender<()>,
+    /// The identity of `holders`.
     place: HoldersFileId,
     /// [`LOCK_HOLDERS`], unless it could not be opened.
     holders: Option<File>,
@@ -68,7 +73,8 @@ pub(crate) struct Handover {
 }
 
 impl Handover {
-    /// The directory must be locked. `is_standalone` says that no other machine shares the store.
+    /// Opens the files, and adopts the listed locks. The data directory must be locked. `is_standalone` says that no
+    /// other machine shares the store.
     pub fn open(data_dir: &Path, is_standalone: bool) -> Handover {
         Handover::load(data_dir, is_standalone)
             .inspect_err(|error| tracing::warn!(%error, "cannot open {HELD_LOCKS} or {LOCK_HOLDERS}; a restart may end locks"))
@@ -80,7 +86,7 @@ impl Handover {
         options.write(true).create(true).mode(0o600);
         options.custom_flags(libc::O_NOFOLLOW);
         let holders = options.open(data_dir.join(LOCK_HOLDERS))?;
-        // The file stays empty, and the directory decides who reaches it.
+        // Holders of any unix user must be able to open this file. It is empty, and the directory's mode limits access.
         holders.set_permissions(PermissionsExt::from_mode(0o644))?;
 
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
@@ -98,10 +104,12 @@ impl Handover {
 
         let SavedLocks { place, mut locks } =
             serde_json::from_slice(&fs::read(data_dir.join(HELD_LOCKS))?).unwrap_or_default();
-        // A saved lock without a mark is adopted only to be released. That is safe if the marks were made on this very
-        // file since this boot. A copy of the disk sees no marks either, and must not release the original's locks. It
-        // looks like a reboot, so after a reboot, locks are released only if no other machine shares the store.
-        // Otherwise the unmarked locks are dropped from the list, and left to their leases.
+        // A saved lock without a mark is adopted only in order to release it. That is safe in two cases:
+        // - The marks were made on this very file during this boot, so the holder has really ended.
+        // - The machine has rebooted, and no other machine shares the store. In a cluster, this could be a copy of the
+        //   disk, which looks like a reboot, and which must not release the locks of the original.
+        //
+        // Otherwise the unmarked locks are dropped from the list, and end when their leases expire.
         let (saved_boot, ..) = &place;
         let has_rebooted = saved_boot != boot;
         let may_release = !boot.is_empty() && (place == handover.place || (is_standalone && has_rebooted));
@@ -125,8 +133,9 @@ impl Handover {
         }
     }
 
-    /// In a container, whose entrypoint restarts a crashed server at once, this lists a long lock in case of such a
-    /// crash. The lock stays listed until the future is dropped.
+    /// Keeps a lock in the file for as long as this future lives, so that the lock survives a crash of the server. It
+    /// does so only in a container, whose entrypoint restarts a crashed server at once, and only for a lock that is
+    /// marked and has lasted for [`LONG_HOLD`]. It never returns.
     pub async fn keep_listed(&self, lease: i64, lock: &HeldLock) -> std::convert::Infallible {
         // The list has only a weak reference, so the entry ends with this variable.
         let listed;
@@ -150,7 +159,8 @@ impl Handover {
         (self.locks).send_if_modified(|locks| locks.remove(&lease).is_some());
     }
 
-    /// Waits for the release of an adopted lock that its holder has given up.
+    /// Waits until no adopted lock that conflicts with `name` is about to be released. That is the case for a lock
+    /// whose holder has removed its mark.
     pub async fn released(&self, name: &[u8]) {
         let is_ending =
             |(&lease, lock): (&i64, &HeldLock)| locks_contend(&lock.name, name) && !self.is_marked(lease);

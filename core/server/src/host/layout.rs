@@ -31,13 +31,13 @@ use crate::placed::Placed;
 
 /// Whether the server's unix group may use the main mirror. An administrator allows that with the mode of a directory.
 pub(super) struct GroupAccess {
-    /// Whether the host has access rules. If so, the mode admits nobody.
+    /// Whether the host has access rules. If so, the group is never admitted, whatever the mode.
     has_rules: bool,
     /// In a container, every unix user is admitted like the group.
     pub admits_all_users: bool,
     pub socket_dir: PathBuf,
-    /// Whether the mode of `--mirror-dir` admitted the group at the start. Later it does not count, because the server
-    /// itself sets it.
+    /// Whether the mode of `--mirror-dir` admitted the group when the server started. It is not read again, because the
+    /// server then sets that mode itself.
     by_mirror_dir: bool,
 }
 
@@ -57,18 +57,21 @@ pub(crate) struct MirrorLayout {
     /// The channels of the main mirror.
     pub main: Reports,
     pub rules: Rules,
-    /// The open mirrors of the rules.
+    /// The open mirrors of the rules, each with the channels on which it reports its state.
     pub(super) filtered: Mutex<Vec<(Arc<Rule>, Reports)>>,
-    /// The digest of the list of the sites' users, and the error that keeps the mirrors from following it, if any.
+    /// A hash of the file that lists the sites' unix users, and the error that keeps the mirrors from following that
+    /// file, if any.
     pub(super) site_status: Mutex<(u64, Option<String>)>,
+    /// A cache of the names of unix users and groups.
     accounts: Accounts,
     pub metrics: Arc<HostMetrics>,
     /// This host's name and labels, by which a gradual release selects it.
     pub host: Host,
     /// The file that links the directories of sites to environments.
     pub links_file: PathBuf,
+    /// The environments whose encryption keys the mirrors offer to their readers.
     pub decryption: Mutex<Decryption>,
-    /// The requests in the running releases, as of the last scan.
+    /// The request counts of the running releases, as last read from the PHP workers' shared memory.
     pub release_counts: watch::Sender<Vec<ReleaseCounts>>,
     /// Signals that the members should get a report before the next regular one.
     pub news: watch::Sender<()>,
@@ -82,7 +85,7 @@ pub(crate) struct MirrorLayout {
     pub overrides: Mutex<Vec<HostOverride>>,
     /// Whether the last attempt to save the linked environments on disk has failed.
     pub fails_to_save_copies: AtomicBool,
-    /// Which values this host's processes have, as of the last scan.
+    /// Which values this host's processes run with, as of their last inspection.
     pub usage: Usage,
 }
 
@@ -141,7 +144,7 @@ impl MirrorLayout {
             .chain([self.main.clone()])
     }
 
-    /// Asks the user database for [`MirrorLayout::local_readers`]. This blocks.
+    /// Refreshes the cached user and group names that [`MirrorLayout::local_readers`] returns. This blocks.
     pub fn look_up_accounts(&self) {
         let admitted_without_rule = if !self.group.is_admitted() {
             None
@@ -196,8 +199,8 @@ impl MirrorLayout {
         }
     }
 
-    /// Returns the options of a rule's mirror, which only that rule's user or group may read. Without a `rule`, no
-    /// further reader is admitted.
+    /// Returns the options of a rule's mirror, which only that rule's user or group may read, besides the server. With
+    /// `None`, only the server may read it. `link` is the symlink at which readers find the mirror.
     pub(super) fn rule_options(&self, link: PathBuf, rule: Option<&Rule>) -> PublisherOptions {
         let root = match &self.options.location {
             Location::Linked { root, .. } => root.clone(),
@@ -205,7 +208,8 @@ impl MirrorLayout {
         };
         PublisherOptions {
             location: Location::Linked { link, root },
-            // The directory alone decides who reads, so that a publish sets no access control list.
+            // Only the directory restricts access. The files are world-readable, so that a publish need not set an
+            // access control list on each new file.
             dir_mode: 0o700,
             file_mode: 0o644,
             reader: rule.map(Rule::grantee),

@@ -11,15 +11,17 @@ use cfgstore_store::{Range, Record, State};
 use super::mirror_writer;
 use super::mirrors::Mirrors;
 
-/// The most changes of mirrored keys that [`few_changes`] returns. More at once usually mean that several clients
-/// write.
+/// The most changes of mirrored keys that [`few_changes`] returns. A larger batch usually means that several clients
+/// are writing, and is left to the mirror thread.
 const FEW_CHANGES: usize = 4;
 /// The most changes that [`few_changes`] looks at. This also counts those of other keys, such as locks.
 const MAX_SCANNED_CHANGES: usize = 64;
 
-/// Publishes the changes since the last publish, or a full copy if `full` is set or they are unavailable. A
-/// mirror of another store also gets a full copy, which happens when an empty member receives the data of a
-/// restored cluster.
+/// Publishes the changes since the last publish. It publishes a full copy instead if:
+///
+/// - `full` is set, or nothing was published yet (revision 0);
+/// - the changes are no longer available; or
+/// - the mirror has the data of another store, as when an empty member receives the data of a restored cluster.
 pub(super) fn publish(mirrors: &mut Mirrors, cluster_id: u64, state: &State, full: bool) {
     let main = &mirrors.main;
     let published_revision = main.progress().borrow().revision;
@@ -52,8 +54,8 @@ pub(super) fn publish_records(mirrors: &mut Mirrors, state: &State, records: &[R
         return false;
     }
 
-    // The metrics show how long the oldest of these changes took to reach the mirror. The position with `u32::MAX` lies
-    // after all changes of the published revision.
+    // The metrics show how long the oldest of these changes took to reach the mirror. A position in the change log is a
+    // revision and an index within it, so `u32::MAX` skips all changes of the published revision.
     if let Some(oldest) = state.logged_changes_after((published_revision, u32::MAX)).next() {
         mirrors
             .metrics
@@ -95,7 +97,8 @@ fn changed_records(state: &State, revision: i64) -> Option<Vec<Record>> {
     Some(changes.filter(|record| is_mirrored(state, record)).collect())
 }
 
-/// Like [`changed_records`], in a bounded time. Also returns `None` if there are more than a few changes.
+/// Like [`changed_records`], but takes a bounded time, so that it can run on the thread that serves clients. It also
+/// returns `None` if there are more than a few changes.
 pub(super) fn few_changes(state: &State, revision: i64) -> Option<Vec<Record>> {
     let changes = state.changes(revision + 1).ok()?;
     let mut records = Vec::new();
@@ -110,7 +113,8 @@ pub(super) fn few_changes(state: &State, revision: i64) -> Option<Vec<Record>> {
     Some(records)
 }
 
-/// Returns whether a mirror at the earlier `revision` certainly has the keys of `state`.
+/// Returns whether no mirrored key has changed between an earlier `revision` and `state`. It returns `false` if that
+/// cannot be checked quickly.
 pub(super) fn has_same_keys_since(state: &State, revision: i64) -> bool {
     let is_earlier = (1..state.revision()).contains(&revision);
     is_earlier && few_changes(state, revision).is_some_and(|changes| changes.is_empty())

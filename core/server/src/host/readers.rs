@@ -25,10 +25,11 @@ pub(crate) struct Accounts(Mutex<KnownAccounts>);
 struct KnownAccounts {
     /// The server's own user. It is empty before the first look-up.
     owner: String,
-    /// Whom the socket's mode admits without an access rule: the server's group, everybody, or nobody (`None`).
+    /// Who may use the socket without an access rule: the server's group, everybody, or nobody (`None`).
     without_rule: Option<ReaderKind>,
     groups: BTreeMap<u32, UnixGroup>,
-    /// The present names of the sites' users. A new user may have the id of a deleted one.
+    /// The present names of the sites' users, by user id. They can differ from the names in the rules, because a new
+    /// user may have taken over the id of a deleted one.
     site_users: BTreeMap<u32, String>,
 }
 
@@ -96,6 +97,7 @@ impl Accounts {
         ];
         readers.dedup();
 
+        // Next come those who need no rule. `Everybody` has no name.
         match known.without_rule {
             Some(ReaderKind::Group) => readers.extend(rules.sites.socket_group().map(group_reader)),
             Some(kind) => readers.push(reader(kind, "")),
@@ -125,8 +127,8 @@ impl Accounts {
 
 /// Returns the users in a group.
 ///
-/// A group's entry omits the users who have it as their primary group. A directory service may be too large to search
-/// for those, so this adds only the local ones.
+/// A group's entry omits the users who have it as their primary group. Those are added from `/etc/passwd` only, because
+/// a directory service such as LDAP may be too large to search.
 fn all_members(gid: u32) -> Vec<String> {
     let mut members = group_members(gid);
     let passwd = std::fs::read("/etc/passwd").unwrap_or_default();

@@ -1,13 +1,15 @@
 //! Counts the requests of this host in each running release, so that the leader can withdraw a bad one.
 //!
 //! A gradual *release* gives new values, its *candidates*, to a growing share of requests in *steps*. The requests that
-//! get them are the *canary* group, and the others the *stable* one. A *subject* is a hash of the visitor whom a
-//! request served, and a *mark* records how a subject has fared.
+//! get them are the *canary* group, and the others the *stable* one. A *subject* is a hash that identifies the website
+//! visitor who sent a request. A *mark* records that a subject's request was served, was slow or has failed.
 //!
-//! PHP's workers count their requests in a shared [page](cfgstore_mirror::releases) beside their *mirror*, the copy of
-//! the store in shared memory. This file adds up those pages for the host's report. The readers of a mirror can write
-//! anything into its page. A page therefore counts only for the releases of which its mirror has a candidate. Without a
-//! release, nothing here runs.
+//! PHP's workers count their requests in a [page](cfgstore_mirror::releases) of shared memory beside their *mirror*,
+//! the copy of the store from which they read. A *scan* adds up those pages for the host's report. Nothing here runs
+//! without a release.
+//!
+//! The readers of a mirror can write anything into its page. So that one application cannot spoil another's release, a
+//! page counts only for the releases whose candidates its mirror has.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -28,12 +30,12 @@ use super::layout::MirrorLayout;
 
 /// The time between two scans of the pages. Like the pauses below, it adds to the time until a withdrawal.
 const SCAN_INTERVAL: Duration = Duration::from_millis(100);
-/// The pause between reports with failed or slow requests. It limits what a fleet with many failures costs the members.
+/// The pause between reports with failed or slow requests. It limits the load on the members when many hosts fail.
 const MIN_REPORT_PAUSE: Duration = Duration::from_millis(200);
 /// The pause between other reports.
 const MAX_REPORT_PAUSE: Duration = Duration::from_millis(900);
-/// With this limit and that on the [other subjects](cfgstore_releases::subjects::MAX_LISTED), the subjects of all
-/// releases fit into a report.
+/// The most subjects with a slow, unfinished request that a report lists for one release. Together with the limit on
+/// the [other subjects](cfgstore_releases::subjects::MAX_LISTED), it makes all releases fit into a report.
 const MAX_OVERDUE_SUBJECTS: usize = 16;
 
 /// The requests, marks and responses that one scan has newly found, each with its step.
@@ -81,7 +83,8 @@ impl Releases {
             steps: Vec::from_iter(steps.map(|(step, has_candidate)| (StepId::from(&step), has_candidate))),
         };
 
-        // A restored store can repeat the ids and steps of its origin, so the counts from before must be skipped.
+        // A restored store can reuse the release ids of the original store, so discard the counts that are in the page.
+        // A cluster id of 0 means that the mirror has shown no store before.
         let is_other_store = former_cluster_id != 0 && former_cluster_id != now_shown.cluster_id;
         if is_other_store && let Some(page) = &mut *self.page.lock().ignore_poison() {
             page.skip();
@@ -129,7 +132,7 @@ fn add_overdue(layout: &MirrorLayout, releases: &mut [ReleaseCounts]) {
                 step: counts.step,
             };
             for overdue in page.overdue(step) {
-                // A request with a subject is reported by that, and any other only as a number in its group.
+                // A request with a subject is listed by that subject. Any other only raises the count of its group.
                 match overdue {
                     (Group::Stable, None) => counts.overdue_stable += 1,
                     (Group::Canary, None) => counts.overdue_canary += 1,
@@ -148,8 +151,8 @@ fn insert_subject(subjects: &mut Vec<u32>, subject: u32) {
     }
 }
 
-/// The sums of all scans since this process started. A step may leave the mirror and return, so ended steps stay until
-/// there are too many.
+/// The sums of all scans since this process started. The sums of a step that has ended are kept for a while, because a
+/// step may disappear from the mirror and return.
 #[derive(Default)]
 struct Totals {
     cluster_id: u64,
@@ -170,6 +173,7 @@ impl Totals {
             self.cluster_id = shown.cluster_id;
             self.steps.clear();
         }
+        // Forget the ended steps once there are several times as many as can run at once.
         if self.steps.len() > 4 * MAX_RELEASES {
             self.steps
                 .retain(|id, _| shown.steps.iter().any(|(running, _)| running == id));
@@ -182,6 +186,7 @@ impl Totals {
             totals.tally = totals.tally + gain;
             is_urgent |= is_troubled(gain.stable) || is_troubled(gain.canary);
         }
+        // `Marks::add` also says whether the mark should be reported soon.
         for (id, mark) in new_counts.marks {
             is_urgent |= self.steps.entry(id).or_default().marks.add(mark);
         }

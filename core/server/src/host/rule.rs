@@ -49,12 +49,13 @@ impl Rule {
         [&self.roles[..], &self.site_roles.borrow()].concat()
     }
 
-    /// Returns a future that completes when the rule loses a site's role, including one that it gains only after this
-    /// call.
+    /// Returns a future that completes when the rule loses one of its site roles. A role that the rule gains after this
+    /// call and then loses again also counts.
     pub fn withdrawal(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut changes = self.site_roles.subscribe();
         let mut known = changes.borrow().clone();
         async move {
+            // `wait_for` calls this for each new list, which is compared with the one before it.
             let has_lost = |present: &Vec<String>| {
                 let former = std::mem::replace(&mut known, present.clone());
                 former.iter().any(|role| !present.contains(role))
@@ -70,7 +71,7 @@ impl Rule {
     pub fn parse(text: &str) -> Result<Rule, String> {
         let (subject, roles) = text.split_once('=').ok_or(SYNTAX)?;
         let (subject, name) = parse_subject(subject)?;
-        // A rule could not limit these two users.
+        // Refuse root (user id 0) and the server's own user, who can read all files despite any rule.
         if [0, effective_user_id()].map(Subject::User).contains(&subject) {
             return Err(
                 "root and the user of cfgstored can read all its files; run the program as another user"
@@ -96,7 +97,8 @@ impl Rule {
     }
 }
 
-/// Parses the part of a rule before `=`. Returns the subject, and its name in the logs.
+/// Parses the part of a rule before `=`. Returns the subject, and its name in the logs: `user:alice` is named `alice`,
+/// `group:dev` is named `group:dev`, and `pool:www@alice` is named `www@alice`.
 fn parse_subject(text: &str) -> Result<(Subject, &str), String> {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'/';
     if text.len() > MAX_SUBJECT_BYTES || !text.bytes().all(is_plain) {
@@ -124,6 +126,7 @@ fn parse_subject(text: &str) -> Result<(Subject, &str), String> {
     }
 }
 
+/// Rules are equal if they apply to the same subject under the same name. Their roles do not count.
 impl PartialEq for Rule {
     fn eq(&self, other: &Rule) -> bool {
         self.subject == other.subject && self.name == other.name

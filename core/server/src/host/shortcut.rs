@@ -1,12 +1,14 @@
 //! Publishes small changes to the mirrors on the thread that serves the clients, in a store without peers.
 //!
-//! The mirrors, the host's copies of the store in shared memory, have a thread of their own. But the serving thread has
-//! just applied the change, and answers the writer as soon as the mirror shows it. Waking the mirror thread and being
-//! woken by it would take longer than the publish. Whatever might take long is left to the mirror thread: many or large
-//! changes, a new base file, new rights or keys, and the recovery from a failure.
+//! The *mirrors* are the host's copies of the store in shared memory, and normally a thread of their own updates them.
+//! But a writer gets its response only once the mirror shows its change, and the round trip to that thread would take
+//! longer than a small publish. So the serving thread publishes such changes itself. It leaves anything that might take
+//! long to the mirror thread: many or large changes, rewriting a mirror's base file, new rights or encryption keys, and
+//! the recovery from a failure.
 //!
-//! The revision of a lock changes no key of the mirror, and its holder [does not wait](super::mirror::Mirror::revision_with_keys_of)
-//! for it. Such revisions are collected for a moment, unless a reader [asks](super::mirror::Mirror::hurry) for the newest one.
+//! Taking a lock creates a revision, but changes no key of the mirror, so the lock's holder
+//! [does not wait](super::mirror::Mirror::revision_with_keys_of) for the mirror. Such revisions are batched for a
+//! moment, unless a reader [asks](super::mirror::Mirror::hurry) for the newest one.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
@@ -56,6 +58,8 @@ impl SettledRights {
         *self.0.lock().ignore_poison() = None;
     }
 
+    /// Returns whether the mirrors have the rights and keys of `state`. Any change of users or roles creates a new
+    /// `Auth`, so comparing the pointers is enough.
     fn are_those_of(&self, state: &State) -> bool {
         match &*self.0.lock().ignore_poison() {
             Some(rights) => Arc::ptr_eq(&rights.auth, state.auth()) && rights.keys.matches(state),
@@ -71,7 +75,7 @@ pub(super) struct Shortcut {
     settled: SettledRights,
     /// Signals that a reader waits for the newest revision.
     hurry: Arc<Notify>,
-    /// When the revisions that were delayed must be published.
+    /// When the delayed revisions must be published, or `None` if there are none.
     due: Option<Instant>,
     /// Passes a revision on to the mirror thread.
     left_over: watch::Sender<i64>,
@@ -113,7 +117,7 @@ impl Shortcut {
         self.left_over.subscribe()
     }
 
-    /// Runs until the mirror thread has ended.
+    /// Runs until the mirror thread has ended. `lender` gives access to the mirrors while that thread is idle.
     pub async fn run(mut self, lender: Lender) {
         while let Some(urgency) = self.wait_for_work().await {
             let state = self.member.state();
@@ -181,7 +185,8 @@ impl Shortcut {
         if publish_records(mirrors, state, &records) {
             Publication::Shown
         } else {
-            // The mirror thread may succeed with a full copy.
+            // Cancel the pause after the failure, so that the mirror thread retries at once. It may succeed with a full
+            // copy.
             mirrors.main.end_backoff();
             Publication::LeftOver
         }

@@ -4,9 +4,9 @@
 //! unix user in a file, so that its PHP can read them. This module follows that file. It gives each listed user a role
 //! for its environment, and opens the socket to it with access control lists.
 //!
-//! A listed user only gains rights. If it has an [access rule](super::rules), it has its sites' roles beside that
-//! rule's. Any other user gets a rule of its own, which applies unless the process is admitted through the server's
-//! unix group. No failure here stops the server.
+//! Being listed only adds rights. A user that has an [access rule](super::rules) from `--local-access` gets its sites'
+//! roles in addition to that rule's. Any other listed user gets a rule of its own, which applies unless the process is
+//! admitted through the server's unix group. No failure here stops the server.
 //!
 //! A *mirror* is a read-only copy of the store in shared memory, from which local programs read. The *main* one is for
 //! the server's own user and perhaps its group, and each rule has another.
@@ -52,10 +52,11 @@ pub(crate) struct SiteAccess {
 struct State {
     /// The content of the file.
     list: SiteUsers,
-    /// By user id, the rules of the listed users that have no access rule. A removed user's rule stays, without roles.
-    /// Otherwise its connection in the socket's queue would get the rights of the server's group.
+    /// The rules of the listed users that have no access rule, by user id. When a user is removed, its rule stays,
+    /// without roles. Otherwise, a connection that still waits in the socket's queue would match no rule, and would get
+    /// the rights of the server's group.
     rules: BTreeMap<u32, Arc<Rule>>,
-    /// The users that the access control lists may name at present.
+    /// The users that the access control lists (ACLs) may name at present, including those still to be revoked.
     admitted: BTreeSet<u32>,
     socket_group: Option<u32>,
     read_error: Option<String>,
@@ -65,8 +66,8 @@ struct State {
 impl SiteAccess {
     pub fn load(config: &HostConfig, access_rules: Arc<[Arc<Rule>]>) -> SiteAccess {
         let paths = config.paths();
-        // The links to their mirrors show which users the previous server has admitted, whose access may have to be
-        // revoked.
+        // Each admitted user has a symlink to its mirror. So the existing symlinks show which users the previous server
+        // has admitted, and whose access may have to be revoked.
         let admitted = paths.site_links().into_iter().map(|(uid, _)| uid).collect();
         let sites = SiteAccess {
             socket: config.socket_path(),
@@ -129,7 +130,8 @@ impl SiteAccess {
             let new_rule = Arc::new(Rule::new(subject, user.name.clone(), Vec::new()));
             let rule = rules.entry(user.uid).or_insert_with(|| new_rule.clone());
 
-            // A new user may have the id of a deleted one, whose connections then lose their roles.
+            // If the name for this user id has changed, a new account has reused the id of a deleted one. Replace the
+            // rule, so that the deleted user's open connections lose their roles.
             let is_same_user = list
                 .iter()
                 .any(|listed| listed.uid == user.uid && listed.name == rule.name);
@@ -190,8 +192,8 @@ impl SiteAccess {
         in_use.cloned().collect()
     }
 
-    /// Returns the rule for a process to which no access rule applies. One that has the rights of the server's group
-    /// needs none.
+    /// Returns the site user's rule for a process to which no access rule applies. It returns `None` if the user was
+    /// never listed, or if the process has the wider rights of the server's group.
     pub fn rule_of(&self, process: &Process) -> Option<Arc<Rule>> {
         let state = self.state();
         let rule = state.rules.get(&process.uid)?;
@@ -214,6 +216,7 @@ impl SiteAccess {
         self.state().socket_group
     }
 
+    /// Returns a hash of the list as last read.
     pub fn digest(&self) -> u64 {
         self.state().list.digest()
     }

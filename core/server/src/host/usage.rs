@@ -2,8 +2,9 @@
 //! stored values of each environment's variables.
 //!
 //! The result goes into the host's metrics, and into its reports to the members, from which `cfgctl env status`
-//! answers. A *laggard* is a process that has older values, or another reason why the stored values are not in use. A
-//! *remark* is an observation that does not affect the host's state. A report has little room, so both may be cut.
+//! answers. An *environment* is one application's set of variables. A *laggard* is a process that has older values, or
+//! another reason why the stored values are not in use. A *remark* is an observation that does not affect the host's
+//! state. A report has little room, so both lists may be truncated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -19,22 +20,23 @@ use prost::Message;
 
 use crate::metrics::{Samples, catalog};
 
-/// The size of this part of a report.
+/// The most bytes that the scan's result may take in a host's report.
 const MAX_BYTES: usize = 3 << 10;
-/// The laggards that a report names for one environment.
+/// The most laggards that a report names for one environment.
 const MAX_LAGGARDS: usize = 16;
-/// The warnings that a report has for one environment, and as many other remarks.
+/// The most warnings that a report has for one environment. The same limit applies to the other remarks.
 const MAX_REMARKS: usize = 8;
 
 /// The last scan's result, and facts that other threads supply for the next scan.
 #[derive(Default)]
 pub(crate) struct Usage {
     last_scan: Mutex<Option<LastScan>>,
-    /// The environments that PHP's pools have from the setting `cfgstore.environment`, instead of a link.
+    /// The environments that PHP pools select with the setting `cfgstore.environment`, instead of through a linked
+    /// directory.
     pub of_settings: Mutex<BTreeSet<Name>>,
     /// The digests of each environment's saved copies, which are the files from which sites start without the server.
     pub saved: Mutex<BTreeMap<Name, BTreeSet<u64>>>,
-    /// The values from before a restore, of which the store lacks some.
+    /// The values that a restore from a backup has replaced, for each environment in which the store still lacks some.
     pub displaced: Mutex<BTreeMap<Name, Arc<Displaced>>>,
 }
 
@@ -95,7 +97,7 @@ impl Usage {
         }
     }
 
-    /// Takes the result of a scan, and returns whether its [`UsageGist`] is new.
+    /// Stores the result of a scan, and returns whether its [`UsageGist`] differs from that of the previous scan.
     pub fn replace(&self, began: Instant, scan: ScanResult) -> bool {
         let counts = count_processes(&scan.environments);
 
@@ -143,8 +145,8 @@ fn count_processes(environments: &[ScannedEnvironment]) -> Vec<ProcessCount> {
     counts
 }
 
-/// The part of a report whose change the members should learn before the next regular report. It has no counts of
-/// processes, which change all the time.
+/// A summary of a report, for detecting changes that the members should learn of before the next regular report. It
+/// omits the counts of processes, which change all the time.
 pub(crate) type UsageGist = Vec<EnvironmentGist>;
 
 #[derive(PartialEq)]
@@ -198,6 +200,7 @@ fn cut_to_size(environments: Vec<EnvironmentUsage>) -> HostUsage {
         environments,
         ..HostUsage::default()
     };
+    // Each round keeps one laggard fewer, and merges the rest into one entry with the cause `Other`.
     for kept in (0..=MAX_LAGGARDS).rev() {
         for EnvironmentUsage { laggards, .. } in &mut usage.environments {
             if laggards.len() <= kept {

@@ -1,7 +1,7 @@
 //! Finds out whether everything on this host has the stored values of each environment that it uses.
 //!
 //! Each process records a fingerprint of the values that it has read. A scan compares those with the host's mirror of
-//! the store, and also looks for whatever would give a new process other values, such as an override or an outdated
+//! the store. It also looks for anything that would give a new process other values, such as an override or an outdated
 //! saved copy. Each such finding is a *laggard*. [`super::usage`] keeps the result for the host's reports.
 //!
 //! An *environment* is one application's set of variables, and its *tag* is the hash of its name. A *link* gives it to
@@ -32,7 +32,8 @@ use super::layout::MirrorLayout;
 use super::pools;
 use super::usage::{ScanResult, ScannedEnvironment};
 
-/// After this time, every process has noticed a change of the host's files, and has recorded what it read before.
+/// How long new values count as still arriving. After this time, every process has checked the host's files again, and
+/// has recorded any older values that it read just before the change.
 const SETTLING_TIME: Duration = Duration::from_millis(CHECK_EVERY_MS * 3 / 2);
 /// No report has room for more environments.
 const MAX_ENVIRONMENTS: usize = 256;
@@ -53,8 +54,8 @@ struct HostValues {
     /// Whether a gradual release gives some requests other values.
     has_release: bool,
     has_secrets: bool,
-    /// Whether a variable has a name that Kubernetes also sets for a service. The server can tell that for a
-    /// container's command, because it has the same variables.
+    /// Whether a variable has a name that Kubernetes also sets for a service, such as `REDIS_PORT`. The server can
+    /// detect such a collision for a container's command, because both have the same process environment.
     has_service_link: bool,
     /// The fingerprint of the values in the store, without the overrides.
     stored: Fingerprint,
@@ -101,7 +102,8 @@ impl Scanner {
         let is_complete = knows_links && !survey.is_incomplete && used.len() <= MAX_ENVIRONMENTS;
 
         self.read_values(layout, shown.main.as_deref(), &used);
-        // A worker writes its note before its record ends, so the notes must be read after the survey.
+        // A worker that exits first writes a note, and only then disappears from the survey. Reading the notes after
+        // the survey ensures that it shows in at least one of them.
         let notes = if used.is_empty() {
             Vec::new()
         } else {
@@ -127,7 +129,7 @@ impl Scanner {
                     ..EnvironmentUsage::default()
                 },
             };
-            // This remark comes first, because a report has room for only some warnings.
+            // Put the remark about a restore first, because a report has room for only the first few.
             if let Some(name) = &name
                 && let Some(remark) = layout.usage.remark_on_restore(name)
             {
@@ -184,6 +186,7 @@ impl Observations<'_> {
 
         let mut laggards = values.laggards(self.layout, name, !own_links.is_empty(), self.began);
         laggards.extend(survey.laggards(wanted, own_links.iter().copied()));
+        // `OwnVariables` means that a process's own environment outranks stored values. Kubernetes may be why.
         for laggard in &mut laggards {
             laggard.has_service_link = values.has_service_link && laggard.cause() == Cause::OwnVariables;
         }
@@ -194,6 +197,8 @@ impl Observations<'_> {
             notes: own_notes.collect(),
             links: &own_links,
         };
+        // An application's own configuration cache can hide new values. The remarks below do not affect the host's
+        // state.
         laggards.extend(evidence.own_caches());
         let mut remarks = evidence.missing_workers(survey, tag);
         remarks.extend(survey.unused_own_variables(tag));
@@ -224,7 +229,8 @@ impl MirrorSnapshots {
 fn survey_processes(layout: &MirrorLayout) -> Survey {
     let mut survey = Survey::of(&layout.group.socket_dir);
     if survey.is_incomplete {
-        // The disk may have been too full for the records at the start. If this fails again, the report shows it.
+        // Try again to create the files for the fingerprints, because the disk may have been full at the server's
+        // start. The error is ignored, because the report already shows the survey as incomplete.
         let _ = Records::prepare(&layout.group.socket_dir);
     }
     match pools::variables(layout) {
@@ -243,10 +249,11 @@ fn used_environments<'a>(
 ) -> BTreeMap<Tag, Option<Name>> {
     let tagged = |name: &Name| (Tag::of(name), Some(name.clone()));
     let mut of_settings = layout.usage.of_settings.lock().ignore_poison();
+    // Forget the remembered environments of pools whose encryption keys the host no longer gets.
     of_settings.retain(|name| !lacks_keys(layout, name));
     let mut used = BTreeMap::from_iter(linked.map(tagged).chain(of_settings.iter().map(tagged)));
 
-    // The name of any other environment in use may be among those whose keys the host gets.
+    // For any other tag that a process uses, look for the name among the environments whose keys the host gets.
     let unnamed = Vec::from_iter(survey.tags().into_iter().filter(|tag| !used.contains_key(tag)));
     if !unnamed.is_empty() {
         let granted = layout.decryption.lock().ignore_poison().offered.clone();
@@ -329,7 +336,8 @@ impl HostValues {
             laggards.push(laggard(Cause::Release, ""));
         }
 
-        // Only the most serious of these three causes is reported.
+        // Report only the most serious of three causes: the secrets cannot be decrypted, the values are too new to have
+        // reached every process, or they are not yet safe on disk.
         let is_saved = self.is_saved(layout, name, is_linked);
         if self.has_secrets && lacks_keys(layout, name) {
             laggards.push(laggard(Cause::Unreadable, ""));
@@ -348,7 +356,8 @@ impl HostValues {
     fn is_saved(&self, layout: &MirrorLayout, name: &Name, is_linked: bool) -> bool {
         match layout.usage.saved.lock().ignore_poison().get(name) {
             Some(digests) => *digests == BTreeSet::from([self.digest]),
-            // A container has only its agent's copy of the whole mirror.
+            // A container (`admits_all_users`) has only a saved copy of the whole mirror. That must be newer than these
+            // values.
             None if layout.group.admits_all_users => {
                 let saved_until = *layout.metrics.saved_until.lock().ignore_poison();
                 saved_until.is_none_or(|until| until > self.since)

@@ -1,9 +1,9 @@
 //! Writes and removes the saved copies of environments, from which sites start while the server is down.
 //!
-//! A thread of its own gets each [`Picture`] of the mirrors, and makes the files agree. Usually a copy just follows its
-//! mirror. But it stays if the mirror has less than the copy, as after a power cut or the loss of the store, because
-//! the sites would otherwise lose their last values. It goes when its readers lose their rights. [`fate_of`] decides
-//! that.
+//! A thread of its own gets each [`Picture`] of the mirrors, and updates the files. Usually a copy just follows its
+//! mirror. A copy is kept if the mirror has older data or none, as after a power cut or the loss of the store, because
+//! the sites would otherwise lose their last values. A copy is removed when its readers lose their rights. [`fate_of`]
+//! makes these decisions.
 //!
 //! A *site* is a directory of PHP scripts that gets its variables from an *environment*. It reads them from a *mirror*,
 //! a copy of the store in shared memory. A *picture* is a snapshot of those environments in all mirrors. Each mirror
@@ -47,8 +47,8 @@ impl Saver {
         }
     }
 
-    /// Passes a picture to the thread. A slow disk skips pictures, but never the first, because only that one is
-    /// certain to show that a store is new.
+    /// Passes a picture to the thread. If the disk is slow, the thread skips to the latest picture. It never skips the
+    /// first, which may be the only one that shows an empty store at revision 1; see [`fate_of`].
     pub fn send(&mut self, picture: Picture) {
         if let Some((pictures, _)) = &self.running {
             pictures.send_replace(picture);
@@ -93,7 +93,8 @@ fn save_pictures(layout: &MirrorLayout, first: Picture, mut pictures: watch::Rec
         }
         note_result(layout, disk.follow(layout, &picture));
         *layout.usage.displaced.lock().ignore_poison() = disk.displaced();
-        // A container starts from its agent's copy of the whole mirror, so these copies do not matter for its status.
+        // `admits_all_users` is set only in a container. That starts from a saved copy of the whole mirror, so these
+        // copies do not matter for its status.
         if !layout.group.admits_all_users {
             *layout.usage.saved.lock().ignore_poison() = disk.digests();
         }
@@ -198,8 +199,8 @@ impl Disk {
             }
             errors.note(known.follow(&layout.paths, folder, mirror, picture));
 
-            // During an outage, a container's entrypoint may replace a copy with the exported one, so the files are
-            // read again.
+            // During an outage, a container's entrypoint may replace a file with an exported copy of the environment.
+            // So drop the cache, and read the files again.
             if picture.is_of_container && !picture.is_current {
                 known.copies.clear();
             }
@@ -216,7 +217,8 @@ impl KnownFolder {
         mirror: &MirrorPicture,
         picture: &Picture,
     ) -> io::Result<()> {
-        // The owner may have keys that the group must not see. So the folder closes before its files change, and opens after.
+        // The server's own user may get encryption keys that its group must not see. So a folder that becomes private
+        // is closed before its files change, and one that becomes shared is opened only afterwards, below.
         if mirror.readers == PRIVATE {
             self.admit(folder, PRIVATE)?;
         }
@@ -230,7 +232,8 @@ impl KnownFolder {
             errors: FirstError::default(),
         };
 
-        // Forget the files that have appeared or vanished, and remove those of environments that are no longer linked.
+        // Drop the cache entries of files that have appeared or vanished. Drop both the entry and the file of an
+        // environment that is no longer linked.
         let is_linked = |name: &Name| mirror.environments.contains_key(name);
         self.copies
             .retain(|name, copy| copy.is_some() == update.had_file.contains(name) && is_linked(name));
@@ -241,8 +244,8 @@ impl KnownFolder {
             self.follow_environment(&mut update, name, content);
         }
 
-        // An older copy may have keys that the present readers must not see. The folder of one user or group opens
-        // nevertheless, because it has never had the keys of anybody else.
+        // Keep the folder closed while it has an older copy, whose keys the present readers may not be entitled to. The
+        // folder of a single user or group (`Readers::Only`) opens anyway, because it has only ever had their keys.
         if !update.has_older_copy || matches!(mirror.readers, Readers::Only(_)) {
             self.admit(folder, mirror.readers)?;
         }
@@ -261,7 +264,8 @@ impl KnownFolder {
         let read_file = || folder.read(name).ok().flatten().map(Arc::new);
         let old = self.copies.remove(name).unwrap_or_else(read_file);
 
-        // The file is to have the old copy if that must stay, and otherwise whatever the mirror has.
+        // `wanted` is the file's next content: the old copy if that must stay, or else the mirror's. `None` removes the
+        // file.
         let kept = old
             .as_ref()
             .and_then(|old| kept_copy(old, content, mirror, picture));
@@ -293,8 +297,8 @@ impl KnownFolder {
             update.has_older_copy = true;
         }
 
-        // The result is the file's new content. An unreadable file is not removed while the mirror's content is
-        // unknown.
+        // `changed` is the file's content afterwards. Without a wanted copy, the file is removed, unless the mirror's
+        // content is unknown: the file may then only be unreadable for the moment.
         let changed = match wanted {
             Some(new) => self.write_copy(update, name, old, new).map(Some),
             None if update.had_file.contains(name) && !matches!(content, MirrorContent::Unknown) => {
@@ -308,7 +312,7 @@ impl KnownFolder {
         }
     }
 
-    /// Writes a copy, unless only its revision differs from the old one. Returns what the file then holds.
+    /// Writes a copy, unless only its revision differs from the old one. Returns the copy that is on disk afterwards.
     fn write_copy(
         &mut self,
         update: &mut FolderUpdate<'_>,
@@ -328,7 +332,8 @@ impl KnownFolder {
                 }
             }
             None => {
-                // The folder may be new. Without older files it can open first, so that a crash hides no copy.
+                // The folder may be new, so forget its cached permissions. If it has no files, open it to its readers
+                // before the write. A crash in between would otherwise leave a copy that they cannot read.
                 self.readers = None;
                 if update.had_file.is_empty() {
                     let opened = folder
@@ -363,7 +368,8 @@ fn with_ancestors(
         (Some(restore), _) if restore.cluster_id == copy.cluster_id => {
             restore.backups.iter().map(|backup| backup.cluster_id).collect()
         }
-        // An agent hears of a restored store while its mirror still shows the previous one.
+        // The picture's restore is not about this copy's store, as when an agent hears of a restore before its mirror
+        // shows the restored data. Keep the ancestors that the file has.
         (_, Some(old)) if old.cluster_id == copy.cluster_id => old.ancestors.clone(),
         _ => Vec::new(),
     };
@@ -386,7 +392,7 @@ fn without_standing_in(copy: &SavedEnvironment) -> Arc<SavedEnvironment> {
 
 /// The decision about a copy that is on disk.
 enum Fate {
-    /// The copy is replaced with what the mirror has, or removed.
+    /// The copy is replaced with the mirror's content, or removed if the mirror has none.
     FollowsMirror,
     Stays,
     /// The copy stays, and programs prefer it even to a current mirror, because the store lacks something.
@@ -440,9 +446,10 @@ fn fate_of(
         MirrorContent::Missing | MirrorContent::Denied if is_store_new => Fate::StandsIn(Lack::Environment),
         MirrorContent::Locked => Fate::StandsIn(Lack::MasterKey),
         MirrorContent::Present(_) | MirrorContent::Missing => stays_if(!is_mirror_newer),
-        // A copy without keys has nothing that its readers may no longer see.
+        // `Keyless` says that the readers get no encryption keys. A copy that has none reveals nothing to them.
         MirrorContent::Keyless if copy.keys.is_empty() => Fate::Stays,
-        // The readers have lost a right. That counts unless the rights may be older than the copy.
+        // The readers have lost a right, so the copy goes. It stays only if the rights may be outdated: the mirror is
+        // older than the copy, and the rights do not come fresh from the members.
         MirrorContent::Denied | MirrorContent::Keyless => {
             stays_if(!is_mirror_newer && picture.authority != SourceOfRights::Members)
         }

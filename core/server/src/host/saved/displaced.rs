@@ -60,7 +60,8 @@ impl Replacement<'_> {
     /// neither loses values nor misses a revocation.
     pub fn follow(&self) -> Displacement {
         let endangered = self.old.filter(|old| self.loses_values_of(old));
-        // After an error, the values are unknown, and are assumed to include secrets.
+        // After an error, the displaced values are unknown. Assume that they include secrets, which is the stricter
+        // case.
         let has_secrets = true;
         self.try_follow(endangered).unwrap_or_else(|error| Displacement {
             displaced: None,
@@ -90,8 +91,8 @@ impl Replacement<'_> {
         let mut displacement = Displacement::default();
         if is_new {
             let written = self.folder.write_displaced(self.name, &displaced);
-            // After a failure, the old copy stays only if the store lacks some of its values. Otherwise the store's
-            // newer values matter more for a reboot.
+            // If the write has failed, keep the old copy only while it has values that the store lacks. Otherwise it is
+            // more important that a reboot finds the store's newer values.
             displacement.needs_old_copy = written.is_err() && !displaced.missing.is_empty();
             displacement.error = written.err();
         } else if has_changed {
@@ -105,6 +106,7 @@ impl Replacement<'_> {
     /// Merges the old copy with the values from an `earlier` restore. Returns `None` if the store has all of them.
     fn displace(&self, old: &SavedEnvironment, earlier: Option<&Displaced>) -> io::Result<Option<Displaced>> {
         let mut displaced = Displaced::of(self.name, old, earlier).map_err(io::Error::other)?;
+        // `note_equal` takes the variables whose values the restored store also has off the list `missing`.
         if let Some(restored_copy) = self.restored_copy() {
             displaced.note_equal(self.name, restored_copy);
         }
@@ -130,8 +132,8 @@ impl Replacement<'_> {
         found
     }
 
-    /// Notes the variables that the store has got back or rewritten since. Returns whether fewer values are missing
-    /// now.
+    /// Takes those variables off the list `missing` that have their displaced value again, or that somebody has written
+    /// since the restore. Returns whether the list has become shorter.
     fn note_arrivals(&self, displaced: &mut Displaced) -> bool {
         let before = displaced.missing.len();
         if let Some(restored_copy) = self.restored_copy() {
@@ -155,8 +157,8 @@ impl Replacement<'_> {
     /// Returns whether a copy comes from an ancestor of the restored store, or from another restore of one. Otherwise
     /// it is from an unrelated store, which the host has left.
     fn is_related(&self, copy: &SavedEnvironment) -> bool {
-        // A container has a folder for each token, so all copies in it are related. Its exported copy names no
-        // ancestors.
+        // A container has a separate folder for each join token, so all copies in it come from one cluster. The test
+        // below would not work there, because an exported copy names no ancestors.
         if self.picture.is_of_container {
             return true;
         }
@@ -170,7 +172,8 @@ impl Replacement<'_> {
             return true;
         }
 
-        // A backup that does not name its store may be of any store that the host has not left.
+        // A backup with the cluster id 0 does not name its store. Assume that the copy is related, unless it is marked
+        // as left over from an earlier store (`Lack::Environment`).
         let is_unknown = backups.last().is_some_and(|backup| backup.cluster_id == 0);
         is_unknown && copy.stands_in != Some(Lack::Environment)
     }
@@ -188,14 +191,16 @@ impl Replacement<'_> {
         if !self.is_from_before_restore(old) || !self.is_related(old) {
             return false;
         }
-        // A host that was down since before the backup has only older values.
+        // If a backup is at least as new as the copy, as when the host was down at the time, the copy has nothing to
+        // lose.
         let mut backups = self.restore().into_iter().flat_map(|restore| &restore.backups);
         if backups.any(|backup| old.is_reached_by(backup.cluster_id, backup.revision)) {
             return false;
         }
 
-        // An agent gets the keys of the restored store before its values, and they may not open the old secrets. So a
-        // copy that becomes unusable counts as replaced too.
+        // The old values are lost if the copy is removed, or replaced with one from another store. They are also lost
+        // if it becomes unusable: an agent gets the restored store's encryption keys before its values, and those keys
+        // may not decrypt the old secrets.
         let is_replacement =
             |wanted: &SavedEnvironment| wanted.cluster_id != old.cluster_id || !wanted.is_usable();
         self.wanted.is_none_or(is_replacement) && old.is_usable()
@@ -209,11 +214,13 @@ impl Replacement<'_> {
             return true;
         }
 
-        // The readers may get no keys from the restored store. A host cannot tell a grant that the backup lacks from
-        // one that was revoked since, so both count.
+        // Discard displaced secrets if the restored store gives the readers no encryption keys. The grant may merely be
+        // missing from the backup, but a host cannot tell that from a revocation.
         if let Some(wanted) = self.wanted {
             return has_secrets && wanted.keys.is_empty() && !self.is_from_before_restore(wanted);
         }
+        // The copy is being removed. Discard if the environment was deleted after the restore, or may no longer be
+        // read.
         let is_deleted_since_restore = self.old.is_some_and(|old| !self.is_from_before_restore(old));
         is_deleted_since_restore || matches!(self.content, MirrorContent::Denied)
     }

@@ -5,8 +5,8 @@
 //! back. Each mirror has its own folder of copies, with only what that mirror's readers may see.
 //!
 //! The mirror thread takes a [`Picture`] of the mirrors once a second, and after each change of the rights. Another
-//! thread makes the [`disk`] agree, so that no publish waits for a sync. It also keeps the values that a restore has
-//! [`displaced`].
+//! thread writes the files ([`disk`]), so that no publish waits for a sync. That thread also preserves the values that
+//! a restore from an older backup would overwrite ([`displaced`]).
 
 mod disk;
 mod displaced;
@@ -41,6 +41,7 @@ struct Picture {
     mirrors: BTreeMap<SavedFolder, Option<MirrorPicture>>,
     /// Whether the data is known to be up to date.
     is_current: bool,
+    /// Whether the server runs in a container.
     is_of_container: bool,
     /// Where the mirrors' rights and keys come from, which decides whether a lost right removes a copy.
     authority: SourceOfRights,
@@ -57,8 +58,10 @@ impl Picture {
             && contents.any(|content| matches!(content, MirrorContent::Present(copy) if copy.is_usable()))
     }
 
-    /// Returns whether a file has values from before the last restore. Such values reach a file of their own before
-    /// they leave the copy, so reading the copy first cannot miss them.
+    /// Returns whether an environment's copy, or its file of displaced values, has values from before the last restore.
+    ///
+    /// The order of the two reads matters. The saver writes such values to the second file before it replaces the copy,
+    /// so reading the copy first cannot miss them.
     fn may_have_displaced(&self, name: &Name) -> bool {
         let Some(restore) = &self.restore else {
             return false;
@@ -119,9 +122,9 @@ pub(crate) struct SavedCopies {
     pub restore: Option<Restore>,
     /// The environments that get copies.
     linked: BTreeSet<Name>,
-    /// The copies from before this start that no link names. A PHP pool may use one through its setting
-    /// `cfgstore.environment`, which the server learns only when the pool serves a request. So each copy stays until
-    /// the store could replace it.
+    /// The environments that had a copy at the start, but that no link names. A PHP pool may still use one through its
+    /// setting `cfgstore.environment`, which the server learns only when the pool serves a request. So each such copy
+    /// is kept until the store could supply it again.
     unclaimed: BTreeSet<Name>,
     last_picture: Option<Picture>,
     saver: Saver,
@@ -166,12 +169,15 @@ impl SavedCopies {
             restore: self.restore.clone(),
         };
 
+        // Stop keeping an unclaimed copy once the store could supply it again, unless it has values from before a
+        // restore.
         self.unclaimed
             .retain(|name| !picture.can_replace(name) || picture.may_have_displaced(name));
         self.last_picture = Some(picture.clone());
         self.saver.send(picture);
     }
 
+    /// Recomputes `linked` from the file of links, the unclaimed copies and the settings of PHP pools.
     fn update_linked(&mut self) {
         // An unreadable file unlinks nothing.
         if let Ok(text) = file::read(&self.layout.links_file) {
@@ -196,7 +202,7 @@ impl SavedCopies {
             let content = self.content(writer, name, last_content);
             (name.clone(), content.unwrap_or(MirrorContent::Unknown))
         };
-        // This is a container, whose programs do not read the copies.
+        // Only a container admits all users. Its programs do not read the copies, so those stay private.
         let readers = if self.layout.group.admits_all_users {
             PRIVATE
         } else {
@@ -230,6 +236,8 @@ impl SavedCopies {
         }
 
         let keys = writer.keys_of(name.as_str())?;
+        // The snapshot counts unless it was loaded from an old file, its updates fail, or it lacks a part of the
+        // folder.
         let up_to_date = writer.current().filter(|snapshot| {
             !snapshot.is_restored() && !writer.is_failing() && snapshot.covers_prefix(&folder)
         });
@@ -258,7 +266,7 @@ impl SavedCopies {
             let opened = SealedOverrides::read(paths, &environment)
                 .and_then(|sealed| sealed.open(&environment, keyring.as_ref()));
             let names = Vec::from_iter(opened.unwrap_or_default().into_keys());
-            // Each name counts with two bytes of overhead.
+            // Each name counts with two bytes for its encoding. An empty list means "some variables".
             let fits = names.iter().map(|name| name.len() + 2).sum::<usize>() <= MAX_REPORTED_NAME_BYTES;
             HostOverride {
                 environment: environment.to_string(),
