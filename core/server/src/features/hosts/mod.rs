@@ -3,8 +3,9 @@
 //! The agent of each host sends a report every few seconds. With those, a client can wait until its write has reached
 //! all hosts. While one waits, the member *prompts* its agents to report as soon as they have that revision.
 //!
-//! Reports change neither the store nor the log: members keep them in memory and share a [`roster`]. A member
-//! that may be missing hosts says so, because a client must not take that for success.
+//! Reports change neither the store nor the log: members keep them in memory, and exchange them as a [`roster`]. If a
+//! member's list of hosts may be incomplete, its response says so. A waiting client must then not conclude that all
+//! hosts have its write.
 //!
 //! An *application host* has no store. Its server, the *agent*, keeps a *mirror*: a copy of the store in shared memory.
 //! A member has a mirror for its own host too, and reports about it without a user. An *entry* is a report with its
@@ -59,7 +60,9 @@ pub(crate) struct Hosts {
     pub(super) own: HostIdentity,
     /// The last report of each process on the other hosts.
     table: Mutex<Table>,
+    /// The numbers of PHP requests that the hosts have reported, summed up.
     traffic: Mutex<ClusterTraffic>,
+    /// The reports to pass on to the other members at once.
     urgent: UrgentReports,
     /// The highest revision that a client has waited for.
     awaited: watch::Sender<i64>,
@@ -105,8 +108,8 @@ impl Hosts {
             usage: None,
             prompted: None,
         };
-        // Any admitted caller may report, so the guard gets no further permission check. The first report must arrive
-        // before the response begins.
+        // A guard rechecks the caller while the stream runs. Any admitted caller may report, so the guard's
+        // permission check always succeeds. The first report must arrive before the response begins.
         let guard = Guard::new(&self.ctx, call, |_| Ok(())).await?;
         guard.run(session.receive()).await??;
 
@@ -142,7 +145,7 @@ impl Hosts {
             revision,
             with_states,
         } = request.into_inner();
-        // An older state could lack the permission that lets a host read the keys.
+        // Use a linearizable read. A stale state could lack a host's new permission, and the host would be left out.
         let state = self
             .ctx
             .read(&call.caller, |access| {
@@ -176,8 +179,10 @@ impl Hosts {
             let state = self.ctx.member.state();
             let members = self.ctx.member.members();
             entries.retain(|entry| match &entry.user {
-                // A joined host counts while its user exists. A report without a user is a member's.
+                // A joined host counts while its user exists. Other users always count.
                 Some(user) => !user.starts_with(HOST_USER_PREFIX) || state.auth().user(user).is_some(),
+                // A report without a user is a member's, and counts while that member exists. While authentication is
+                // off, agents have no user either, so all such reports count.
                 None => {
                     !state.auth().is_enabled()
                         || members.iter().any(|member| member.name == entry.report.name)
@@ -195,12 +200,14 @@ impl Hosts {
         let mut own = self.own.report(&self.mirror);
         own.local_readers = self.own.local_readers(&self.mirror);
         let mut entries = self.entries(now);
+        // Replace the ordinary report of this member's own host with the detailed one.
         entries.retain(|entry| entry.user.is_some() || entry.report.instance != own.instance);
         entries.push(Arc::new(ReceivedReport::new(None, own, now)));
         entries
     }
 
-    /// Returns the environments that a joined host or member has last reported as linked.
+    /// Returns the environments that a joined host or member has last reported as *linked*, which means that it gives
+    /// their variables to a directory of PHP scripts.
     pub(super) fn linked_on(&self, name: &str) -> Vec<String> {
         let entries = self.entries(Instant::now());
         let processes = Processes::new(&self.ctx, &entries);
@@ -217,7 +224,7 @@ impl Hosts {
         linked.map(ToString::to_string).collect()
     }
 
-    /// Names the hosts on which a local override replaces one of the wanted variables, or may do so.
+    /// Names the hosts on which a local override replaces, or may replace, a variable that `is_wanted` selects.
     pub(super) fn overriding(
         &self,
         environment: &cfgstore_client::environment::Name,
@@ -238,7 +245,8 @@ impl Hosts {
             .collect()
     }
 
-    /// Returns whether several machines may report as the user of one host or member, or did so until one died.
+    /// Returns whether several machines report under the identity of one host or member, as after cloning its disk. A
+    /// machine that has died since also counts.
     pub(super) fn is_shared(&self, user: &str) -> bool {
         let name = user.strip_prefix(HOST_USER_PREFIX).unwrap_or_default();
         let entries = self.entries(Instant::now());
@@ -248,7 +256,8 @@ impl Hosts {
 
     /// Returns whether all agents have had the time to report.
     pub(super) fn is_settled(&self, now: Instant) -> bool {
-        // Clients with a password start private agents, even for a store that serves only its own socket.
+        // A store that serves only its own socket has no agents to wait for. The exception is with authentication: a
+        // client with a password then starts an agent of its own.
         let expects_agents =
             !self.ctx.config.listen.is_empty() || self.ctx.member.state().auth().is_enabled();
         !expects_agents || self.availability.lock().ignore_poison().is_settled(now)
@@ -324,6 +333,7 @@ impl Hosts {
         let relays = self.relays();
 
         let build = move || {
+            // `missing` has the hosts for which the table had no room. They matter only if `select` wants one.
             let has_overflowed = missing.iter().any(|entry| select(entry).is_some());
             let incomplete = why_incomplete(has_overflowed, is_settled);
             let processes = with_states.then(|| Processes::new(&ctx, &entries));
@@ -383,7 +393,7 @@ struct AgentSession {
     hosts: Arc<Hosts>,
     user: Option<String>,
     reports: Streaming<pb::HostReport>,
-    /// Whether the last report named a pool. `None` before the first.
+    /// Whether the last report named a pool of PHP workers. `None` before the first report.
     had_pools: Option<bool>,
     /// The summary of the last report's part about the host's processes, by which a change is noticed.
     usage: Option<UsageGist>,
@@ -405,13 +415,16 @@ impl AgentSession {
         let had_pools = self.had_pools.replace(has_pools);
         let former_usage = std::mem::replace(&mut self.usage, report.usage.as_ref().map(gist));
 
-        // The other members hear of a report at once if it has news: a new host, its first or last PHP pool, a change
-        // among its outdated processes, or its stop. While a release freezes keys, the leader needs the counts of each
-        // report.
+        // The other members get a report at once, and not with the next roster, in three cases:
+        // - It has news: a new host, its first or last PHP pool, a change among its outdated processes, or its stop.
+        // - A gradual release is running, which freezes keys. The leader judges it by the request counts in the
+        //   reports.
+        // - The agent was prompted, and the waiting client may be asking another member.
         let has_news = had_pools != Some(has_pools) || former_usage != self.usage || !is_running;
         let is_urgent = has_news
             || self.hosts.ctx.member.state().has_frozen_keys()
             || (self.prompted.is_some() && self.hosts.relays());
+        // The prompt is answered once the agent reports the awaited revision.
         self.prompted.take_if(|awaited| report.revision >= *awaited);
 
         let entry = ReceivedReport::new(self.user.clone(), report, Instant::now());
@@ -423,8 +436,9 @@ impl AgentSession {
         Ok(is_running)
     }
 
-    /// Records reports until a client waits for a revision above `last`, and returns that revision. Returns `None`
-    /// after the agent's last report.
+    /// Records reports until a client waits for a revision above `last`, the previous prompt, and returns that
+    /// revision. The first prompt, for which `last` is `None`, is returned at once. Returns `None` after the agent's
+    /// last report.
     async fn next_prompt(&mut self, last: Option<i64>) -> Result<Option<i64>, Status> {
         let mut awaited = self.hosts.awaited.subscribe();
         let mut raised = std::pin::pin!(async {

@@ -4,10 +4,12 @@
 //! recent part of that table. A member saves it in a file, and sends it to the others as a *notice*, a message outside
 //! the log. It includes what the member has received from others, so a new member learns everything.
 //!
-//! It has the reports of the last hour, and is sent and saved every 5 seconds and at a shutdown. A newly connected
-//! agent is announced at once. A host is therefore unknown only if it has never reached a member, or if each member
-//! that knew it crashed before that. A client that cannot reach a member sees its hosts up to 10 seconds late, and they
-//! can count as lost that much earlier.
+//! The roster has the reports of the last hour, and is sent and saved every 5 seconds and at a shutdown. A newly
+//! connected agent is announced at once. A host is therefore unknown only if it has never reached a member, or if its
+//! member crashed before announcing it.
+//!
+//! Reports that arrive through a roster can be up to 10 seconds old. A client that cannot ask a host's own member may
+//! therefore count the host as lost up to 10 seconds too early.
 //!
 //! While a *release* tries out new values on some requests, a host also reports about 200 ms after a failed or slow
 //! request, at most five times a second. Its member passes such reports on in one message every 100 ms, so that any
@@ -36,9 +38,9 @@ use crate::workers::Workers;
 
 /// Limits the reports of a roster that include their pools and traffic, so that it fits into a notice.
 const MAX_DETAILED_BYTES: usize = 4 << 20;
-/// Limits the labels and the counts of releases in the other reports.
+/// Limits the labels and the request counts of releases in the remaining reports, which are reduced to a summary.
 const MAX_RELEASE_BYTES: usize = 4 << 20;
-/// Limits what those other reports say about the values that processes have.
+/// Limits the `usage` parts of those remaining reports, which say which values each host's processes run with.
 const MAX_USAGE_BYTES: usize = 3 << 20;
 /// Limits the notices that urgent reports can cause.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
@@ -48,7 +50,7 @@ const LAST_NOTICE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The agents whose last reports should reach the other members before the next roster.
 #[derive(Default)]
 pub(super) struct UrgentReports {
-    /// The user and instance of each agent.
+    /// The user of each agent, and its *instance*, the number that identifies its process.
     agents: Mutex<HashSet<(Option<String>, u64)>>,
     added: Notify,
     /// Signals that a client of this member waits for the hosts of all members.
@@ -79,6 +81,7 @@ impl NoticeBudget {
     /// Returns the part of a report that goes into the notice. A recent report goes in whole while there is room.
     /// Otherwise it is reduced to its summary, plus those details whose own limits are not yet reached.
     fn part_of(&mut self, entry: &ReceivedReport, now: Instant) -> pb::HostReport {
+        // A report is recent unless the host has missed two in a row.
         if now - entry.received <= 2 * REPORT_INTERVAL && self.detailed_bytes < MAX_DETAILED_BYTES {
             self.detailed_bytes += entry.report.encoded_len();
             return entry.report.clone();
@@ -131,6 +134,7 @@ pub(super) async fn share(hosts: Arc<Hosts>) {
 
     // Send a last roster that signs this host off, and give it a moment to leave.
     let stopped = true;
+    // The outer `None` means that the worker has failed, and the inner one that there was nothing to send.
     let published = roster.on_worker(move |roster| roster.publish(stopped)).await;
     if let Some(sent) = published.flatten() {
         let _ = timeout(LAST_NOTICE_TIMEOUT, sent).await;
@@ -186,7 +190,8 @@ impl Roster {
         }
     }
 
-    /// Sends only the urgent reports. Each goes once to each member, however many members and hosts there are.
+    /// Sends only the urgent reports. Only the member that got a report from its agent forwards it, so each report
+    /// reaches each member once.
     fn forward(&self, with_own: bool) {
         let hosts = &self.hosts;
         let now = Instant::now();

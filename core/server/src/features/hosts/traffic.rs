@@ -1,13 +1,14 @@
 //! Adds up the PHP requests that hosts report for each pool of workers. Each member does that for the whole cluster.
 //!
-//! Time is divided into *steps* of [`STEP_SECS`], and a host assigns requests to steps by its own clock. Its report
-//! covers 20 seconds, so a host that reaches no member for longer loses the requests before that. Pools after the first
-//! 64, and those with names of over 128 bytes, are combined as `other`. The sums are only in memory, so a restart
-//! begins them again.
+//! A *pool* is a group of PHP-FPM workers. Time is divided into *steps* of [`STEP_SECS`], and a host assigns requests
+//! to steps by its own clock. Each report covers the last 20 seconds, so older requests are lost if a host reaches no
+//! member for longer. Pools after the first 64, and those with names of over 128 bytes, are combined as `other`. The
+//! sums are only in memory, so a restart clears them.
 //!
-//! A member passes the traffic on to the others in its [roster](super::roster), but only that of 4 MiB of reports.
-//! Beyond that, their sums are too low. Any user can report invented requests. `/v3/hosts/list` returns the sums as
-//! `traffic`, which ends at most 20 seconds ago.
+//! A member passes the reports on to the other members in its [roster](super::roster), but includes the traffic of only
+//! the first 4 MiB of reports. Beyond that, the other members' sums are too low. The numbers are not verified, so any
+//! user can report invented requests. `/v3/hosts/list` returns the sums as `traffic`, whose newest step is at most 20
+//! seconds old.
 
 use std::collections::HashMap;
 
@@ -18,7 +19,7 @@ use crate::host::pools::series::{REPORTED_STEPS, STEP_SECS, Series};
 
 /// The number of steps in half an hour.
 const KEPT_STEPS: u64 = 30 * 60 / STEP_SECS;
-/// A report that is further from the member's clock does not count.
+/// A report is ignored if its time differs from the member's clock by more steps than this.
 const MAX_SKEW_STEPS: u64 = 60 / STEP_SECS;
 /// A step arrives within this time: with the host's next report, and then with its member's next roster.
 const MAX_DELAY_STEPS: u64 = 3;
@@ -26,7 +27,8 @@ const MAX_DELAY_STEPS: u64 = 3;
 /// The sums of the last half hour. In all methods, `now` is the last step that has ended.
 pub(super) struct ClusterTraffic {
     series: Series,
-    /// The last step that was counted, by user and instance. Reports overlap, and arrive by several routes.
+    /// The last step that was counted for each host, by its user and the id of its process. This prevents counting a
+    /// step twice, because reports overlap, and arrive both directly and through other members.
     counted: HashMap<(Option<String>, u64), u64>,
     /// The oldest step that is kept.
     first: u64,
@@ -58,6 +60,7 @@ impl ClusterTraffic {
             return;
         }
 
+        // For example, if step 100 was counted and this report ends with step 102, only its last two steps are new.
         let last_counted = self.counted.entry(host).or_default();
         let new_steps = last_reported.saturating_sub(*last_counted).min(REPORTED_STEPS);
         *last_counted = last_reported.max(*last_counted);
@@ -70,7 +73,8 @@ impl ClusterTraffic {
         }
     }
 
-    /// Returns the sums. It omits the steps that a busy host has yet to report, which would look like a drop.
+    /// Returns the sums. It omits the newest steps if a busy host has yet to report them, because incomplete sums would
+    /// look like a drop in traffic.
     pub fn sums(&mut self, now: u64) -> Option<pb::Traffic> {
         self.sweep(now);
         // A host is busy if it has reported requests within the last few steps. The sums end with the slowest such
@@ -93,8 +97,8 @@ impl ClusterTraffic {
         // The upper bound matters if the clock was set back.
         self.first = self.first.clamp(now.saturating_sub(KEPT_STEPS - 1), now);
         self.series.retain(self.first, now + MAX_SKEW_STEPS);
-        // A host is remembered for longer than its reports count, because with a slow clock its next report still
-        // overlaps.
+        // Remember a host for `REPORTED_STEPS` longer than its reports are accepted. If its clock is slow, its next
+        // report can still overlap with steps that were counted.
         self.counted
             .retain(|_, last| last.abs_diff(now) <= MAX_SKEW_STEPS + REPORTED_STEPS);
     }

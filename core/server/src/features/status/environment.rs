@@ -4,9 +4,10 @@
 //! host is current only by its own recent report, so one that should have reported and has not is listed too. None of
 //! this concerns the cluster's health.
 //!
-//! A *finding* says why a host may not be current, and a *laggard* is a process or cause behind one. A *remark* is an
-//! observation that does not affect the host's state. A container's *worker* is a long-running program that uses the
-//! variables.
+//! An *environment*, such as `shop/prod`, is one application's set of variables. A *finding* says why a host may not be
+//! current, and a *laggard* is the process or cause behind a finding. A *remark* is an observation that does not affect
+//! the host's state. A container's *worker* is a long-running program that uses the variables. A *scan* is a host's
+//! periodic inspection of its processes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,7 +35,7 @@ use crate::features::join::records::JoinRecords;
 use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
 
-/// The kubelet waits for up to five minutes before it starts a container again.
+/// How long an ended container may still be restarted. Kubernetes waits for up to five minutes before it does so.
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(360);
 /// A host could report thousands of findings, and each becomes two sentences.
 const MAX_FINDINGS_OF_HOST: usize = 20;
@@ -119,7 +120,8 @@ struct EnvironmentQuery<'a> {
     /// The keys of the variables.
     keys: KeyRange<'a>,
     state: &'a State,
-    /// A host that is silent for longer counts as lost, so that the caller stops waiting for it.
+    /// A host that is silent for longer counts as lost, so that the caller stops waiting for it. `None` means that no
+    /// host ever does.
     lost_after: Option<Duration>,
 }
 
@@ -130,7 +132,8 @@ struct HostEvidence<'a> {
     usage: Option<&'a pb::EnvironmentUsage>,
     /// The time since the report.
     silence: Duration,
-    /// The age of the host's last scan of its processes when it reported, up to [`OVERDUE`].
+    /// The age of the host's last scan of its processes when it reported. It is capped at [`OVERDUE`], and that value
+    /// means that the scan is stuck.
     scan_age: Duration,
     is_reporting: bool,
     /// The host is a container whose worker has recently failed to start with the stored values.
@@ -198,6 +201,7 @@ impl EnvironmentQuery<'_> {
                 UnknownBecause::NoReport
             };
             let findings = vec![reason.into_finding(Machine::Host)];
+            // A host without a report has been silent for as long as this member has accepted reports.
             let state = self.state_of(&findings, hosts.listened(began));
             status.hosts.push(pb::EnvironmentOnHost {
                 name,
@@ -220,8 +224,8 @@ impl EnvironmentQuery<'_> {
 
         let mut absent = Vec::new();
         for (_, node) in records.nodes() {
-            // A permanent host is always expected. One that the cluster forgets by itself, such as a container, is
-            // expected only if it was seen recently, because its report is dropped sooner than its identity.
+            // A permanent host is always expected. An ephemeral one, such as a container, is expected only if it was
+            // seen recently: after its end, its identity stays in the store for longer than its report is kept.
             let may_run = node.forget_after_secs.is_none() || now() < node.seen + OVERDUE.as_secs();
             if may_run
                 && is_unreported_host(&node.name)
@@ -230,7 +234,7 @@ impl EnvironmentQuery<'_> {
                 absent.push(node.name.clone());
             }
         }
-        // These are the hosts from before a restore, which may still serve their last values.
+        // `unheard` has the hosts from before a restore that have not reported since. They may still serve old values.
         for (name, record) in &records.unheard {
             if record.may_serve(self.name.as_str()) && is_unreported_host(name) {
                 absent.push(name.clone());
@@ -292,6 +296,7 @@ impl EnvironmentQuery<'_> {
         };
         let mut findings = self.findings_of(progress, machine);
         status.is_arriving |= findings.contains(&self.finding_of(Cause::Arriving));
+        // `fit` adapts the advice to the kind of machine, a host or a container.
         for finding in &mut findings {
             finding.next_step = machine.fit(&finding.next_step);
         }
@@ -330,6 +335,8 @@ impl EnvironmentQuery<'_> {
             silence,
             scan_age: Duration::from_millis(all_usage.map_or(0, |all| all.age_ms)).min(OVERDUE),
             is_reporting: is_reporting(entry),
+            // `failed_worker` packs the environment's tag and the fingerprint of the values that the worker had into
+            // one number, as `word` does.
             has_failed_worker: entry.report.failed_worker == stored_values.word()
                 && silence < MAX_RESTART_DELAY,
         }
@@ -347,7 +354,8 @@ impl EnvironmentQuery<'_> {
         if !evidence.is_reporting {
             return Progress::Unknown(UnknownBecause::Silent { secs });
         }
-        // An older host sends neither part. A current one lacks only `usage`, until its first scan.
+        // A host of an older version sends neither `usage` nor `local_readers`. An up-to-date host lacks only `usage`,
+        // until its first scan.
         if report.usage.is_none() && report.local_readers.is_none() {
             return Progress::Unknown(UnknownBecause::OldHost);
         }
@@ -386,7 +394,7 @@ impl EnvironmentQuery<'_> {
         describe(&self.name, &laggard(cause, ""))
     }
 
-    /// Words what a host has observed without an effect on its state.
+    /// Turns a host's remarks into messages.
     fn describe_remarks<'r>(
         &self,
         remarks: impl Iterator<Item = &'r pb::Remark>,
@@ -402,9 +410,11 @@ impl EnvironmentQuery<'_> {
             .collect()
     }
 
-    /// Returns a warning about a container that has recently ended, because its worker failed or left for a change.
+    /// Returns a warning about a container that has recently ended, because its worker failed, or exited in order to
+    /// restart with new values.
     ///
-    /// The container's engine keeps its restart delay after the values are corrected, and may not restart it at all.
+    /// The warning is needed because the container may stay down: Docker or Kubernetes keeps its restart delay even
+    /// after the values are corrected, and may not restart the container at all.
     fn ended_container(&self, name: &str, entry: &ReceivedReport) -> Option<pb::EnvironmentOnHost> {
         let report = &entry.report;
         let silence = entry.received.elapsed();

@@ -23,9 +23,9 @@ use super::wording::{HostFault, hosts_in_state};
 use crate::features::hosts::{Hosts, ReceivedReport};
 use crate::features::join::records::{Identity, JoinRecords, JoinStage};
 
-/// Limits the findings of each kind whose number the hosts can choose.
+/// Limits the findings of one kind, where the hosts' reports could otherwise cause any number of them.
 const MAX_FINDINGS_OF_KIND: usize = 10;
-/// Limits the links without keys that are taken from one report.
+/// Limits how many links are taken from one report's list of links whose encryption keys the host lacks.
 const MAX_KEYLESS_LINKS: usize = 16;
 
 /// A host that the status lists. It has an identity, a report or both.
@@ -124,8 +124,8 @@ impl ListedHost<'_> {
             self.identity
                 .is_some_and(|identity| now() < identity.seen + OVERDUE.as_secs())
         };
-        // Bad news counts only once this member has listened long enough, and the host has had time to catch up or
-        // report.
+        // A host counts as behind or gone only if it has had a fair chance. Its state is unknown while this member has
+        // not listened for long enough, or the host has only just started or been seen.
         match self.entry.map(|entry| processes.state(entry)) {
             Some(HostState::Stopped) => NodeState::Gone,
             Some(HostState::Current | HostState::Updating) => NodeState::Up,
@@ -138,6 +138,8 @@ impl ListedHost<'_> {
     }
 
     fn to_wire(&self, state: NodeState, processes: &Processes) -> pb::NodeStatus {
+        // A host that is gone is `retired`, and so no fault, if it is ephemeral. Without join tokens, that holds if it
+        // has announced its stop.
         let may_leave = match self.identity {
             Some(_) => !self.is_permanent(),
             None => self.entry.is_some_and(|entry| entry.report.stopped),
@@ -163,8 +165,8 @@ impl ListedHost<'_> {
     }
 }
 
-/// Finds copied machines, full disks, overrides, useless access rules and links, and unreadable secrets. It looks at
-/// all hosts and members, or `only` at the joined one with that name.
+/// Finds cloned machines, full disks, overrides, useless access rules and links, and unreadable secrets. With `only`,
+/// it looks at the joined host of that name. With `None`, it looks at all hosts and members.
 pub(super) fn faults(state: &State, processes: &Processes, only: Option<&str>) -> Vec<Finding> {
     let mut faulty = FaultyHosts::default();
     for (&host, machines) in &processes.by_host {
@@ -200,7 +202,8 @@ impl<'a> FaultyHosts<'a> {
         let report = &entry.report;
 
         let ran_together = |pair: &[&ReceivedReport]| overlap(pair[1], pair[0]);
-        // Only a host that has joined with a token has a unique identity that a copy could share.
+        // Only a host that has joined with a token has a unique identity that a clone could share. Two of its processes
+        // that ran at the same time must be on two machines, whereas after a restart they run one after the other.
         let has_joined = host.manual.is_none();
         if has_joined && machines.windows(2).any(ran_together) {
             if running.next().is_some() {
@@ -219,7 +222,7 @@ impl<'a> FaultyHosts<'a> {
             self.lacking_role.push((host, entry));
         }
 
-        // The host has chosen the following names, so only valid ones count.
+        // The following names come from the host's report and are untrusted, so invalid ones are skipped.
         for pb::HostOverride { environment, names } in &report.overrides {
             if let Ok(environment) = environment.parse::<Name>() {
                 let valid_names = names.iter().filter(|name| check_name(name.as_bytes()).is_ok());
@@ -253,6 +256,8 @@ impl<'a> FaultyHosts<'a> {
         for (host, entry) in self.lacking_role.into_iter().take(MAX_FINDINGS_OF_KIND) {
             let role = &entry.report.missing_role;
             let role_exists = state.auth().role(role).is_some();
+            // If the role exists, the host's user merely lacks it, and the remedy is a grant. `None` means that the
+            // role must be created.
             let grant_to = if role_exists { entry.user.as_deref() } else { None };
             findings.push(HostFault::MissingRole { role, grant_to }.on(&[host]));
         }
@@ -268,7 +273,8 @@ impl<'a> FaultyHosts<'a> {
                 findings.push(HostFault::LinkWithoutKeys { environment }.on(&hosts));
             }
         }
-        // The remaining links name no environment. But a member that lags may not know a new environment yet.
+        // The loop above has removed all existing environments, so the remaining links name none. Report them only if
+        // this member is current, because one that lags may not know a new environment yet.
         if processes.ctx.member.is_current() {
             for (environment, hosts) in self.keyless.into_iter().take(MAX_FINDINGS_OF_KIND) {
                 findings.push(HostFault::LinkToNothing { environment }.on(&hosts));

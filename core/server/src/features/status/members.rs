@@ -128,8 +128,8 @@ fn name_of(member: &MemberInfo, identity: Option<&Identity>) -> String {
     }
 }
 
-/// Returns the advice that all `answered` members have reported, once for each topic. Other advice is dropped, because
-/// it is enough that one member follows it, as with copying backups.
+/// Returns the advice that all `answered` members have reported, once for each topic. Advice from only some members is
+/// dropped, because it is enough that one member follows it. For example, only one has to copy its backups elsewhere.
 fn shared_advice(mut advice: Vec<Finding>, answered: usize) -> Vec<Finding> {
     advice.sort_by_key(|finding| finding.topic.clone());
     advice
@@ -139,6 +139,7 @@ fn shared_advice(mut advice: Vec<Finding>, answered: usize) -> Vec<Finding> {
         .collect()
 }
 
+/// Whether the voters can commit writes, as far as this member can tell.
 struct Majority {
     /// The leader, if it can commit.
     leader: Option<u64>,
@@ -152,7 +153,8 @@ impl Majority {
         let voters = || members.iter().filter(|member| !member.info.is_learner);
         let total = voters().count();
         let reached = voters().filter(|voter| voter.answer.report.is_some()).count();
-        // A voter that was added and never started does not count yet.
+        // A voter that was added but never started may not count toward Raft's majority yet. If there is one, trust
+        // Raft's own view of the leader, however few voters were reached.
         let may_commit = reached > total / 2 || voters().any(|voter| !voter.info.started);
         let leader = if may_commit {
             ctx.member.status().leader_id
@@ -160,6 +162,7 @@ impl Majority {
             None
         };
 
+        // With a leader, fewer than three members are still a fault, because they tolerate no failure.
         let fault = if leader.is_none() {
             Some(MajorityFault::NoLeader { reached, total })
         } else if members.len() >= 3 {
@@ -243,7 +246,8 @@ impl<'a> ClusterView<'a> {
         // The one report is this member's own.
         let hears_nobody = answered == 1;
         let has_moved = ctx.config.node.iter().any(|node| processes.has_moved(&node.name)) && hears_nobody;
-        // Answers come on the others' connections, so a member that they cannot reach must not blame them.
+        // A question travels on this member's connection, and the answer on the other member's. So if questions were
+        // delivered but no answer came, the fault may be that nobody can connect to this member.
         let is_unreachable = hears_nobody && reached > 1 && (ctx.is_cut_off() || has_moved);
 
         let answers = || members.iter().map(|member| &member.answer);
@@ -265,8 +269,8 @@ impl<'a> ClusterView<'a> {
         }
     }
 
-    /// Returns whether the other members are not really lost. The finding about the majority would advise a restore,
-    /// which is then the wrong remedy.
+    /// Returns whether the missing majority has a cause that is easy to repair: an old CA, a wrong clock, or this
+    /// member being unreachable. The finding about the majority is then left out, because it would advise a restore.
     fn has_simpler_cause(&self) -> bool {
         self.has_old_ca || self.has_wrong_clock || (self.is_unreachable && self.reached >= self.majority_size)
     }
@@ -307,7 +311,8 @@ impl<'a> ClusterView<'a> {
         if machines.any(|entry| entry.user.is_some() && is_reporting(entry)) {
             return MemberCondition::Faulty(MemberFault::RunsAsHost);
         }
-        // The leader's heartbeats arrive although its report does not. This member's own stall names the cause.
+        // The leader's heartbeats arrive, but this member cannot connect to the leader. That is this member's own stall
+        // (`Stall::Link`), which has its own finding, so do not report the leader as down.
         if self.leader == Some(member.id) && self.ctx.member.check_progress() == Some(Stall::Link) {
             return MemberCondition::Unclear;
         }
@@ -327,7 +332,8 @@ impl<'a> ClusterView<'a> {
             return MemberCondition::Unclear;
         }
 
-        // A follower that cannot send its report still responds to heartbeats, and so tells the leader of its trouble.
+        // A follower that cannot connect to the leader cannot send its report either. But it sets `wants_other_leader`
+        // in its responses to heartbeats, so this member sees the problem if it is the leader.
         let is_blocked = self.leader == Some(self.ctx.member_id)
             && self
                 .peers

@@ -1,7 +1,7 @@
 //! Decides whether the cluster is healthy, and what its operator should do.
 //!
 //! `cfgctl cluster status`, the console and the health metric all show the *findings* that are collected here. Each is
-//! a message with a topic, a level and a remedy.
+//! a message with a topic, a level and a remedy. A *host* is a machine without a store that reads from the members.
 //!
 //! Any member can answer, also without a leader: it asks the other members about themselves, and has the last report of
 //! each host.
@@ -112,6 +112,7 @@ impl StatusService {
             let name = Some(user.strip_prefix(HOST_USER_PREFIX).unwrap_or_default());
             status.findings = hosts::faults(&ctx.member.state(), &Processes::new(&ctx, &entries), name);
             status.findings.extend(ctx.superseded_finding());
+            // `conclude` sorts the findings by urgency, and derives the overall verdict.
             Response::new(conclude(status))
         };
         self.ctx.short_work.run(judge).await
@@ -216,8 +217,8 @@ impl StatusService {
                 .push(Topic::Secrets.warning(message, "see docs/env/secrets.md"));
         }
 
-        // These findings stand alone, because the others would advise repairs of a cluster that is about to be given
-        // up.
+        // If a restore has replaced this cluster, or the server still waits to join one, show only that finding. The
+        // others would advise repairs of a store that is about to be given up.
         if let Some(finding) = ctx.superseded_finding().or_else(|| ctx.membership_finding()) {
             status.findings = vec![finding];
         }
@@ -271,6 +272,7 @@ fn alarms<'a>(state: &State, members: &[MemberInfo]) -> Vec<ClusterFault<'a>> {
     faults
 }
 
+/// Reports a rotation of the CA that still waits for some members, or else a CA that expires soon.
 fn ca_fault<'a>(records: &JoinRecords, status: &pb::ClusterStatus) -> Option<ClusterFault<'a>> {
     let awaited = records.awaited_members().join(", ");
     if !awaited.is_empty() {
@@ -282,8 +284,8 @@ fn ca_fault<'a>(records: &JoinRecords, status: &pb::ClusterStatus) -> Option<Clu
     None
 }
 
-/// Finds the reusable join tokens that no longer have the addresses of a majority. A token has only those of the
-/// members that existed when it was created.
+/// Finds the reusable join tokens that no longer name a majority of the members. A token contains the addresses of the
+/// members at the time of its creation. A token is reusable if its `max_uses` is `None`.
 fn outdated_tokens(records: &JoinRecords) -> Option<ClusterFault<'_>> {
     let addresses = records.nodes().filter_map(|(_, node)| node.address.as_ref());
     let endpoints = Vec::from_iter(addresses.map(|address| address.endpoint()));
@@ -310,6 +312,7 @@ fn expiring_token<'a>(id: &'a str, token: &TokenRecord) -> Option<ClusterFault<'
     }
     let was_used = token.uses > 0;
     let expiry = match token.expires.saturating_sub(now()) {
+        // An expired token matters only if it was in use. One with much time left needs no warning yet.
         0 if was_used => TokenExpiry::Expired,
         0 | TOKEN_WARNING_SECS.. => return None,
         1..=DAY_SECS => TokenExpiry::WithinOneDay,

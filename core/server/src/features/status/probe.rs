@@ -27,8 +27,10 @@ use crate::supervisor::BackupState;
 /// How long a member waits for the answer of another.
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 
-/// A question, or with `report` its answer. All notices share one channel. With these high tags, the receiver of the
-/// lists of hosts (`hosts/roster.rs`) decodes this message as an empty list, and ignores it.
+/// A question if `report` is `None`, and otherwise an answer.
+///
+/// Members also send their lists of application hosts as notices (`hosts/roster.rs`), on the same channel. The high
+/// protobuf tags keep the two apart: each receiver decodes the other's message as an empty one, and ignores it.
 #[derive(Message)]
 struct Notice {
     #[prost(uint64, tag = "100")]
@@ -57,7 +59,8 @@ pub(super) fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
     let mut findings = backup_findings(&backups);
     findings.extend(server_findings(ctx, mirror, &state));
 
-    // Name the master keys that this member has, by their checks in the store.
+    // List the master keys that this member holds. Each is named by its *check*, a value in the store that identifies
+    // the key without revealing it.
     let master_checks = lines(secrets::value(&state, CHECKS_KEY));
     let held_checks = master_checks.filter(|check| !ctx.secrets.masters(check).is_empty());
 
@@ -146,11 +149,12 @@ fn notice(ctx: &Context, report: Option<pb::MemberReport>) -> bytes::Bytes {
 pub(super) async fn respond(ctx: Arc<Context>, mirror: Mirror) {
     let mut notices = ctx.member.notices().subscribe();
     loop {
-        // Skipped notices, undecodable ones and answers are ignored. So is a sender that is no member, such as the 0
-        // that a list of hosts decodes to.
-        if let Ok(Ok(Notice { sender, report: None })) = notices.recv().await.map(Notice::decode)
-            && ctx.member.members().iter().any(|member| member.id == sender)
-        {
+        // Ignore skipped or undecodable notices, and answers.
+        let Ok(Ok(Notice { sender, report: None })) = notices.recv().await.map(Notice::decode) else {
+            continue;
+        };
+        // Ignore a sender that is no member. A list of hosts decodes as a question from the sender 0.
+        if ctx.member.members().iter().any(|member| member.id == sender) {
             let answer = notice(&ctx, Some(own_report(&ctx, &mirror)));
             ctx.member.notices().post_to(sender, answer);
         }
@@ -190,6 +194,7 @@ pub(crate) async fn ask_other(ctx: &Context, id: u64) -> Option<pb::MemberReport
         }
     };
 
+    // `asking` never ends, so this waits for the answer or the timeout.
     let report = tokio::select! {
         biased;
         report = answer => report,

@@ -5,7 +5,7 @@
 //! copied virtual machine, and is then kept so that the status can warn.
 //!
 //! A report's `instance` is a random number for its process. Its `machine` is a hash of the boot id and the data
-//! directory's inode, which a restart keeps and a copy does not. It is 0 if unknown.
+//! directory's inode, or 0 if unknown. It stays the same when the process restarts, but differs on a copied machine.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -69,7 +69,7 @@ pub(crate) struct Processes<'a> {
     pub(super) ctx: &'a Context,
     /// For each host, the last process of each of its machines, the youngest first.
     pub(super) by_host: BTreeMap<HostKey<'a>, Vec<&'a ReceivedReport>>,
-    /// The user and instance of each process that a later one has replaced.
+    /// The processes that a later one has replaced, each by its user and its `instance`.
     replaced: HashSet<(&'a Option<String>, u64)>,
 }
 
@@ -79,8 +79,9 @@ fn age_ms(entry: &ReceivedReport, now: Instant) -> u64 {
     silent_ms.saturating_add(entry.report.uptime_ms)
 }
 
-/// Returns whether `old` has reported since `new` started. The clocks of the members and the hosts must agree on that,
-/// because a delayed report would make a reboot look like a copy.
+/// Returns whether two processes ran at the same time, which holds if `old` has reported after `new` started. Both the
+/// member's clock and the hosts' clocks must show that. By the member's clock alone, a delayed report would make a
+/// reboot look like a second machine.
 pub(super) fn overlap(old: &ReceivedReport, new: &ReceivedReport) -> bool {
     let now = Instant::now();
     let old_silence_ms = (now - old.received).as_millis() as u64;
@@ -114,10 +115,12 @@ impl<'a> Processes<'a> {
             let report = &entry.report;
             let host = HostKey::of(ctx, entry);
 
-            // A younger process on the same machine replaces this one. Normally it must also be of the same host, so
-            // that no user can hide a dead host. Any identity will do if this process has signed off, unless it ran in
-            // a container: containers that follow each other get the same device and inode numbers, but are different
-            // hosts.
+            // A younger process on the same machine replaces this one, under one of two conditions:
+            // - This process has signed off, and did not run in a container. The younger one may then have any
+            //   identity, as after a join. Containers are excluded, because successive ones get the same device and
+            //   inode numbers, but are different hosts.
+            // - The younger one is of the same host. Otherwise, a user could hide a dead host by reporting its
+            //   `machine`.
             let has_younger_on_machine = if report.stopped && report.container == 0 {
                 seen_machines.contains(&report.machine)
             } else {
@@ -136,7 +139,8 @@ impl<'a> Processes<'a> {
                 continue;
             }
 
-            // A copy that was shut down beside its original does no harm, so the original replaces it.
+            // Drop a younger process that has signed off while this one kept reporting. That was a copy of the machine,
+            // which has been shut down again and needs no warning.
             let has_left = |copy: &mut &ReceivedReport| copy.report.stopped && copy.received < entry.received;
             while let Some(copy) = younger.pop_if(has_left) {
                 replaced.insert((&copy.user, copy.report.instance));
@@ -150,7 +154,7 @@ impl<'a> Processes<'a> {
         }
     }
 
-    /// Returns the machines that report as one member or host with a token.
+    /// Returns the last report of each machine that claims to be the joined member or host `name`, the youngest first.
     pub fn of_node(&self, name: &'a str) -> &[&'a ReceivedReport] {
         self.by_host
             .get(&HostKey::joined(name))

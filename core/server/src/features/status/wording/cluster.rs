@@ -6,7 +6,7 @@ use cfgstore_store::AlarmKind;
 
 /// A fault of the whole cluster. It becomes a *finding*, which is a message of the status with its remedy.
 pub enum ClusterFault<'a> {
-    /// A member has raised an alarm, which stops all writes.
+    /// The member with this id and `name` has raised an alarm, which stops all writes.
     Alarm {
         kind: AlarmKind,
         member_id: u64,
@@ -17,7 +17,8 @@ pub enum ClusterFault<'a> {
         awaited: String,
     },
     CaExpiresSoon,
-    /// These reusable tokens lead to too few of the present members. Their ids are joined with commas.
+    /// These reusable join tokens contain the addresses of no majority of the present members. Their ids are joined
+    /// with commas.
     OutdatedTokens {
         ids: String,
     },
@@ -26,10 +27,12 @@ pub enum ClusterFault<'a> {
         id: &'a str,
         kind: TokenKind,
         expiry: TokenExpiry,
+        /// Whether anybody has used the token. If not, its expiry is only advice, and no warning.
         was_used: bool,
     },
 }
 
+/// How soon a token expires.
 pub enum TokenExpiry {
     Expired,
     WithinOneDay,

@@ -1,5 +1,5 @@
 //! Builds the messages of `cfgctl env status` about an environment and about whole hosts. That command shows whether
-//! each host's processes have the stored values of an environment's variables.
+//! each host's processes have the stored values of an *environment*, which is one application's set of variables.
 //!
 //! The sentences about single processes are in [`cfgstore_link_usage::wording`].
 
@@ -12,28 +12,23 @@ use tonic::Status;
 /// Why it is not known whether a host has the stored values.
 pub enum UnknownBecause<'a> {
     /// The host with this name belonged to the cluster before a restore, and has not reported since.
-    UnheardSinceRestore {
-        name: &'a str,
-    },
+    UnheardSinceRestore { name: &'a str },
     /// The host is expected, but no member has a report of it.
     NoReport,
-    /// A container's worker failed with the stored values.
-    WorkerFailed {
-        secs_ago: u64,
-    },
-    Stopped {
-        secs_ago: u64,
-    },
-    Silent {
-        secs: u64,
-    },
+    /// A container's worker, the long-running program that uses the variables, failed soon after starting with the
+    /// stored values.
+    WorkerFailed { secs_ago: u64 },
+    /// The host's server has announced its stop.
+    Stopped { secs_ago: u64 },
+    /// The host has stopped reporting without an announcement.
+    Silent { secs: u64 },
     /// The host's version of cfgstore does not report its processes.
     OldHost,
 }
 
 impl UnknownBecause<'_> {
-    /// Returns the finding, which has a code for scripts, a message and the next step. `machine` adapts that step to a
-    /// host or a container.
+    /// Returns the finding. The arguments of `unknown` are a code for scripts, a message and the next step.
+    /// `machine.revive()` is the advice on bringing a host or a container back.
     pub fn into_finding(self, machine: Machine) -> UsageFinding {
         match self {
             UnknownBecause::UnheardSinceRestore { name } => unknown(
@@ -73,6 +68,8 @@ impl UnknownBecause<'_> {
     }
 }
 
+/// Returns the error for an unknown environment. `is_restored` says that the store comes from a backup, which may be
+/// older than the environment.
 pub fn no_such_environment(name: &Name, is_restored: bool) -> Status {
     let after_restore = if is_restored {
         format!(

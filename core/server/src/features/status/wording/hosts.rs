@@ -1,5 +1,8 @@
 //! Builds the *findings* of the status about application hosts, which use the store without replicating it. A finding
-//! is a message with a remedy. Hosts with the same fault share one.
+//! is a message with a remedy. Hosts with the same fault share one finding.
+//!
+//! An *environment* is one application's set of variables, and a *site* is a directory of PHP scripts that is *linked*
+//! to one. An *access rule* gives roles to a unix user on a host.
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::health::{Finding, NodeState, Topic};
@@ -47,28 +50,23 @@ pub fn hosts_in_state(state: NodeState, names: Vec<String>, is_restored: bool) -
 pub enum HostFault<'a> {
     /// Several machines report under one host's identity.
     Cloned,
-    /// Several machines did so, and the one that is left hides that another is gone.
+    /// Several machines reported under one identity, and one has gone. The survivor makes the host look healthy.
     HiddenByClone,
+    /// PHP has recently failed to decrypt a value.
     FailsToDecrypt,
+    /// The host cannot write to its data directory.
     CannotSave,
     /// A local override replaces some variables. `names` lists them, and is empty if they are unknown.
-    Overridden {
-        environment: Name,
-        names: String,
-    },
+    Overridden { environment: Name, names: String },
     /// An access rule names a role that the host lacks. `grant_to` is the host's user, if the role exists.
     MissingRole {
         role: &'a str,
         grant_to: Option<&'a str>,
     },
     /// A site is linked to an environment with secrets, but its host does not get their keys.
-    LinkWithoutKeys {
-        environment: &'a Name,
-    },
+    LinkWithoutKeys { environment: &'a Name },
     /// A site is linked to an environment that does not exist.
-    LinkToNothing {
-        environment: Name,
-    },
+    LinkToNothing { environment: Name },
 }
 
 impl HostFault<'_> {
@@ -137,7 +135,8 @@ impl HostFault<'_> {
 
 /// Returns the command that gives a role to a user, or that creates the role.
 fn command_for_role(role: &str, grant_to: Option<&str>) -> String {
-    // The host has chosen this text, so the command names the role only if it is a plain word.
+    // The role's name comes from the host's report, and the administrator may paste this command into a shell. So any
+    // name with special characters is replaced with `ROLE`.
     let is_plain = role
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b"-_.:/".contains(&byte));

@@ -15,10 +15,8 @@ const UPGRADE: &str =
 /// Why the members together fail, or would fail with the loss of one.
 pub enum MajorityFault {
     /// Only `reached` of the `total` voters respond, or they cannot agree on a leader.
-    NoLeader {
-        reached: usize,
-        total: usize,
-    },
+    NoLeader { reached: usize, total: usize },
+    /// There are fewer than three members, so the loss of one may stop all writes.
     TooFewMembers,
     /// The store serves only its own host.
     NoCluster,
@@ -61,24 +59,30 @@ impl MajorityFault {
 
 /// A fault of one member.
 pub enum MemberFault {
+    /// It was added to the cluster, but has never started.
     NotStarted,
     /// Its machine no longer has the address at which the others know it.
     LostAddress,
     /// It reaches the others, but they cannot reach it.
     Unreachable,
+    /// The other members have replaced the cluster's CA, and it still has the old one.
     MissedCaRotation,
-    /// It is down, and an agent reports under its name.
+    /// It is down as a member, but its machine reports under the same name as an application host, without a store.
     RunsAsHost,
+    /// Its clock differs from that of the answering member by `secs`.
     WrongClock {
         secs: u64,
     },
     Down,
+    /// It runs, but makes no progress, for example because its disk hangs.
     Stalled {
         reason: String,
     },
+    /// It has no contact with the leader, although the cluster has one.
     LostLeader,
     /// It is reachable, but does not answer the question about itself.
     ReportsNothing,
+    /// It replicates, but clients cannot connect to it at `endpoint`.
     ClientPortClosed {
         endpoint: String,
     },
@@ -92,6 +96,7 @@ pub struct MemberSituation<'a> {
     pub identity: Option<&'a Identity>,
     pub is_only_voter: bool,
     pub has_leader: bool,
+    /// Whether the answering member has reached enough members for a majority.
     pub is_majority_reached: bool,
 }
 
@@ -164,7 +169,8 @@ impl MemberSituation<'_> {
         }
     }
 
-    /// Adds how to remove the member, which is possible only with a leader.
+    /// Returns the remedy `first`, followed by how to remove the member. Without a leader, no removal is possible, so
+    /// `first` stands alone.
     fn with_removal_advice(&self, first: &str) -> String {
         if !self.has_leader {
             first.to_owned()
