@@ -22,11 +22,11 @@ use crate::secrets::MAX_KEY_WAIT;
 pub(super) struct GrantedKeys {
     path: PathBuf,
     /// The keys of each granted environment, and the store's revision up to which they are complete. That revision is 0
-    /// before the first report.
+    /// before the first report. If `withheld` is set, the member has sent no keys, because authentication is off.
     held: HostKeys,
     /// Whether the file has the `held` keys.
     is_saved: bool,
-    /// Since when the mirror has been waiting for the key of a secret.
+    /// Since when changes have been held back for a secret's key, or `None` if none are. See [`Self::must_wait`].
     waiting_since: Option<Instant>,
 }
 
@@ -62,7 +62,9 @@ impl GrantedKeys {
             reported.environments.clone_from(&self.held.environments);
         }
 
-        // An environment's earlier keys stay as long as its grant, because a restored member may have lost them.
+        // Merge the reported keys with those already held for the environment, because a member that was restored from
+        // a backup may have lost some. An environment that the report omits has lost its grant, and its keys are
+        // dropped.
         for new in &mut reported.environments {
             let held_and_new = [self.keyring(&new.environment).unwrap_or_default(), &new.keyring];
             let keyrings = held_and_new.into_iter().filter_map(Keyring::from_line);
@@ -88,8 +90,8 @@ impl GrantedKeys {
         mirrors.offer_keys(&self.held);
     }
 
-    /// Offers the same keys once more, after the host's readers have changed. Before the first report, saved or new,
-    /// the mirrors keep their keys instead.
+    /// Offers the same keys once more, after the host's local readers have changed. It does nothing if no report has
+    /// been loaded or received yet, because an empty offer would remove the keys that the mirrors still have.
     pub fn offer_again(&self, mirrors: &mut Mirrors) {
         if self.held.revision != 0 {
             mirrors.offer_keys(&self.held);
@@ -107,8 +109,9 @@ impl GrantedKeys {
         Ok(())
     }
 
-    /// Returns whether the mirror must hold back the unpublished changes. Values and keys come on separate streams, so
-    /// a secret can overtake its key. The wait is bounded, because the key may never come.
+    /// Returns whether the `backlog`, which holds the changes that are not in the mirror yet, must be held back. Values
+    /// and keys come on separate streams, so a secret can arrive before its key. The wait is bounded, because the key
+    /// may never come.
     pub fn must_wait(&mut self, backlog: &Backlog) -> bool {
         let gets_keys = !self.held.withheld && !self.held.environments.is_empty();
         if gets_keys && self.has_secret_before_its_key(backlog) {
@@ -123,6 +126,7 @@ impl GrantedKeys {
     /// That is a secret which is newer than the last report of keys, and which none of the held keys decrypts.
     fn has_secret_before_its_key(&self, backlog: &Backlog) -> bool {
         let is_early = |revision: i64, key: &[u8], value: &[u8]| {
+            // `None` means that the value needs no key on this host, so only `Some(false)` is a reason to wait.
             revision > self.held.revision && self.has_key_for(key, value) == Some(false)
         };
         let has_releases = true;
@@ -135,7 +139,8 @@ impl GrantedKeys {
     /// Returns whether the held keys include the one that has encrypted a value. `None` means that the value is no
     /// secret, or belongs to an environment for which the host has no grant.
     fn has_key_for(&self, key: &[u8], value: &[u8]) -> Option<bool> {
-        // A gradual release keeps the value that it tries out under another key, in a wrapper.
+        // A gradual release stores the value that it tries out as a `Candidate`, under `CANARY_PREFIX` followed by the
+        // variable's store key. Unwrap both.
         let (key, value) = match key.strip_prefix(CANARY_PREFIX) {
             Some(key) => (key, Candidate::decode(value)?.value?),
             None => (key, value),

@@ -1,12 +1,14 @@
 //! Follows the list of the cluster's members, and remembers it for the agent's next start.
 //!
-//! An agent is started with the addresses of some members, its *endpoints*. With the whole list, it still finds the
-//! cluster after those have been replaced. The file has two lines of URLs: the endpoints, and the members that they led
-//! to.
+//! An *agent* is the server of a host without a store. It is started with the addresses of some members, its
+//! *endpoints*. With the whole list, it still finds the cluster after those members have been replaced. The file has
+//! two lines of URLs: first the endpoints, and then the members that were found through them.
 //!
-//! The agent asks every three seconds. It takes at most 16 addresses of voters, with the scheme of its endpoints,
-//! and none if the list lacks the URL by which it reached the member. A listed `http://` address gets the agent's
-//! password only after it has named the right cluster.
+//! The agent asks for the list every three seconds, and [`ClusterPin`] applies these rules:
+//!
+//! - It takes at most 16 addresses of voters, and only those with the same scheme as the endpoints.
+//! - It ignores a list that lacks the URL by which the agent reached the answering member.
+//! - It sends the agent's password to a listed `http://` address only after that server has named the right cluster.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -25,7 +27,7 @@ pub(super) struct MemberList {
     /// The state that the agent's clients share about their cluster, including the list in use.
     cluster: ClusterPin,
     path: PathBuf,
-    /// The first line of the file. Other endpoints make the saved members obsolete.
+    /// The first line of the file. If the agent is started with other endpoints, the saved members are ignored.
     endpoints_line: String,
     /// The list that was last read from the file or written to it. A failed write is not repeated.
     saved: Vec<MemberAddress>,
@@ -39,7 +41,7 @@ impl MemberList {
         let text = std::fs::read_to_string(&path).unwrap_or_default();
         let saved = text
             .strip_prefix(&endpoints_line)
-            // A line without its end was cut off, and its last address may be another one.
+            // Without its newline, the line was cut off, and its last address may be wrong (`:23` for `:2379`).
             .and_then(|urls| urls.strip_suffix('\n'))
             .and_then(|urls| AgentConfig::parse_members(urls).ok())
             .unwrap_or_default();
@@ -55,7 +57,7 @@ impl MemberList {
     /// Keeps the list and the file current. `standing` says whether the cluster admits the agent, and this returns when
     /// its sender is dropped.
     pub async fn follow(mut self, client: Client, mut standing: watch::Receiver<Standing>) {
-        // The agent asks only while the cluster admits it, because a refused agent would cause further logins.
+        // The agent asks only while the cluster admits it. Otherwise each request would cause another failing login.
         while standing
             .wait_for(|standing| matches!(standing, Standing::Admitted(_)))
             .await

@@ -27,7 +27,7 @@ const ANNOUNCEMENT_LASTS: Duration = Duration::from_secs(30);
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Successor {
     pub name: String,
-    /// The key of the record of that member's identity. Removing the member from this cluster deletes the record, and
+    /// The store key of that member's identity record in this cluster. `cfgctl cluster remove` deletes the record, and
     /// so lets writes resume.
     pub record: String,
 }
@@ -39,7 +39,7 @@ pub(crate) struct ClusterSplit {
     pub successor: Option<Successor>,
     /// If this member was restored, these are the addresses of the former members that still run.
     pub remnants: Vec<String>,
-    /// Where a restored member has last announced itself, and when.
+    /// The address of a restored copy of this cluster, and the time of the copy's last announcement to this member.
     pub copy: Option<(String, Instant)>,
 }
 
@@ -77,6 +77,7 @@ impl Context {
     /// Refuses a command in a superseded cluster, except those that let people log in, release locks, withdraw rights,
     /// handle alarms and remove members.
     pub(super) fn check_superseded(&self, caller: &Caller, command: &Command) -> Result<(), Status> {
+        // The server's own transactions pass, because removing a member needs one.
         match command {
             Command::Auth(_) | Command::Alarm(_) | Command::LeaseRevoke(_) => Ok(()),
             Command::ServerTxn(_) if *caller == Caller::internal() => Ok(()),

@@ -6,9 +6,9 @@
 //! The checks here keep a secret from being stored as plaintext by accident, or shown through a reference such as
 //! `${DB_PASSWORD}`.
 //!
-//! The store itself checks the form and the references of variables. These checks cannot run there, because they need
-//! an encryption key, or lists that grow from release to release. Running first also keeps a refused password out of
-//! the log.
+//! The store itself checks the form and the references of variables. The checks here cannot run in the store, where all
+//! members must reach the same result: they need an encryption key, or lists of names that grow from version to
+//! version. Running before the proposal also keeps a refused password out of the Raft log.
 //!
 //! A *reserved* name is one that controls how programs run, and that an administrator must allow first. A write's
 //! [`Intent`] says which destructive changes its request has explicitly asked for.
@@ -65,7 +65,7 @@ pub(crate) struct VariableWriter<'a> {
     /// Which of the environment's keys are missing from `keyring`.
     pub lacking: LackingKeys,
     pub may_reveal: bool,
-    /// The reserved names that will be allowed before the writes.
+    /// Reserved names that the same request is going to allow. The checks treat them as allowed already.
     pub to_allow: Vec<String>,
 }
 
@@ -100,6 +100,7 @@ impl<'a> VariableWriter<'a> {
         };
         let opened = value.open(self.environment.key(name).as_bytes(), keyring.as_deref());
         opened.map_err(|problem| match problem {
+            // A key that this member lacks may still be recovered (`Locked`). If it lacks none, no key fits.
             Problem::NoKey if self.lacking != LackingKeys::Nothing => refusal(Problem::Locked.of(name)),
             Problem::NoKey => refusal(Problem::Undecryptable.of(name)),
             other => refusal(other.of(name)),
@@ -128,10 +129,12 @@ impl<'a> VariableWriter<'a> {
 
     /// Returns whether a variable was a secret before its last change, such as its deletion.
     fn was_secret(&self, name: &str) -> bool {
+        // The newest entry of the history is that last change itself, so look at the second.
         self.history(name).nth(1).is_some_and(is_managed)
     }
 
-    /// Returns whether a variable was a secret, or is one in another environment of its application.
+    /// Returns whether a variable was a secret, or is one in another environment of its application. For example,
+    /// `shop/staging` and `shop/prod` both belong to the application `shop`.
     pub fn is_known_secret(&self, name: &str) -> bool {
         fn application(environment: &Name) -> Option<&str> {
             Some(environment.as_str().rsplit_once('/')?.0)
@@ -154,8 +157,8 @@ impl<'a> VariableWriter<'a> {
 
     /// Refuses plaintext as the first value of a known secret.
     ///
-    /// Puts and proposals get this check. The call Apply does not, because a backup uses it to bring a value that is
-    /// rightly plain into a store that lacks its history.
+    /// Puts and proposed changes get this check. The call `Apply` does not, because restoring keys from a backup uses
+    /// it: the value may be plaintext on purpose, and the target store lacks the history that would show that.
     pub fn check_first_values(&self, writes: &[Write<'_>]) -> Result<(), Status> {
         for &(key, value) in writes {
             let (Some((_, name)), Some(value)) = (Name::of_key(key), value) else {
@@ -179,7 +182,7 @@ impl<'a> VariableWriter<'a> {
     pub fn check_puts(&self, writes: &[Write<'_>], intent: Intent) -> Result<(), Status> {
         let folder = self.environment.folder();
         let allowed = allowed_names(self.state, self.environment);
-        // Each of the two branches may write every variable.
+        // A transaction has a success branch and a failure branch, and each may write every variable.
         if writes.len() > 2 * MAX_VARIABLES {
             return Err(refusal(Problem::Full.of(self.environment.as_str())));
         }
@@ -190,7 +193,7 @@ impl<'a> VariableWriter<'a> {
                 continue;
             };
             let name = check_name(name).map_err(refusal)?;
-            // `is_reserved` is false for a name in its list, so either list can allow the name.
+            // `is_reserved(name, allowed)` is false for a name in `allowed`. So the name passes if either list has it.
             if is_reserved(name, &allowed) && is_reserved(name, &self.to_allow) {
                 return Err(refusal(Problem::Reserved.of(name)));
             }
@@ -311,8 +314,8 @@ pub(super) fn puts_of(state: &State, command: &Command) -> Vec<Put> {
     puts
 }
 
-/// Refuses a write of the record that declares an environment. A plain copy of an environment's keys would then look
-/// like an environment, but lack its checks and its encryption keys.
+/// Refuses a client's write of the record that declares an environment. Otherwise, copying an environment's store keys
+/// to another prefix would create something that looks like an environment, but lacks its checks and encryption keys.
 fn check_no_declaration<'a>(mut writes: impl Iterator<Item = Write<'a>>) -> Result<(), Status> {
     match writes.find(|(key, value)| Declaration::is_entry(key, value.unwrap_or_default())) {
         Some((key, _)) => Err(refusal(Problem::Declaration.of(&String::from_utf8_lossy(key)))),
@@ -321,6 +324,7 @@ fn check_no_declaration<'a>(mut writes: impl Iterator<Item = Write<'a>>) -> Resu
 }
 
 impl Context {
+    /// Returns the checker of this caller's writes to one environment.
     pub(crate) fn writer<'a>(
         &self,
         state: &'a State,

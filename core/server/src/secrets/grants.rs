@@ -1,10 +1,11 @@
 //! Decides who may use the secrets of an environment, which is one application's set of variables.
 //!
-//! Secrets are stored encrypted, so the permission to read their keys shows nothing. A reader also needs a [`Grant`].
+//! Secrets are stored encrypted, so the permission to read their store keys yields only ciphertext. A reader also needs
+//! a [`Grant`].
 //!
-//! A grant is a role's permission on exactly one reserved key, which never exists. A range that contains the key does
-//! not count, so a role for all keys implies no grant. Because grants are ordinary permissions, they end with their
-//! users and roles, and backups contain them.
+//! A grant is a role's permission on exactly one reserved store key, such as `/_cfgstore/env/reveal/shop/prod`. That
+//! key is never written. A permission on a range that contains it does not count, so a role for all keys has no grant.
+//! Because grants are ordinary permissions, they end with their users and roles, and backups contain them.
 //!
 //! An environment's *data keys* decrypt its secrets. A *member* has the store, and an *agent* serves a host without
 //! one. An *access rule* limits some local processes to some roles. A *site* is a directory of PHP scripts, whose unix
@@ -53,6 +54,7 @@ impl Grant {
             .filter(|name| SiteRole::parse(name.as_ref()).is_none())
             .filter_map(|name| auth.role(name.as_ref()))
             .flat_map(|role| role.permissions());
+        // An empty `range_end` makes a permission apply to a single key.
         permissions.any(|permission| permission.range_end.is_empty() && permission.key == key)
     }
 
@@ -70,8 +72,8 @@ impl Grant {
 /// Returns whether a caller may see an environment's secrets without having its keys.
 pub(crate) fn is_granted_reveal(state: &State, caller: &Caller, environment: &Name) -> bool {
     let auth = state.auth();
-    // Without authentication, everybody counts as root, so only local callers qualify. With it, a remote caller must
-    // act as a user, and not with the member's own rights.
+    // A local caller always passes this first test. A remote one passes only as an authenticated user: while
+    // authentication is off, everybody counts as root, and `internal` callers have the member's rights without a user.
     let is_identified = is_local(caller) || (auth.is_enabled() && !caller.internal);
     if !is_identified {
         return false;
@@ -80,8 +82,9 @@ pub(crate) fn is_granted_reveal(state: &State, caller: &Caller, environment: &Na
     is_root || Grant::Reveal.admits(auth, caller, environment)
 }
 
-/// Returns whether a call came through a unix socket, or from the member itself. The gateway, the console and Consul's
-/// API keep their client's address, even where they act with a local process's rights.
+/// Returns whether a call came through a unix socket, or from the member itself. A call through the HTTP gateway, the
+/// console or Consul's API has the address of its network client. So it is not local, even if it has a local process's
+/// rights.
 pub(crate) fn is_local(caller: &Caller) -> bool {
     match &caller.address {
         Some(address) => address.starts_with("unix:"),
@@ -117,6 +120,7 @@ pub(crate) fn group_may_read(auth: &Auth, host_user: Option<&str>) -> bool {
         user: host_user.map(str::to_owned),
         ..Caller::default()
     };
+    // `From(b"\0")` is the range of all keys.
     auth.access(&caller)
         .is_ok_and(|access| access.may_read(KeyRange::From(b"\0")))
 }
@@ -135,6 +139,7 @@ pub(crate) fn member_decrypts(
     if is_private {
         return true;
     }
+    // The server's unix group can read the mirror, so the host's user needs the grant.
     let user = host_user.and_then(|name| auth.user(name));
     user.is_some_and(|user| Grant::Decrypt.is_held(auth, &user.roles, environment))
 }

@@ -1,6 +1,7 @@
-//! Holds a member's master keys, and the data keys that they open.
+//! Holds a member's master keys, and the data keys that they decrypt, or *open*.
 //!
-//! Each environment's secrets are encrypted with its *data keys*, which the store has in one record, one on each line.
+//! Each environment's secrets are encrypted with its *data keys*. One store record lists them, a line each, oldest
+//! first.
 //! Those are in turn encrypted with a *master key*, which is a file on each member and never in the store. The store
 //! has only a *check* for each master key, by which a member recognises it. The *recovery key* is the administrator's
 //! copy of the master keys. [`cfgstore_client::seal::master`] describes the formats.
@@ -35,7 +36,8 @@ pub(crate) const VERSION_KEY: &str = "/_cfgstore/env/version";
 /// Holds the check of the master key that an administrator has saved.
 pub(crate) const SAVED_KEY: &str = "/_cfgstore/env/saved";
 
-/// How long a mirror waits for the key of a secret. A member that lacks the master key must not stop it for good.
+/// How long a mirror holds back a secret whose data key it lacks. The limit keeps a member without the master key from
+/// blocking the mirror forever.
 pub(crate) const MAX_KEY_WAIT: Duration = Duration::from_secs(30);
 /// How long a call waits for a new master key.
 const FETCH_WAIT: Duration = Duration::from_secs(2);
@@ -128,7 +130,8 @@ pub(crate) enum LackingKeys {
     Nothing,
     /// The member can encrypt, but it cannot decrypt some older secrets.
     Earlier,
-    /// The member lacks the newest data key. It must not encrypt with an older one, which a replaced master key opens.
+    /// The member lacks the newest data key. It must not encrypt with an older one, because the replaced master key,
+    /// which may have leaked, would then decrypt new secrets.
     Newest,
 }
 
@@ -176,8 +179,8 @@ impl Secrets {
         self.held.lock().ignore_poison().clone()
     }
 
-    /// Returns the master keys that belong to some checks. The member may also have keys that the store does not use,
-    /// from an interrupted attempt or an earlier store.
+    /// Returns the held master keys that match `checks`, a list with one check on each line. The member may also hold
+    /// keys that the store does not use, from an interrupted attempt or an earlier store.
     pub fn masters(&self, checks: &[u8]) -> MasterKeys {
         self.held().masters.matching(checks)
     }
@@ -233,6 +236,7 @@ impl Secrets {
         let record = record(state, &data_keys_key(environment))?;
 
         let mut cache = held.opened.lock().ignore_poison();
+        // A new cache entry has revision 0, which matches no record.
         let cached = cache.entry(environment.clone()).or_default();
         if cached.revision != record.mod_revision() {
             *cached = OpenedDataKeys::of(record, &held.masters);
@@ -261,8 +265,8 @@ impl Secrets {
         keyring
     }
 
-    /// Returns whether data keys use a master key that has replaced this member's. That happens if the member was down
-    /// during a rotation.
+    /// Returns whether this member still lacks the new master key of a rotation, although some environment already uses
+    /// it. That happens if the member was down during the rotation.
     pub fn awaits_master(&self, state: &State) -> bool {
         let lacks_replacement = has_replaced_master(state) && self.masters(current_check(state)).is_empty();
         if !lacks_replacement {
@@ -281,7 +285,7 @@ impl Secrets {
         let _ = tokio::time::timeout(FETCH_WAIT, fetched).await;
     }
 
-    /// Returns the keys of the records whose newest data key the current master key does not encrypt.
+    /// Returns the store keys of those records whose newest data key is not encrypted with the current master key.
     pub fn outdated_data_keys(&self, state: &State) -> Vec<String> {
         let current = self.masters(current_check(state));
         let outdated = data_key_records(state)
@@ -305,7 +309,8 @@ impl Secrets {
         )
     }
 
-    /// Remembers the environments whose data keys this member has put into its own main mirror.
+    /// Remembers the environments whose data keys this member has put into its *main* mirror, which serves the
+    /// processes without an access rule (`without_rule`).
     pub fn note_mirrored(&self, keys: &pb::HostKeys) {
         let mirrored = keys.environments.iter().filter(|keys| keys.without_rule);
         *self.mirrored.lock().ignore_poison() = mirrored.map(|keys| keys.environment.clone()).collect();
@@ -345,10 +350,15 @@ impl Secrets {
         grants::Grant::Decrypt.admits(state.auth(), &host, environment)
     }
 
-    /// Returns the data keys for a host, and says which `roles` of its access rules get them.
+    /// Returns the data keys for a host. `roles` are the roles in the host's `--local-access` rules, and the result
+    /// says which of them get each environment's keys. `needs_grants` says whether a role needs an explicit grant for
+    /// that.
     ///
-    /// `decide` returns `None` for an environment whose keys the host does not get. Otherwise it says whether the
-    /// processes without an access rule get them too.
+    /// `decide` is asked about each environment:
+    ///
+    /// - `None`: the host gets no keys.
+    /// - `Some(false)`: only the processes under an entitled access rule get them.
+    /// - `Some(true)`: the processes without an access rule get them too.
     pub fn for_host(
         &self,
         state: &State,
@@ -358,7 +368,8 @@ impl Secrets {
     ) -> pb::HostKeys {
         let offer = |environment: &Name| {
             let without_rule = decide(environment)?;
-            // A site's role gets the keys only if the processes without an access rule get them too.
+            // A `SiteRole`, the built-in role of a PHP site's unix user, gets the keys only if the processes without an
+            // access rule get them too.
             let is_offered = |role: &&String| {
                 grants::is_offered(state.auth(), role, environment, needs_grants)
                     && (without_rule || SiteRole::parse(role).is_none())
@@ -374,8 +385,8 @@ impl Secrets {
             })
         };
 
-        // While this member awaits a new master key, its data keys are complete only up to the rotation. With that
-        // revision, an agent holds back the later secrets that it cannot open.
+        // `revision` tells the host up to where these keys are complete. While this member awaits a new master key,
+        // that is only up to the rotation. The host then holds back later secrets that it cannot decrypt.
         let revision = match record(state, CHECKS_KEY) {
             Some(checks) if self.awaits_master(state) => checks.mod_revision(),
             _ => state.revision(),
@@ -412,7 +423,7 @@ impl Secrets {
         ))
     }
 
-    /// Returns a message for the status if only the members have the master key.
+    /// Returns a message for the status if the administrator has not saved the current master key as the recovery key.
     pub fn unsaved_warning(&self, state: &State) -> Option<&'static str> {
         let check = current_check(state);
         let is_needed = state.environments().next().is_some() && !self.masters(check).is_empty();

@@ -4,7 +4,8 @@
 //!
 //! - `/shop/prod/env/`, the key of the variables' folder itself. It holds the [`Declaration`], which lists the reserved
 //!   names that the variables may use nevertheless. A name is *reserved* if it controls how programs run.
-//! - `/_cfgstore/env/declared/shop/prod`, which only the server can write. Its existence lists the environment.
+//! - `/_cfgstore/env/declared/shop/prod`, which only the server can write. The store lists its environments by these
+//!   keys.
 
 use std::collections::BTreeSet;
 
@@ -67,7 +68,8 @@ pub fn declare(
 
     let mut writes = Vec::new();
     if is_new {
-        // An older member deletes an environment without the descriptions of its variables, so some may be left over.
+        // A member of an older version deletes an environment without deleting the descriptions of its variables. Clear
+        // any that an earlier environment of this name has left.
         writes.push(descriptions::delete_below(folder.as_bytes()));
     }
     writes.push(write(folder.into(), Some(declaration.into())));
@@ -113,6 +115,7 @@ pub fn delete(state: &State, caller: &Caller, environment: &Name) -> Result<Comm
             .map_err(|error| errors::of_command(error.into()))?;
     }
 
+    // Also delete the two keys of the declaration, and the records of the last import and of the last export.
     keys.extend([
         environment.folder().into(),
         record_key(environment),
@@ -125,15 +128,18 @@ pub fn delete(state: &State, caller: &Caller, environment: &Name) -> Result<Comm
     guarded_command(state, environment, writes)
 }
 
-/// Wraps writes in a command that fails if a variable was written since `state`, or a *candidate* for one: the value
-/// that a gradual release tries out. It returns an error at once if such a release runs.
+/// Wraps writes in a command that fails if one of the environment's variables was written since `state`.
+///
+/// A *gradual release* tries out a new value on some requests, and freezes the variable meanwhile. If one is running,
+/// this returns an error at once. If one starts after `state`, the command fails.
 fn guarded_command(state: &State, environment: &Name, writes: Vec<TxnOp>) -> Result<Command, Status> {
     let folder = environment.folder().into_bytes();
     state
         .check_not_frozen(KeyRange::new(&folder, &prefix_range_end(&folder)))
         .map_err(|error| errors::of_command(error.into()))?;
 
-    // For both prefixes, require that every key's revision is below the next revision of `state`.
+    // Require that no key was modified after `state`, neither in the folder nor under the prefix where a release stores
+    // its values. `unchanged` builds a test for an equal revision, which is changed here to "less than".
     let compare = [cfgstore_releases::canary_key(&folder), folder].map(|prefix| Compare {
         range_end: prefix_range_end(&prefix),
         result: CompareResult::Less,

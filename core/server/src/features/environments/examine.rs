@@ -1,7 +1,7 @@
 //! Gives the reviewer of a *change set*, which is a proposed write, the warnings that its author got about the
 //! variables of environments.
 //!
-//! They are computed from the proposed values, so they depend neither on the author's program nor on its honesty.
+//! The server computes the warnings again from the proposed values, so that the author cannot hide them.
 
 use cfgstore_client::environment::{MAX_VARIABLES, Name, Stored};
 use cfgstore_client::environments::Variables;
@@ -28,7 +28,8 @@ pub fn warnings(ctx: &Context, hosts: &Hosts, view: &ChangeSetView<'_>) -> Vec<p
     let mut warnings = Vec::new();
     let mut examined = 0;
     for (environment, writes) in view.state.by_environment(writes) {
-        // Each name is compared with all others of its environment, so the work needs a limit.
+        // The check for misspelt names compares each name with all others of its environment. To bound that work,
+        // further environments are skipped once `MAX_VARIABLES` writes have been examined.
         if examined >= MAX_VARIABLES {
             warnings.push(without_key(ReviewWarning::TooLargeToCheck { environment }));
             continue;
@@ -85,7 +86,8 @@ fn value_warnings(
         let (Some(name), Some(proposed)) = (name_of(key), proposed) else {
             continue;
         };
-        // The checks get the value as an author would type it: literal text, or with its `${NAME}` references.
+        // The checks expect the value as an author would type it: the literal text if it has no references, and
+        // otherwise the template with its `${NAME}` references.
         let mut texts = match writer.open(name, proposed) {
             Ok(text) => TypedVariable {
                 name,

@@ -1,9 +1,11 @@
-//! Remembers the last `cfgctl env export --outage-copy` of each environment, so that the status can say when it is outdated.
+//! Remembers the last `cfgctl env export --outage-copy` of each *environment* (an application's set of variables), so
+//! that the status can say when the exported copy is outdated.
 //!
-//! A container starts from such a copy if it cannot reach the cluster, and would then get any secret in its old form.
+//! A container starts from such a copy if it cannot reach the cluster. It would then use the old value of any secret
+//! that has changed since the export.
 //!
-//! `/_cfgstore/env/exported/NAME` holds an [`Export`] as JSON. Older members can ignore it, so it needs no feature
-//! level of its own.
+//! `/_cfgstore/env/exported/NAME` holds an [`Export`] as JSON. Members of older versions can safely ignore that key, so
+//! it may be written before all members are upgraded.
 
 use std::collections::BTreeSet;
 
@@ -56,8 +58,8 @@ fn last_export(state: &State, environment: &Name) -> Option<Export> {
     let record = state.get(&record_key(environment))?;
     let declaration = state.get(environment.folder().as_bytes())?;
 
-    // An older member deletes an environment without this record, which may thus be from an earlier one of the same
-    // name.
+    // A member of an older version deletes an environment, but leaves this record. A record that is older than the
+    // environment's declaration thus belongs to an earlier environment of the same name.
     if record.mod_revision() < declaration.create_revision() {
         return None;
     }

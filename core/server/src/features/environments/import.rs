@@ -3,10 +3,14 @@
 //! Variables may be edited in the store between two imports. With this record, the next import can tell those edits
 //! from changes of the files, as a three-way merge does.
 //!
-//! Each file has a *precedence*, such as `.env.local` above `.env`. Later imports usually see fewer files than the
-//! first, so a variable's precedence never falls. That also holds for a variable that was *left out*, which means that
-//! the application keeps getting it from elsewhere. Values are compared as *templates*, in which references such as
-//! `${HOST}` are unresolved.
+//! Each file has a *precedence*, such as `.env.local` above `.env`. A value from a file of high precedence is never
+//! replaced from a file of lower precedence. For example, the first import sees `.env.local` on a server, and later
+//! ones see only the committed `.env`: they must not undo the local values.
+//!
+//! A variable is *left out* if an import has kept it out of the store, because the application keeps getting it from
+//! elsewhere. The precedence of that source is recorded and respected in the same way.
+//!
+//! Values are compared as *templates*, in which references such as `${HOST}` are unresolved.
 //!
 //! The record is a JSON object with an [`ImportedVariable`] for each name. It contains secrets, so the environment's
 //! key encrypts it.
@@ -60,14 +64,15 @@ struct ImportedVariable {
     /// The proposals of earlier imports, newest first. A reviewer may publish one of them instead.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     proposed_earlier: Vec<EarlierProposal>,
-    /// The precedence of the place where an import left the variable. It counts while the store lacks the variable.
+    /// If an import has left the variable out, this is the precedence of the source that still supplies it. It matters
+    /// only while the store lacks the variable.
     #[serde(skip_serializing_if = "Option::is_none")]
     left_out: Option<u32>,
 }
 
 type VariablesByName = BTreeMap<String, ImportedVariable>;
 
-/// A proposed line without its template, which the store has once the change set is published.
+/// A proposed line without its template. If the change set is published, the template is read from the store.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct EarlierProposal {
     change_set: i64,
@@ -87,7 +92,8 @@ impl ImportedVariable {
         let live = live_template(writer, name);
         let live_record = writer.state.get(writer.environment.key(name).as_bytes());
 
-        // An earlier proposal counts only if it has written the live value, because the record lacks its template.
+        // An earlier proposal has no template of its own, so it counts only if its publication wrote the live value.
+        // That value then supplies the template.
         let wrote_live_value = |proposal: &mut EarlierProposal| {
             published(proposal.change_set)
                 .zip(live_record)
@@ -95,6 +101,7 @@ impl ImportedVariable {
         };
         let published_earlier = self.proposed_earlier.extract_if(.., wrote_live_value).next();
 
+        // Both cases can apply. The earlier proposal then wins, because it was published last.
         if published(*newest_id).is_some() || live.as_ref() == Some(&newest_line.template) {
             self.import(newest_line.clone());
         }
@@ -144,9 +151,11 @@ pub fn left_out(writer: &VariableWriter<'_>) -> BTreeSet<String> {
         .collect()
 }
 
-/// Returns the write that takes the old values of some variables out of the record, when their history is erased. They
-/// keep their precedence, and a file that still has such a value conflicts at its next import. `None` means that the
-/// record needs no change.
+/// Returns the write that erases old values from the record, for a *redaction*, which erases the history of some
+/// variables. A value that is still live stays.
+///
+/// An erased line keeps its precedence, and a file that still has the erased value conflicts at its next import. `None`
+/// means that the record needs no change.
 pub fn redaction(
     writer: &VariableWriter<'_>,
     is_redacted: impl Fn(&str, &FileLine) -> bool,
@@ -156,7 +165,7 @@ pub fn redaction(
         return Ok(None);
     };
 
-    // A record that this member cannot rewrite is deleted.
+    // If this member cannot decrypt or encrypt the record, delete all of it, so that no redacted value survives.
     let Ok(keyring) = writer.sealing_keys() else {
         return Ok(Some(records::write(key, None)));
     };
@@ -198,8 +207,8 @@ fn encode(keyring: &Keyring, key: &Bytes, variables: &VariablesByName) -> Result
 pub enum ImportVerdict {
     /// The file's value wins, and is recorded as imported.
     Take,
-    /// A file of lower precedence happens to have the stored value. That is not recorded, or the file could change the
-    /// value later.
+    /// The file happens to have the stored value, but its precedence is too low to own that value. The line is not
+    /// recorded as imported, because the file could then change the value later.
     Coincides,
     /// The store stays as it is, for this reason.
     Keep(ResultKind),
@@ -286,8 +295,8 @@ impl ImportRecord {
 
     /// Returns the record for an environment whose variables are copied from `source`.
     ///
-    /// The two deployments share only the files that are committed with the application, so the copy inherits only the
-    /// lines from those. It also leaves out the same variables.
+    /// Two environments of an application, such as staging and production, share only the files in its repository. So
+    /// the copy inherits only the lines from those files. It also leaves out the same variables as `source`.
     pub fn of_copy(
         writer: &VariableWriter<'_>,
         source: &VariableWriter<'_>,
@@ -302,6 +311,7 @@ impl ImportRecord {
             else {
                 continue;
             };
+            // Files of defaults, and files such as `.env.prod`, are taken to be in the repository. `.env` is not.
             let is_committed =
                 line.precedence < PRECEDENCE_OF_EDITS || line.precedence == precedence::APP_ENV_FILE;
             if is_committed && line.template == text.template() && writer.stored(name).is_none() {
@@ -345,7 +355,7 @@ impl ImportRecord {
         let last_imported = self.imported(name).map(|last| last.template.as_str());
         let is_outranked = self.outranks(name, line.precedence, live.is_some());
 
-        // A variable that was left to a higher place stays out of the store.
+        // A variable that was left out for a source of higher precedence stays out of the store.
         let left_out = self.before.get(name).and_then(|variable| variable.left_out);
         if live.is_none() && left_out.is_some_and(|left_at| line.precedence < left_at) {
             return ImportVerdict::Keep(ResultKind::KeptOut);

@@ -5,8 +5,10 @@
 //! This service encrypts and decrypts the secrets among them. Its writes then take the same paths as any others.
 //!
 //! A write can also be proposed for review as a *change set*. A *mirror* is a read-only copy of the store in shared
-//! memory, from which local programs read. Planning and decryption can take long, so they run on the worker threads of
-//! `short_work`.
+//! memory, from which local programs read. A *reserved* name is one that controls how programs run, and that an
+//! administrator must allow first.
+//!
+//! Planning and decryption can take long, so they run on `short_work`, a pool of worker threads.
 
 mod declaration;
 mod examine;
@@ -150,6 +152,7 @@ impl Environments {
     ) -> Reply<pb::WriteVariablesResponse> {
         let asked = request.get_ref();
         let caller = request.caller();
+        // `describe` sets the request's text in the audit log. The name is unchecked here, so its length is limited.
         if asked.dry_run {
             request.describe(|_| format!("environment {:.128}, dry run", asked.environment));
         }
@@ -159,6 +162,7 @@ impl Environments {
         for _ in 0..MAX_PROPOSAL_ATTEMPTS {
             self.ctx.linearizable().await?;
             let state = self.ctx.member.state();
+            // If this member still lacks a new master key, wait briefly for it.
             self.ctx.secrets.catch_up(&state).await;
             let (command, plan) = self.plan_on_worker(&state, &caller, &environment, asked).await?;
 
@@ -187,6 +191,8 @@ impl Environments {
                 continue;
             }
 
+            // `proposal` is the description of a change set, and is empty for a direct write. If only the record of the
+            // import changes, there is nothing to review, and the write is direct.
             if !asked.proposal.is_empty() && plan.changes_keys() {
                 let ctx = self.ctx.clone();
                 let description = asked.proposal.clone();

@@ -1,8 +1,11 @@
 //! Checks the *other keys* of a request that writes an environment's variables.
 //!
-//! These are keys that change in the same transaction: the application's feature flags and settings, and variables that
-//! the client supplies in their stored form. The server proposes that transaction with its own rights, which exceed a
-//! client's. So these keys get the checks of an ordinary put here.
+//! An *environment*, such as `shop/prod`, is one application's set of variables. The other keys change in the same
+//! transaction as the variables. They are the application's feature flags and settings, or variables that the client
+//! has already encoded as the store holds them (their *stored form*).
+//!
+//! The server proposes that transaction with its own rights, which exceed a client's. So this file gives the other keys
+//! the checks that an ordinary put would get.
 //!
 //! The request may also have *bases*: keys that it does not write, but that must not have changed.
 
@@ -95,6 +98,7 @@ fn check_write(writer: &VariableWriter<'_>, write: &pb::KeyWrite, is_repeated: b
     if state.get(&write.key).is_some_and(|record| record.lease() != 0) {
         return refuse(OtherKeyFault::Leased);
     }
+    // Refuse the placeholder that a redaction leaves in the history, which a rollback could otherwise write back.
     state
         .check_not_redacted(&write.key, value)
         .map_err(errors::of_command)

@@ -97,7 +97,8 @@ impl VariablesPlan {
         check_request(&writer, request)?;
         if !state.has_environment(environment) {
             check_creation(&writer, request)?;
-            // This plan is only a trial, and is made again once the environment exists. So any key will do.
+            // The environment has no encryption key yet. This plan is only a trial, and is made again once the
+            // environment exists, so a throwaway key will do.
             writer.keyring = Keyring::generate(&managed_id(0), Vec::new())
                 .map(Arc::new)
                 .map_err(Status::internal);
@@ -159,6 +160,7 @@ impl VariablesPlan {
         Ok(())
     }
 
+    /// Plans the write of one variable, and adds its result.
     fn add_variable(
         &mut self,
         writer: &VariableWriter<'_>,
@@ -177,6 +179,7 @@ impl VariablesPlan {
             caller,
             |access| Ok(access.may_read(KeyRange::Single(&key))),
         )?;
+        // The client may name the revision that it has seen. Comparing with it needs the permission to read.
         if let Some(seen_revision) = variable.base_revision {
             auth::check(state, caller, |access| access.check_read(KeyRange::Single(&key)))?;
             if seen_revision != revision_of(state, &key) {
@@ -258,7 +261,7 @@ impl VariablesPlan {
             chosen => chosen == Secrecy::Secret,
         };
 
-        // The result of a comparison would let the caller test guesses, so it needs the right to see the old value.
+        // Reporting "unchanged" would confirm a guess of the old value. So comparing needs the right to see that value.
         let is_hidden = was_secret
             || self
                 .import_record
@@ -315,7 +318,8 @@ impl VariablesPlan {
         old: Option<&Stored>,
         request: &pb::WriteVariablesRequest,
     ) -> bool {
-        // An earlier choice of plaintext covers only that same value, because the real password may follow a dummy.
+        // An unchanged plaintext value stays plaintext. A new value is judged anew, because a real password may replace
+        // a dummy that was stored as plaintext.
         if matches!(old, Some(Stored::Plain(old_text)) if old_text == text) {
             return false;
         }
@@ -331,7 +335,8 @@ impl VariablesPlan {
             return true;
         }
 
-        // Whoever corrects a proposal does not expect to choose its secrets again.
+        // In a proposal, a variable is also a secret if an earlier change set has encrypted it. An author who proposes
+        // a corrected version then need not mark the secrets again.
         if request.proposal.is_empty() {
             return false;
         }
@@ -372,8 +377,8 @@ impl VariablesPlan {
         let live_template = comparison.old_text.as_ref().map(Text::template);
         match record.judge(name, &line, live_template.as_deref(), request.overwrite) {
             ImportVerdict::Take => {
-                // Refuse to encrypt an existing value automatically if the caller may not see secrets. Its later
-                // imports could never change the variable again.
+                // Refuse to encrypt an existing value automatically if the caller may not see secrets. That caller
+                // could no longer compare the value, so its later imports would never change the variable again.
                 let has_value = comparison.old.as_ref().is_some_and(|old| !old.is_empty());
                 let is_encrypted_unasked = comparison.is_secret && variable.secrecy() == Secrecy::Automatic;
                 if has_value && is_encrypted_unasked && !writer.may_reveal {
@@ -393,7 +398,9 @@ impl VariablesPlan {
                     _ => ImportStep::Keep(reason),
                 });
             }
+            // The values are equal, so the caller finds the variable unchanged.
             ImportVerdict::Coincides => {}
+            // Conflicts are collected, so that `check` can name them all in one error.
             ImportVerdict::Conflict => self.conflicts.push(name.clone()),
         }
         Ok(ImportStep::Proceed)
@@ -428,6 +435,7 @@ impl VariablesPlan {
         if variable_writes.is_empty() {
             return Ok(());
         }
+        // `decide` has already chosen between plaintext and encryption, so that choice counts as explicit.
         writer.check(&variable_writes, Intent::Explicit)
     }
 
@@ -470,7 +478,8 @@ impl VariablesPlan {
 
     /// Returns the command that carries out the plan at once.
     pub fn command(&self) -> Result<Command, Status> {
-        let mut txn = self.transaction(None)?;
+        let no_change_set = None;
+        let mut txn = self.transaction(no_change_set)?;
         for (key, value) in &self.writes {
             txn.success.push(records::write(key.clone(), value.clone()));
         }
@@ -493,6 +502,7 @@ impl VariablesPlan {
             return Err(contention());
         }
 
+        // Each difference pairs a key's proposed value with the value that it replaces.
         let forecast = Forecast::of(state);
         let differences = (self.writes.iter())
             .map(|(key, value)| forecast.difference(key, value.clone()))

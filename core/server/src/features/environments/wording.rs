@@ -15,6 +15,7 @@ const LOOK_AGAIN: &str = "look at its present value, and try again";
 
 /// Why an environment cannot be created, or cannot change the reserved names that it allows.
 pub enum DeclarationRefusal<'a> {
+    /// Ordinary keys already exist in the folder that would hold the variables.
     FolderHasKeys {
         environment: &'a Name,
     },
@@ -99,9 +100,13 @@ pub enum WriteRefusal<'a> {
 
 /// Why a key may not change together with the variables.
 pub enum OtherKeyFault {
+    /// The key lies outside the environment's prefix, is one of cfgstore's own, or belongs to a nested environment.
     OutsideEnvironment,
+    /// The request writes the key twice.
     Repeated,
+    /// The key and its value would declare an environment.
     Declaration,
+    /// The key is attached to a lease.
     Leased,
 }
 
@@ -176,20 +181,17 @@ impl From<WriteRefusal<'_>> for Status {
 
 /// A warning for the reviewer of a change set, beside those about the content of single values.
 pub enum ReviewWarning<'a> {
-    TooLargeToCheck {
-        environment: &'a Name,
-    },
+    /// The change set writes so many variables that those of this environment were skipped.
+    TooLargeToCheck { environment: &'a Name },
     /// These hosts replace a written variable with a local value.
     Overridden {
         environment: &'a Name,
         hosts: Vec<String>,
     },
-    Undecryptable {
-        name: &'a str,
-    },
-    LeftOutByImport {
-        name: &'a str,
-    },
+    /// This member cannot decrypt the proposed value.
+    Undecryptable { name: &'a str },
+    /// The change set adds a variable that an import of `.env` files has kept out of the store on purpose.
+    LeftOutByImport { name: &'a str },
 }
 
 impl ReviewWarning<'_> {

@@ -3,8 +3,11 @@
 //! A [grant](crate::secrets::grants) is a permission on a reserved key, so each change is an ordinary change of users
 //! and roles. A role gets that permission directly. A user gets the grant's own role, which is created on first use.
 //!
-//! There are three grants. *Decrypt* gives a host's agent the environment's encryption keys. *Offer* passes them on to
-//! the local processes whose access rule names a role. *Reveal* lets a user have a member decrypt values.
+//! An *environment*, such as `shop/prod`, is one application's set of variables. There are three grants for each:
+//!
+//! - *Decrypt* gives the environment's encryption keys to an *agent*, the server of an application host.
+//! - *Offer* lets a host pass those keys on to the local processes whose `--local-access` rule names the role.
+//! - *Reveal* lets a user have a member decrypt values.
 
 use bytes::Bytes;
 use cfgstore_client::cause;
@@ -132,6 +135,7 @@ pub(super) fn check_revoked(auth: &Auth, environment: &Name, revoked: &SecretGra
         (Grant::Decrypt, &revoked.agents),
         (Grant::Reveal, &revoked.reveal_users),
     ] {
+        // The root role may reveal secrets without a grant, but does not give a host the keys.
         let gives_grant = |role: &&String| {
             grant.is_held(auth, &[role], environment) || (matches!(grant, Grant::Reveal) && *role == ROOT)
         };
@@ -158,6 +162,7 @@ pub(crate) async fn ensure_role(
 ) -> Result<String, Status> {
     let role = grant.role(environment);
     let folder = environment.folder();
+    // The grant's permission is added last, so a role that has it is complete.
     if !grant.is_held(ctx.member.state().auth(), &[&role], environment) {
         let end = prefix_range_end(folder.as_bytes());
         permit_reading(ctx, caller, role.clone(), folder.into(), end).await?;
@@ -184,7 +189,8 @@ async fn permit_reading(
     change_auth(ctx, caller.clone(), command).await.map(drop)
 }
 
-/// Proposes a command that the store refuses if it has had its effect already. That refusal counts as success.
+/// Proposes a command, and treats "already done" as success. For example, the store refuses to add a role that exists,
+/// or to revoke a permission that is not granted.
 async fn propose_idempotent(ctx: &Context, caller: &Caller, command: AuthCommand) -> Result<(), Status> {
     let is_refused = || ctx.member.state().auth().after(&command).is_err();
     match change_auth(ctx, caller.clone(), command.clone()).await {
@@ -193,9 +199,10 @@ async fn propose_idempotent(ctx: &Context, caller: &Caller, command: AuthCommand
     }
 }
 
-/// Grants this member's own programs the encryption keys that they have now, because they need grants once
-/// authentication is enabled. `node` is this host's identity, if it has one. Nothing is to do in a cluster of several
-/// members with join tokens, which has had its grants from the start.
+/// Turns the access to secrets that this member's own programs have while authentication is off into explicit grants,
+/// so that they keep it once authentication is enabled. `node` is this host's identity, if it has one.
+///
+/// It does nothing in a cluster of several members with join tokens, which has had its grants from the start.
 pub(crate) async fn keep_local_keys(
     ctx: &Context,
     mirror: &Mirror,

@@ -5,8 +5,8 @@
 //! break:
 //!
 //! 1. A member saves a master key, and then commits its check. Of two members that do so at once, one wins.
-//! 2. The others fetch the key at the client port, which accepts only registered certificates. The peer port would also
-//!    accept one that was signed with the CA's key from a backup.
+//! 2. The other members fetch the key at its client port, which accepts only the certificates of registered machines.
+//! The peer port is not used, because it would also accept a certificate forged with the CA's key from a backup.
 //! 3. Once a majority has the key on disk, a data key is committed. Until then, another master key can replace it.
 //!
 //! Only members that joined with tokens, and so have `config.node`, can fetch. Others need `--master-key-file`.
@@ -53,8 +53,9 @@ pub fn contention() -> Status {
     errors::contention("the encryption keys were changed at the same time; try again")
 }
 
-/// Writes records about keys together with [`VERSION_KEY`], whose new revision tells all members that keys have
-/// changed. Returns `false`, and writes nothing, if those records or the master key have changed since `state`.
+/// Writes store records about encryption keys, together with [`VERSION_KEY`], whose new revision tells all members that
+/// keys have changed. With no `puts`, it only sends that signal. Returns `false`, and writes nothing, if those records
+/// or the master key have changed since `state`.
 pub async fn commit(ctx: &Context, state: &State, puts: Vec<(&str, Vec<u8>)>) -> Result<bool, Status> {
     let unchanged = |key: &str| {
         let revision = record(state, key).map_or(0, Record::mod_revision);
@@ -62,8 +63,9 @@ pub async fn commit(ctx: &Context, state: &State, puts: Vec<(&str, Vec<u8>)>) ->
     };
     let put = |(key, value): (&str, Vec<u8>)| TxnOp::Put(Put::new(key.to_owned().into(), value.into()));
 
-    // A new master key is valid only if no data key was added meanwhile, which would have changed the version. Any
-    // other write is valid only under the same master key.
+    // Besides the written records, one more must be unchanged:
+    // - A new master key requires an unchanged `VERSION_KEY`, which shows that no data key was added meanwhile.
+    // - Any other write requires an unchanged `CHECKS_KEY`, which shows that the master key is still the same.
     let adds_master_key = puts.iter().any(|(key, _)| *key == CHECKS_KEY);
     let guard_key = if adds_master_key { VERSION_KEY } else { CHECKS_KEY };
     let written_keys = puts.iter().map(|(key, _)| *key);
@@ -90,6 +92,7 @@ impl Context {
     /// Creates a data key for an environment, unless it has a usable one.
     pub(crate) async fn ensure_data_key(&self, environment: &Name) -> Result<(), Status> {
         match self.secrets.data_keys(&self.member.state(), environment) {
+            // The newest data key is usable, even if this member cannot decrypt some earlier ones.
             (Ok(_), LackingKeys::Nothing | LackingKeys::Earlier) => Ok(()),
             _ => {
                 let recovery_key_is_lost = false;
@@ -128,7 +131,8 @@ pub async fn add_data_key(
     Err(contention())
 }
 
-/// Returns a state whose current master key this member and a majority have.
+/// Makes sure that the store has a master key, which this member and a majority hold. Returns the state in which that
+/// key is current.
 ///
 /// If no member supplies the key, a new one is created. That would leave the existing secrets unreadable, so once there
 /// are environments, it needs `recovery_key_is_lost`: the administrator's word that the recovery key is gone.
@@ -161,7 +165,7 @@ pub async fn ensure_master(ctx: &Context, recovery_key_is_lost: bool) -> Result<
 
 /// Takes one step toward a new master key. The caller reads the state again to see whether the store has one.
 async fn create_master(ctx: &Context, state: &State) -> Result<(), Status> {
-    // A key from `--master-key-file` is one that the administrator has saved.
+    // A key from `--master-key-file` needs no recovery copy, so `SAVED_KEY` marks it as saved at once.
     let configured = &ctx.config.auth.master_keys;
     if !configured.is_empty() {
         let check = configured.check()?;
@@ -170,8 +174,8 @@ async fn create_master(ctx: &Context, state: &State) -> Result<(), Status> {
     }
 
     check_distribution(ctx)?;
-    // Older members refuse these commits, and each attempt would leave a key's file behind. So the first commit only
-    // tests that, and the caller's next round creates the key.
+    // Members of older versions make these commits fail, and each failed attempt would leave an unused key file behind.
+    // So the very first commit is an empty one that only tests this. The caller's next round creates the key.
     if record(state, VERSION_KEY).is_none() {
         return commit(ctx, state, Vec::new()).await.map(drop);
     }
@@ -244,6 +248,7 @@ pub async fn await_holders(ctx: &Context, check: &[u8], wanted: Holders) -> Resu
         if is_counted(&member) {
             needed = needed.saturating_sub(1);
         }
+        // Once enough members have the key, wait only briefly for the rest.
         if needed == 0 {
             deadline = deadline.min(Instant::now() + GRACE);
         }

@@ -83,8 +83,8 @@ pub async fn replace(ctx: &Context, state: &State, saved: MasterKeys) -> Result<
     let missing_here = saved.matching(&ctx.secrets.missing(state));
     ctx.secrets.add(missing_here).await?;
 
-    // Step 1. `SAVED_KEY` records that the administrator has saved the new key. If the file has no new key and no work
-    // is left, only the message remains to be chosen.
+    // Step 1. `SAVED_KEY` records that the administrator has saved the new key. A file without a new key either
+    // continues an interrupted rotation, or is refused by one of the last two branches.
     let puts = if !new.is_empty() {
         let check = adopt(ctx, state, new).await?;
         vec![appended(state, CHECKS_KEY, &check), (SAVED_KEY, check)]
@@ -111,6 +111,7 @@ async fn adopt(ctx: &Context, state: &State, new: MasterKeys) -> Result<Vec<u8>,
     check_limit(state)?;
     let check = new.check()?;
     ctx.check_quota(check.len()).await?;
+    // A member with `--master-key-file` must already have the new key from that file.
     if ctx.secrets.masters(&check).is_empty() {
         if !ctx.config.auth.master_keys.is_empty() {
             return Err(key_comes_from_file());
@@ -127,6 +128,7 @@ async fn renew_data_keys(ctx: &Context) -> Result<(), Status> {
     let check = current_check(&ctx.member.state()).to_vec();
     await_holders(ctx, &check, Holders::of_rotation(ctx)).await?;
 
+    // Each round commits one batch, until no record is outdated. Only rounds that lose a race count toward the limit.
     let mut conflicts = 0;
     loop {
         let state = ctx.member.state();

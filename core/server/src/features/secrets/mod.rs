@@ -73,7 +73,8 @@ async fn signal_key_changes(ctx: Arc<Context>) {
     // Run once at the start too.
     applied.mark_changed();
     while applied.changed().await.is_ok() {
-        // Agents learn of a redaction from the report that has their keys, so a new redaction counts as a change too.
+        // A *redaction* erases old values from the history. Agents learn of it from the same message that carries their
+        // keys, so a new redaction counts as a change too.
         let former_redaction = std::mem::replace(&mut redaction, ctx.member.state().last_redaction());
         if seen_keys.has_changed(&ctx.member.state()) || former_redaction != redaction {
             ctx.secrets.changes.send_replace(());
@@ -113,8 +114,8 @@ impl SecretsService {
             let verb = if asked.revoke { "revoke" } else { "grant" };
             request.describe(|_| format!("environment {environment}, {verb} {wanted:?}"));
             grants::change(&self.ctx, &request.caller(), &environment, wanted, asked.revoke).await?;
-            // A change of roles creates no revision, so an empty commit adds one for which the host can wait. Its error
-            // is ignored, because a full store must not prevent a revocation.
+            // A change of roles creates no revision. An empty commit adds one, so that `header` below can wait until
+            // the mirror has the new keys. Its error is ignored, because a full store must not prevent a revocation.
             let _ = keys::commit(&self.ctx, &state, Vec::new()).await;
             if asked.revoke {
                 grants::check_revoked(self.ctx.member.state().auth(), &environment, wanted)?;
@@ -202,7 +203,8 @@ impl SecretsService {
         let recovered = given.matching(&ctx.secrets.missing(&state));
         ctx.secrets.add(recovered.clone()).await?;
 
-        // `SAVED_KEY` records whether the administrator has a complete recovery key. It holds the current check if so.
+        // `SAVED_KEY` holds the check of the current master key if the administrator is known to have a complete
+        // recovery key. Update it with the evidence that this file gives.
         let check = current_check(&state);
         let is_given = |check: &[u8]| !given.matching(check).is_empty();
         let mut held_checks =
@@ -211,7 +213,8 @@ impl SecretsService {
         let puts = if has_all_held_keys && is_given(check) {
             vec![(SAVED_KEY, check.to_vec())]
         } else if !has_all_held_keys && !recovered.is_empty() {
-            // A key that turns up after its loss is missing from the file that was saved meanwhile.
+            // The file has brought back a lost key, but lacks a newer one. No file has all keys now, so clear the
+            // record, which makes the status ask for a new recovery key.
             vec![(SAVED_KEY, Vec::new())]
         } else {
             Vec::new()
@@ -239,7 +242,8 @@ impl SecretsService {
         Err(errors::refusal(Code::PermissionDenied, message))
     }
 
-    /// Returns those hosts among some users that have a site linked to the environment.
+    /// Returns the hosts, given by the names of their `users`, that supply a directory of PHP scripts with the
+    /// environment's variables. Revoking their grant affects those scripts.
     fn hosts_that_link(&self, users: &[String], environment: &Name) -> Vec<String> {
         users
             .iter()
@@ -249,7 +253,8 @@ impl SecretsService {
             .collect()
     }
 
-    /// Responds with a recovery key. That opens every secret, so it is recorded as a reveal.
+    /// Responds with a recovery key. That key decrypts every secret, so the call is recorded as a *reveal*, like a
+    /// request to see a secret. The empty environment stands for the recovery key.
     async fn respond_with_recovery_key<T>(
         &self,
         request: &Request<T>,
@@ -273,6 +278,7 @@ impl SecretsService {
         Some(header)
     }
 
+    /// Builds the common response. `before` is the state at the start of the call, to detect a new master key.
     async fn respond<T>(&self, request: &Request<T>, before: &State) -> Reply<pb::SecretsResponse> {
         Ok(Response::new(pb::SecretsResponse {
             header: self.header(request).await,

@@ -1,8 +1,8 @@
 //! Lists everybody who can read an environment's secrets, so that an administrator can audit them.
 //!
-//! Beside administrators and members, these are the unix users that each host has reported, and the tokens and
-//! invitations with which somebody could still get access. The list asks the same functions that decide each real
-//! access.
+//! An *environment*, such as `shop/prod`, is one application's set of variables. Its readers are the administrators,
+//! the members, the unix users that each host has reported, and the holders of unused tokens and invitations. The list
+//! uses the same functions that check each real access, so the two cannot disagree.
 //!
 //! A host's programs read from a *mirror*, a copy of the store in shared memory, which may also carry the *data keys*
 //! that decrypt the secrets. An *access rule* gives a unix user or group a mirror of its own, limited to some roles.
@@ -124,6 +124,8 @@ fn readers_on_hosts(
         let host = ReportedHost::of(ctx, state, environment, entry);
         unix_users.extend(host.readers());
 
+        // A host is accounted for only by a recent list that was not truncated (`is_cut`). An agent with keys and
+        // without such a list is named even if it was not expected.
         let is_live = !matches!(processes.state(entry), HostState::Silent | HostState::Stopped);
         let lists_all_readers = entry
             .report
@@ -207,7 +209,10 @@ impl<'a> ReportedHost<'a> {
     }
 
     /// Returns the caller as which a local process acts. `roles` are those of its access rule, and are empty if it has
-    /// none. On a member, the process uses the unix socket, and a rule narrows the member's own rights.
+    /// none.
+    ///
+    /// On a member, the process arrives through the unix socket. With a rule, it acts as the member itself
+    /// (`internal`), limited to the rule's roles.
     fn caller(&self, roles: &[String]) -> Caller {
         Caller {
             user: self.user.clone(),
@@ -230,8 +235,11 @@ impl<'a> ReportedHost<'a> {
             return self.has_keys() && (!self.is_member || group_may_read(auth, self.user.as_deref()));
         }
 
-        // Under an access rule, one role must be entitled to the keys and usable by this host. An agent can pass on
-        // only keys that it has, and a site's role on a member also gets only those of the main mirror.
+        // Under an access rule, the reader gets the keys if one of the rule's roles meets three conditions:
+        // - The role is entitled to the keys.
+        // - This host may use the role.
+        // - The host has the keys to pass on. A member has them anyway, except for a `SiteRole` (the role of a linked
+        //   PHP site's user), which gets only the keys of the main mirror.
         let gets_keys = |role: &String| {
             let needs_keys_of_host = !self.is_member || SiteRole::parse(role).is_some();
             is_offered(auth, role, self.environment, auth.is_enabled())
