@@ -6,7 +6,7 @@
 //!
 //! 1. A member saves a master key, and then commits its check. Of two members that do so at once, one wins.
 //! 2. The other members fetch the key at its client port, which accepts only the certificates of registered machines.
-//! The peer port is not used, because it would also accept a certificate forged with the CA's key from a backup.
+//!    The peer port is not used, because it would also accept a certificate forged with the CA's key from a backup.
 //! 3. Once a majority has the key on disk, a data key is committed. Until then, another master key can replace it.
 //!
 //! Only members that joined with tokens, and so have `config.node`, can fetch. Others need `--master-key-file`.
