@@ -79,6 +79,8 @@ def unpack(world, package):
     run("tar", "-x", cwd=folder, stdin=archive.stdout)
     for path in product:
         shutil.rmtree(folder / path, ignore_errors=True)
+        # Once cp 9.1 has created a parent itself, it refuses to replace the files that follow.
+        (folder / path).parent.mkdir(parents=True, exist_ok=True)
     run("cp", "-a", "--parents", *product, folder, cwd=ROOT)
     for path in PACKAGE_LISTS:
         shutil.copy(ROOT / path, folder / as_in(folder, path))
