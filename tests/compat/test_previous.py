@@ -20,8 +20,8 @@ COMMIT = list(RELEASES)[-1]
 # The parts of the product that the tests take from the source instead of the build, and the scripts that package them.
 PRODUCT = [
     *(path.relative_to(ROOT) for path in ROOT.glob("bindings/*/*") if path.name != "tests"),
-    "php-ext/tracing", "php-ext/cfgstore.stub.php", "docs/code/composer.md", "docs/reference/settings.md",
-    "Cargo.toml", "CHANGELOG.md", "scripts",
+    *(path.relative_to(ROOT) for path in ROOT.glob("docs/*") if path.is_dir()),
+    "php-ext/tracing", "php-ext/cfgstore.stub.php", "Cargo.toml", "CHANGELOG.md", "scripts",
     "deploy", "core/os/src/data_dir/mod.rs",
 ]
 # The release shares the unpacked frameworks with today's tests, and other lists would replace them.
@@ -79,8 +79,6 @@ def unpack(world, package):
     run("tar", "-x", cwd=folder, stdin=archive.stdout)
     for path in product:
         shutil.rmtree(folder / path, ignore_errors=True)
-        # Once cp 9.1 has created a parent itself, it refuses to replace the files that follow.
-        (folder / path).parent.mkdir(parents=True, exist_ok=True)
     run("cp", "-a", "--parents", *product, folder, cwd=ROOT)
     for path in PACKAGE_LISTS:
         shutil.copy(ROOT / path, folder / as_in(folder, path))
