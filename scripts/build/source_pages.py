@@ -20,14 +20,14 @@ def uncommented(comment: str) -> str:
 
 
 def page_link(path: re.Match[str]) -> str:
-    heading = (Path(__file__).parents[2] / path[0]).read_text("utf-8").partition("\n")[0]
+    heading = (Path(__file__).parents[2] / path["file"]).read_text("utf-8").partition("\n")[0]
     return f"[{heading.removeprefix('# ')}](../{path[0]})"
 
 
 def prose(text: str) -> str:
     """Turns the text of a doc comment into Markdown. Its indented examples stay code."""
     text = re.sub(r"(?m)(^    .*|`[^`]*`)|([\\*<\[])", lambda part: part[1] or f"\\{part[2]}", text)
-    return re.sub(r"docs/[\w/-]+\.md", page_link, text)
+    return re.sub(r"(?P<file>docs/[\w/-]+\.md)(#[\w-]+)?", page_link, text)
 
 
 def c_reference(file: Path) -> Iterator[str]:
