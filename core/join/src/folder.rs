@@ -171,9 +171,16 @@ impl IdentityFolder {
 
     /// Saves the response to a join or a renewal, and returns `node` with the updates from that response.
     pub fn save_enrolled(&self, enrolled: pb::Enrolled, node: Node) -> Result<Node> {
+        // A member of an older version may name no members right after a restore. A host that saved the empty list
+        // could never ask again, so it keeps the list that it has.
+        let members = if enrolled.members.is_empty() {
+            node.members.clone()
+        } else {
+            enrolled.members.into_iter().map(Address::from).collect()
+        };
         let node = Node {
             name: enrolled.name,
-            members: enrolled.members.into_iter().map(Address::from).collect(),
+            members,
             ends: enrolled.ends,
             cluster_id: enrolled.cluster_id,
             has_joined: true,
@@ -299,5 +306,30 @@ impl IdentityFolder {
     fn failed(&self, action: &str, name: &str, error: io::Error) -> Error {
         let message = format!("cannot {action} {}: {error}", self.0.join(name).display());
         Error::new(ErrorKind::Internal, message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_renewal_that_names_no_members_keeps_the_known_ones() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let folder = IdentityFolder::of_host(data_dir.path());
+        folder.create_key().unwrap();
+        let member = Address {
+            host: "10.0.0.1".to_owned(),
+            client_port: 2379,
+            peer_port: 2380,
+        };
+        let node = Node {
+            members: vec![member],
+            ..Node::default()
+        };
+
+        folder.save_enrolled(pb::Enrolled::default(), node).unwrap();
+
+        assert_eq!(folder.node().unwrap().urls(), "https://10.0.0.1:2379");
     }
 }

@@ -57,8 +57,13 @@ fn kept_until(token: &TokenRecord) -> u64 {
 impl Join {
     /// Returns the members that have started, this one first.
     pub(super) fn members(&self) -> Vec<Address> {
-        // A member has no client URLs until it has started.
+        let own_address = self.node().ok().and_then(|node| node.address.as_ref());
         let address = |member: &MemberInfo| {
+            // A member publishes its client URLs after its start, and has none until then. This member knows its own
+            // address, and may answer a host before it has published that, as it does right after a restore.
+            if member.id == self.ctx.member_id && member.client_urls.is_empty() {
+                return own_address.cloned();
+            }
             let (host, client_port) = host_and_port(&member.client_urls)?;
             let (_, peer_port) = host_and_port(&member.peer_urls)?;
             Some(Address {
