@@ -21,7 +21,7 @@ use crate::disk::Disk;
 
 /// Allowance for the snapshot contents other than keys, history and changes. It suffices unless there are
 /// very many leases.
-const SNAPSHOT_EXTRA_BYTES: u64 = 1 << 20;
+pub(crate) const SNAPSHOT_EXTRA_BYTES: u64 = 1 << 20;
 
 /// Free disk space and the member's requirements, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -62,6 +62,11 @@ impl DiskSpace {
     /// Returns whether a snapshot of the current state fits.
     pub(crate) fn fits_snapshot(&self) -> bool {
         self.free >= self.snapshot
+    }
+
+    /// Returns the space that a snapshot of the current state may take.
+    pub(crate) fn snapshot_bytes(&self) -> u64 {
+        self.snapshot
     }
 
     /// Returns the space that the log must leave free.

@@ -171,6 +171,31 @@ async fn a_disk_filled_with_history_serves_reads_after_a_restart_and_is_emptied_
 }
 
 #[tokio::test]
+async fn a_compaction_right_after_a_snapshot_frees_a_tight_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let (member, disk, _) = on_a_small_disk(&dir).await;
+    let snapshot_bytes = || member.status().disk_usage.snapshot_bytes;
+    disk.set_capacity(None);
+    for round in 0..10 {
+        rewrite(&member, round).await.unwrap();
+    }
+    // A snapshot with the 2 MB of history barely fits, so the member writes one at once.
+    wait_until("a snapshot has the history", || {
+        disk.set_capacity(Some(disk.used() + 3_600_000));
+        snapshot_bytes() > 1_700_000
+    })
+    .await;
+    compact(&member).await;
+
+    wait_until("a smaller snapshot has replaced that one", || {
+        disk.set_capacity(Some(disk.used() + 1_600_000));
+        snapshot_bytes() < 1_000_000
+    })
+    .await;
+    member.shutdown().await.unwrap();
+}
+
+#[tokio::test]
 async fn no_checkpoint_is_built_beside_a_damaged_one_unless_there_is_ample_space() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = config(&dir);
