@@ -113,7 +113,7 @@ Corrupt:
 CertificateExpiring:
   severity: warning
   summary: A certificate expires in less than 30 days.
-  action: Find it with `cfgctl status` or in the log, and replace it.
+  action: The label `certificate` names it. Look for a failed renewal in that server's log, or replace the certificate if you manage it yourself.
   prometheus: cfgstore_certificate_remaining_seconds < 2592000
   for: 10m
   datadog: max(last_10m):min:cfgstore.certificate.remaining{*} by {host,certificate} < 2592000

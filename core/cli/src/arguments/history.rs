@@ -13,7 +13,7 @@ pub enum HistoryCommand {
     /// Times are in UTC. With --json, each change is one object on one line. An unknown key gives a warning and the
     /// exit code 0.
     History(History),
-    /// Show the audit log of changes to all keys, oldest first
+    /// Show the changes to all keys, oldest first
     ///
     /// Times are in UTC. With --json, each change is one object on one line.
     Log(Log),

@@ -90,12 +90,11 @@ pub struct SetNotify {
     /// Report changes to keys with this prefix; empty matches all keys
     #[arg(long, value_name = "PREFIX")]
     pub prefix: String,
-    /// Events to report, such as put or delete [default: all]
+    /// Events to report [default: put,delete]
     ///
-    /// By default, all puts and deletes are reported. Other events are reported only if you list them. Change sets have
-    /// proposed, approved, rejected, scheduled, unscheduled, published, ended and discarded. Canary releases have
-    /// released, advanced, paused, resumed and withdrawn. The events emergency, protection, missed and conflict are
-    /// always reported.
+    /// Other events are reported only if you list them. Change sets have proposed, approved, rejected, scheduled,
+    /// unscheduled, published, ended and discarded. Canary releases have released, advanced, paused, resumed and
+    /// withdrawn. The events emergency, protection, missed and conflict are always reported.
     ///
     /// A message about a change set never includes the proposed values. It lists the published keys only if the rule
     /// also reports put and delete. For protection, the description is the new rule, such as `approvals=2 role=leads`
