@@ -1,7 +1,7 @@
 //! Runs the *builder*: the `php artisan config:cache` that produces Laravel's configuration for one set of variables.
 //!
 //! The builder runs the application's code in the background, where nobody watches it. So its time, its output and its
-//! result are limited, and it dies with the supervisor, which is the process that calls [`build`].
+//! result are limited, and it dies with the supervisor, which is the process that calls [`run_builder`].
 
 use std::fs::File;
 use std::io::{self, PipeReader, Read, Seek};
@@ -14,22 +14,22 @@ use cfgstore_links::frameworks::laravel;
 use rustix::fs::MemfdFlags;
 use rustix::process::{self, Pid, Signal};
 
-use crate::error::{Error, Result, cannot};
-use crate::job::{BuildJob, BuildRole, BuilderInput, as_input, memory_file};
+use crate::error::{Error, Result, to_system_error};
+use crate::job::{BuildJob, BuildRole, BuilderInput, create_memory_file, to_stdin_file};
 use crate::record::MAX_CONFIGURATION_MIB;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(5);
+const BUILD_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const MAX_OUTPUT_BYTES: u64 = 64 << 10;
 
 /// Runs the builder, and returns the serialized configuration. `output` receives the start of the builder's output.
-pub fn build(job: &BuildJob, output: &mut Vec<u8>) -> Result<Vec<u8>> {
-    let cannot_run = cannot("run `php artisan config:cache`");
+pub fn run_builder(job: &BuildJob, output: &mut Vec<u8>) -> Result<Vec<u8>> {
+    let cannot_run = to_system_error("run `php artisan config:cache`");
     // The builder writes its result into this anonymous file. It inherits the file, because the flags lack `CLOEXEC`.
-    let mut result = memory_file(&[], MemfdFlags::empty()).map_err(&cannot_run)?;
+    let mut result = create_memory_file(&[], MemfdFlags::empty()).map_err(&cannot_run)?;
     let command = builder_command(job, &result).map_err(&cannot_run)?;
-    match run(command, TIMEOUT, output).map_err(&cannot_run)? {
-        None => return Err(Error::TimedOut(TIMEOUT.as_secs())),
+    match run_with_timeout(command, BUILD_TIMEOUT, output).map_err(&cannot_run)? {
+        None => return Err(Error::TimedOut(BUILD_TIMEOUT.as_secs())),
         Some(status) if !status.success() => return Err(Error::Failed(status.to_string())),
         Some(_) => {}
     }
@@ -57,7 +57,7 @@ fn builder_command(job: &BuildJob, result: &File) -> io::Result<Command> {
         result: result.as_raw_fd(),
     };
     let mut command = Command::new(&job.php);
-    BuildRole::Builder.give_to(&mut command, &job.settings);
+    BuildRole::Builder.apply_to_command(&mut command, &job.settings);
     command
         .args([laravel::CONSOLE, "config:cache"])
         .current_dir(&job.application)
@@ -67,12 +67,16 @@ fn builder_command(job: &BuildJob, result: &File) -> io::Result<Command> {
         // This variable names a path that cannot be written. So Laravel puts no secrets into a cache on disk, even if
         // the builder lacks the extension.
         .envs(job.variables.get_key_value(laravel::CONFIG_CACHE_VARIABLE))
-        .stdin(as_input(&input)?);
+        .stdin(to_stdin_file(&input)?);
     Ok(command)
 }
 
 /// Runs a command, and collects its output. Returns `None` after the timeout. The command's children end with it.
-fn run(mut command: Command, timeout: Duration, output: &mut Vec<u8>) -> io::Result<Option<ExitStatus>> {
+fn run_with_timeout(
+    mut command: Command,
+    timeout: Duration,
+    output: &mut Vec<u8>,
+) -> io::Result<Option<ExitStatus>> {
     let (reader, writer) = io::pipe()?;
     // The pipe is non-blocking, so that the loop below can watch the deadline.
     rustix::io::ioctl_fionbio(&reader, true)?;
@@ -82,15 +86,15 @@ fn run(mut command: Command, timeout: Duration, output: &mut Vec<u8>) -> io::Res
         .process_group(0);
     let supervisor = process::getpid();
     // SAFETY: the function makes only system calls.
-    unsafe { command.pre_exec(move || end_with(supervisor)) };
+    unsafe { command.pre_exec(move || kill_on_parent_exit(supervisor)) };
     let mut child = command.spawn()?;
 
     let deadline = Instant::now() + timeout;
     let mut status = None;
     while status.is_none() && Instant::now() < deadline {
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
         status = child.try_wait()?;
-        drain(&reader, output);
+        drain_pipe(&reader, output);
     }
 
     // Kill the builder after a timeout, and any children that it has left in either case. The error is ignored, because
@@ -103,7 +107,7 @@ fn run(mut command: Command, timeout: Duration, output: &mut Vec<u8>) -> io::Res
 
 /// Lets the kernel kill this process when the supervisor ends. An orphaned builder would have no timeout, and would not
 /// count towards the limit on parallel builds.
-fn end_with(supervisor: Pid) -> io::Result<()> {
+fn kill_on_parent_exit(supervisor: Pid) -> io::Result<()> {
     process::set_parent_process_death_signal(Some(Signal::KILL))?;
     // The supervisor may have ended before that call.
     if process::getppid() != Some(supervisor) {
@@ -113,7 +117,7 @@ fn end_with(supervisor: Pid) -> io::Result<()> {
 }
 
 /// Empties the pipe, so that the builder never blocks on it. Only the start of the output is kept.
-fn drain(pipe: &PipeReader, output: &mut Vec<u8>) {
+fn drain_pipe(pipe: &PipeReader, output: &mut Vec<u8>) {
     // The read ends with `WouldBlock` once the pipe is empty. The bytes before that are in `output` all the same.
     let _ = pipe.take(MAX_OUTPUT_BYTES).read_to_end(output);
     output.truncate(MAX_OUTPUT_BYTES as usize);
@@ -135,7 +139,7 @@ mod tests {
         let mut command = shell("sleep 100000 | sleep 100000");
         command.stdin(writer);
         assert_eq!(
-            run(command, Duration::from_millis(100), &mut Vec::new()).unwrap(),
+            run_with_timeout(command, Duration::from_millis(100), &mut Vec::new()).unwrap(),
             None
         );
         // The pipe ends only when the first `sleep` does.
@@ -145,7 +149,12 @@ mod tests {
     #[test]
     fn long_output_is_cut_and_does_not_block_the_builder() {
         let mut output = Vec::new();
-        let status = run(shell("head -c 1000000 /dev/zero; exit 3"), TIMEOUT, &mut output).unwrap();
+        let status = run_with_timeout(
+            shell("head -c 1000000 /dev/zero; exit 3"),
+            BUILD_TIMEOUT,
+            &mut output,
+        )
+        .unwrap();
         assert_eq!(status.unwrap().code(), Some(3));
         assert_eq!(output.len() as u64, MAX_OUTPUT_BYTES);
     }

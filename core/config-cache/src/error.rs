@@ -1,4 +1,4 @@
-//! The reasons why Laravel's configuration is not cached in memory, each with its cure.
+//! The reasons why Laravel's configuration is not cached in memory, each with its advice.
 //!
 //! A failed build keeps its reason in shared memory, from where PHP's log and `cfgctl` show it.
 //!
@@ -80,6 +80,6 @@ impl Error {
 }
 
 /// Returns a function for `map_err`. `action` continues "PHP cannot".
-pub(crate) fn cannot<E: Into<io::Error>>(action: &str) -> impl Fn(E) -> Error {
+pub(crate) fn to_system_error<E: Into<io::Error>>(action: &str) -> impl Fn(E) -> Error {
     move |error| Error::System(format!("PHP cannot {action}: {}", error.into()))
 }

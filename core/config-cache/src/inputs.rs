@@ -11,15 +11,15 @@ use std::path::{Path, PathBuf};
 use cfgstore_links::frameworks::laravel;
 use serde::{Deserialize, Serialize};
 
-/// The *stamp*: an empty file that turns caching on. `config:cache` writes it, and `config:clear` deletes it.
+/// An empty file that turns caching on. `config:cache` writes it, and `config:clear` deletes it.
 pub const STAMP: &str = "bootstrap/cache/config.cfgstore";
 
 /// The paths of the files on which a cached configuration depends.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Inputs {
     stamp: PathBuf,
-    /// Laravel's own cache file, which turns caching on as the stamp does. `config:cache` writes this file instead of
-    /// the stamp when it runs without stored variables, as during the build of a container image.
+    /// Laravel's own cache file, which turns caching on as the marker file does. `config:cache` writes this file
+    /// instead of the marker file when it runs without stored variables, as during the build of a container image.
     real_cache: PathBuf,
     /// The list of packages, which each `composer install` writes again.
     packages: PathBuf,
@@ -28,23 +28,23 @@ pub struct Inputs {
     dotenv: PathBuf,
 }
 
-/// Identifies the content of the stamp, the real cache, the list of packages and the dotenv file, in this order.
+/// Identifies the content of the marker file, the real cache, the list of packages and the dotenv file, in this order.
 /// A missing file has `None`.
 #[derive(Clone, Copy, PartialEq, Hash, Serialize, Deserialize)]
-pub struct Versions([Option<Version>; 4]);
+pub struct InputVersions([Option<FileVersion>; 4]);
 
 /// The metadata that changes when a file is written or replaced.
 #[derive(Clone, Copy, PartialEq, Hash, Serialize, Deserialize)]
-struct Version {
+struct FileVersion {
     inode: u64,
     size_bytes: u64,
     /// The time of the last change, in seconds and nanoseconds.
     changed: (i64, i64),
 }
 
-impl Versions {
+impl InputVersions {
     /// Returns whether both are equal but for the dotenv file.
-    pub(crate) fn is_of_same_deployment(self, other: Versions) -> bool {
+    pub(crate) fn equals_except_dotenv(self, other: InputVersions) -> bool {
         // The dotenv file is the last of the four.
         self.0[..3] == other.0[..3]
     }
@@ -64,11 +64,11 @@ impl Inputs {
         }
     }
 
-    /// Reads the metadata of the files. Returns `None` if caching is off, because neither the stamp nor the real cache
-    /// exists. Every request calls this.
-    pub fn versions(&self) -> Option<Versions> {
-        let stamp = version(&self.stamp);
-        let real_cache = version(&self.real_cache);
+    /// Reads the metadata of the files. Returns `None` if caching is off, because neither the marker file nor the real
+    /// cache exists. Every request calls this.
+    pub fn versions(&self) -> Option<InputVersions> {
+        let stamp = read_file_version(&self.stamp);
+        let real_cache = read_file_version(&self.real_cache);
         if stamp.is_none() && real_cache.is_none() {
             return None;
         }
@@ -76,31 +76,37 @@ impl Inputs {
         let dotenv = self
             .own_dotenv
             .as_deref()
-            .and_then(version)
-            .or_else(|| version(&self.dotenv));
-        Some(Versions([stamp, real_cache, version(&self.packages), dotenv]))
+            .and_then(read_file_version)
+            .or_else(|| read_file_version(&self.dotenv));
+        Some(InputVersions([
+            stamp,
+            real_cache,
+            read_file_version(&self.packages),
+            dotenv,
+        ]))
     }
 
     /// Returns the dotenv file that Laravel loads.
-    pub fn dotenv(&self) -> &Path {
+    pub fn active_dotenv(&self) -> &Path {
         let own = self.own_dotenv.as_ref().filter(|file| file.exists());
         own.unwrap_or(&self.dotenv)
     }
 }
 
-fn version(file: &Path) -> Option<Version> {
+fn read_file_version(file: &Path) -> Option<FileVersion> {
     let metadata = file.metadata().ok()?;
-    Some(Version {
+    Some(FileVersion {
         inode: metadata.ino(),
         size_bytes: metadata.size(),
         changed: (metadata.ctime(), metadata.ctime_nsec()),
     })
 }
 
-/// Writes a new stamp, which turns caching on and outdates the cached configurations of an application.
-pub fn write_stamp(application: &Path) -> io::Result<()> {
+/// Writes a new marker file, which turns caching on and outdates the cached configurations of an application.
+pub fn write_marker_file(application: &Path) -> io::Result<()> {
     let stamp = application.join(STAMP);
-    // The old stamp is removed first. It may belong to another user, or be a symbolic link that root must not follow.
+    // The old marker file is removed first. It may belong to another user, or be a symbolic link that root must not
+    // follow.
     match fs::remove_file(&stamp) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => File::create_new(stamp).map(drop),

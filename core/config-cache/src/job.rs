@@ -23,12 +23,12 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use serde::{Deserialize, Serialize};
 
 const ROLE_VARIABLE: &str = "CFGSTORE_CONFIG_CACHE_ROLE";
-const SETTING_PREFIX: &str = "CFGSTORE_INI_";
+const SETTING_VARIABLE_PREFIX: &str = "CFGSTORE_INI_";
 
 /// The part that a command-line PHP plays in a build.
 #[derive(Clone, Copy, PartialEq)]
 pub enum BuildRole {
-    /// It must call [`crate::supervise`].
+    /// It must call [`crate::run_supervisor`].
     Supervisor,
     /// It must apply its [`BuilderInput`].
     Builder,
@@ -37,7 +37,7 @@ pub enum BuildRole {
 impl BuildRole {
     /// Returns the value of [`ROLE_VARIABLE`], which includes the extension's version. After an upgrade, a web server
     /// with the old extension may start a PHP with the new one, which must not accept the role.
-    fn word(self) -> &'static str {
+    fn env_value(self) -> &'static str {
         match self {
             BuildRole::Supervisor => concat!("supervisor ", env!("CARGO_PKG_VERSION")),
             BuildRole::Builder => concat!("builder ", env!("CARGO_PKG_VERSION")),
@@ -46,10 +46,10 @@ impl BuildRole {
 
     /// Adds this role and these settings to a PHP command, which then reads no php.ini. Each setting is passed as `-d
     /// name="${VARIABLE}"`. A php.ini in an anonymous file would not do, because a thread-safe PHP cannot open one.
-    pub(crate) fn give_to(self, php: &mut Command, settings: &[(String, OsString)]) {
-        php.env(ROLE_VARIABLE, self.word()).arg("-n");
+    pub(crate) fn apply_to_command(self, php: &mut Command, settings: &[(String, OsString)]) {
+        php.env(ROLE_VARIABLE, self.env_value()).arg("-n");
         for (number, (name, value)) in settings.iter().enumerate() {
-            let variable = format!("{SETTING_PREFIX}{number}");
+            let variable = format!("{SETTING_VARIABLE_PREFIX}{number}");
             php.arg("-d")
                 .arg(format!("{name}=\"${{{variable}}}\""))
                 .env(variable, value);
@@ -61,17 +61,21 @@ impl BuildRole {
     ///
     /// # Safety
     /// Only one thread may run.
-    pub unsafe fn take() -> Option<BuildRole> {
-        let word = std::env::var_os(ROLE_VARIABLE)?;
+    pub unsafe fn take_from_env() -> Option<BuildRole> {
+        let env_value = std::env::var_os(ROLE_VARIABLE)?;
         for (name, _) in std::env::vars_os() {
-            if name == ROLE_VARIABLE || name.as_encoded_bytes().starts_with(SETTING_PREFIX.as_bytes()) {
+            if name == ROLE_VARIABLE
+                || name
+                    .as_encoded_bytes()
+                    .starts_with(SETTING_VARIABLE_PREFIX.as_bytes())
+            {
                 // SAFETY: the caller guarantees this.
                 unsafe { std::env::remove_var(name) };
             }
         }
         [BuildRole::Supervisor, BuildRole::Builder]
             .into_iter()
-            .find(|role| role.word() == word)
+            .find(|role| role.env_value() == env_value)
     }
 }
 
@@ -106,20 +110,20 @@ pub struct BuilderInput {
 
 impl BuilderInput {
     /// Reads the standard input of this process.
-    pub fn read() -> io::Result<BuilderInput> {
+    pub fn read_from_stdin() -> io::Result<BuilderInput> {
         Ok(serde_json::from_reader(io::stdin().lock())?)
     }
 }
 
 /// Returns a file that lives in memory until it is closed.
-pub(crate) fn memory_file(content: &[u8], flags: MemfdFlags) -> io::Result<File> {
+pub(crate) fn create_memory_file(content: &[u8], flags: MemfdFlags) -> io::Result<File> {
     let mut file = File::from(memfd_create("cfgstore", flags)?);
     file.write_all(content)?;
     file.rewind()?;
     Ok(file)
 }
 
-/// Returns a [`memory_file`] with a value as JSON, for a process's standard input.
-pub(crate) fn as_input(value: &impl Serialize) -> io::Result<File> {
-    memory_file(&serde_json::to_vec(value)?, MemfdFlags::CLOEXEC)
+/// Returns an in-memory file with a value as JSON, for a process's standard input.
+pub(crate) fn to_stdin_file(value: &impl Serialize) -> io::Result<File> {
+    create_memory_file(&serde_json::to_vec(value)?, MemfdFlags::CLOEXEC)
 }

@@ -3,11 +3,11 @@
 //! Laravel's own cache would freeze the variables, and write the secrets to disk. Here the application's `config:cache`
 //! runs once for each set of values instead. Each result is a *record*, an encrypted file in `/dev/shm`.
 //!
-//! 1. A deployment's `config:cache` leaves an empty [`STAMP`]. Without one, nothing is cached.
-//! 2. A web worker that lacks the configuration calls [`WantedConfiguration::fetch`]. If no record has it, the request
-//!    runs uncached, and the worker creates the record and starts a *supervisor*.
-//! 3. [`supervise`] runs the *builder*, which is `php artisan config:cache` with the request's variables and the pool's
-//!    settings. It encrypts the result, and appends it to the record.
+//! 1. A deployment's `config:cache` leaves an empty [marker file](STAMP). Without one, nothing is cached.
+//! 2. A web worker that lacks the configuration calls [`ConfigurationLookup::get_or_start_build`]. If no record has
+//!    it, the request runs uncached, and the worker creates the record and starts a *supervisor*.
+//! 3. [`run_supervisor`] runs the *builder*, which is `php artisan config:cache` with the request's variables and the
+//!    pool's settings. It encrypts the result, and appends it to the record.
 //! 4. Each worker reads the record once, and then serves the configuration from its own memory.
 //!
 //! Both processes are the command-line PHP, in which the extension finds its [`BuildRole`]. So a PHP that cannot load
@@ -36,10 +36,10 @@ mod wanted;
 mod wording;
 
 pub use error::Error;
-pub use folder::{remove_canaries, remove_for_all_users, remove_of_application};
-pub use inputs::{Inputs, STAMP, Versions, write_stamp};
+pub use folder::{remove_application_records, remove_canary_records, remove_for_all_users};
+pub use inputs::{InputVersions, Inputs, STAMP, write_marker_file};
 pub use job::{BuildRole, BuilderInput};
 pub use pool::Pool;
 pub use report::{CacheReport, CacheReports, CacheState};
-pub use supervisor::supervise;
-pub use wanted::{BuiltConfiguration, RequestValues, WantedConfiguration};
+pub use supervisor::run_supervisor;
+pub use wanted::{BuiltConfiguration, ConfigurationLookup, RequestValues};

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use crate::error::{Error, Result};
 
 /// In a builder, these settings replace those of the pool.
-const OWN_SETTINGS: &[(&str, &str)] = &[
+const BUILDER_OVERRIDES: &[(&str, &str)] = &[
     // PHP's command line always sets these.
     ("html_errors", "0"),
     ("implicit_flush", "1"),
@@ -51,9 +51,9 @@ pub struct Pool {
     /// The folders in which this installation may have its command line. No site chooses them.
     pub program_folders: Vec<PathBuf>,
     /// The environment variables of its process.
-    pub process: Vec<(OsString, OsString)>,
+    pub env_vars: Vec<(OsString, OsString)>,
     /// The file of the cfgstore extension.
-    pub own_extension: PathBuf,
+    pub cfgstore_extension: PathBuf,
     /// The directive that loads each extension (`extension` or `zend_extension`), and its file.
     pub extensions: Vec<(&'static str, PathBuf)>,
     /// All its settings.
@@ -62,7 +62,7 @@ pub struct Pool {
 
 impl Pool {
     /// Returns the path of the command-line PHP of the same installation.
-    pub(crate) fn php(&self) -> Result<PathBuf> {
+    pub(crate) fn find_php_cli(&self) -> Result<PathBuf> {
         let [major, minor] = self.version;
         let names = [
             format!("php{major}.{minor}"),
@@ -80,12 +80,12 @@ impl Pool {
     }
 
     /// Returns the properties that two pools must have in common to share a cache.
-    pub(crate) fn identity(&self) -> impl std::hash::Hash {
-        let matters = |name: &str| {
+    pub(crate) fn cache_key(&self) -> impl std::hash::Hash {
+        let affects_cache = |name: &str| {
             name.starts_with("cfgstore.") || matches!(name, "open_basedir" | "disable_functions")
         };
-        let settings = Vec::from_iter(self.settings.iter().filter(|(name, _)| matters(name)));
-        (self.version, &self.process, &self.extensions, settings)
+        let settings = Vec::from_iter(self.settings.iter().filter(|(name, _)| affects_cache(name)));
+        (self.version, &self.env_vars, &self.extensions, settings)
     }
 
     /// Returns the builder's settings in order. A later one overrides an earlier one of the same name, except that each
@@ -104,7 +104,7 @@ impl Pool {
             settings.push((name.clone(), OsStr::from_bytes(value).into()));
         }
 
-        for (name, value) in OWN_SETTINGS {
+        for (name, value) in BUILDER_OVERRIDES {
             settings.push((name.to_string(), value.into()));
         }
         settings

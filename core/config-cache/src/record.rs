@@ -1,7 +1,7 @@
 //! A *record*: the file in `/dev/shm` with one build of Laravel's configuration.
 //!
-//! The worker that starts the build writes a [`Header`], and the build's supervisor adds its [`BuildOutcome`]. Each is
-//! a line of JSON. A record is only appended to, and a line counts once it is complete.
+//! The worker that starts the build writes a [`RecordHeader`], and the build's supervisor adds its [`BuildOutcome`].
+//! Each is a line of JSON. A record is only appended to, and a line counts once it is complete.
 //!
 //! A record needs no compatibility between versions: its name depends on the extension's version, and a missing one is
 //! built again.
@@ -19,8 +19,8 @@ use std::time::Duration;
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 
-use crate::error::{Error, Result, cannot};
-use crate::inputs::{Inputs, Versions};
+use crate::error::{Error, Result, to_system_error};
+use crate::inputs::{InputVersions, Inputs};
 
 /// The limit for a serialized configuration. That of a large application has about 60 KB.
 pub const MAX_CONFIGURATION_MIB: u64 = 2;
@@ -43,12 +43,12 @@ pub struct RecordName {
     /// each other, and only one of them is built at a time. After an edit of the dotenv file, the last good record also
     /// stays until a build succeeds.
     pub slot: u64,
-    /// A keyed hash of the variables, the [`Versions`] of the files, and the extension's version.
+    /// A keyed hash of the variables, the [`InputVersions`] of the files, and the extension's version.
     pub content: u64,
 }
 
 impl RecordName {
-    /// Parses a file's name. Only the exact result of [`RecordName::text`] counts.
+    /// Parses a file's name. Only the exact result of [`RecordName::file_name`] counts.
     pub fn parse(text: &str) -> Option<RecordName> {
         let mut parts = text.split('-').map(|part| u64::from_str_radix(part, 16).ok());
         let name = RecordName {
@@ -59,11 +59,11 @@ impl RecordName {
             slot: parts.next()??,
             content: parts.next()??,
         };
-        (name.text() == text).then_some(name)
+        (name.file_name() == text).then_some(name)
     }
 
-    /// Returns the file name: the six parts in hexadecimal, joined by hyphens.
-    pub fn text(&self) -> String {
+    /// Returns the file name: the six parts in hexadecimal, joined by hyphens, as in `9f3a-41c-7be-0-d2-65a1`.
+    pub fn file_name(&self) -> String {
         let parts = [
             self.application,
             self.environment,
@@ -76,21 +76,21 @@ impl RecordName {
     }
 
     /// Returns the part of a name that stands for an environment.
-    pub fn of_environment(cluster_id: u64, environment: &str) -> u64 {
-        hash(&[], (cluster_id, environment.trim_matches('/')))
+    pub fn hash_environment(cluster_id: u64, environment: &str) -> u64 {
+        keyed_hash(&[], (cluster_id, environment.trim_matches('/')))
     }
 
     /// Returns the part of a name that stands for an application.
-    pub fn of_application(application: &Path) -> u64 {
-        hash(&[], application.as_os_str())
+    pub fn hash_application(application: &Path) -> u64 {
+        keyed_hash(&[], application.as_os_str())
     }
 }
 
 /// Hashes a value with HMAC. With a secret `key`, the result does not help to guess a password in `value`. The key is
 /// empty for values that need no such protection.
-pub fn hash(key: &[u8], value: impl Hash) -> u64 {
-    struct Keyed(hmac::Context);
-    impl Hasher for Keyed {
+pub fn keyed_hash(key: &[u8], value: impl Hash) -> u64 {
+    struct HmacHasher(hmac::Context);
+    impl Hasher for HmacHasher {
         fn write(&mut self, bytes: &[u8]) {
             self.0.update(bytes);
         }
@@ -101,27 +101,27 @@ pub fn hash(key: &[u8], value: impl Hash) -> u64 {
         }
     }
 
-    let mut hasher = Keyed(hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, key)));
+    let mut hasher = HmacHasher(hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, key)));
     value.hash(&mut hasher);
     hasher.finish()
 }
 
 /// The first line of a record, which describes the inputs of the build.
 #[derive(Serialize, Deserialize)]
-pub struct Header {
+pub struct RecordHeader {
     pub application: PathBuf,
     pub environment: String,
     /// A revision of the store at which the values were current.
     pub revision: i64,
     pub inputs: Inputs,
-    pub versions: Versions,
+    pub versions: InputVersions,
     /// The command-line PHP.
     pub php: String,
     /// The number of earlier builds of the same content, which have all failed.
     pub failures: u32,
 }
 
-impl Header {
+impl RecordHeader {
     /// Returns whether the application still has the files from which it was built.
     pub fn is_current(&self) -> bool {
         self.inputs.versions() == Some(self.versions)
@@ -129,9 +129,9 @@ impl Header {
 
     /// Returns whether the record can still serve: the application's files are unchanged, except perhaps for the dotenv
     /// file. The record is then the fallback if an edit has broken that file.
-    pub fn is_of_use(&self) -> bool {
-        let present = self.inputs.versions();
-        present.is_some_and(|present| present.is_of_same_deployment(self.versions))
+    pub fn is_usable(&self) -> bool {
+        let current = self.inputs.versions();
+        current.is_some_and(|current| current.equals_except_dotenv(self.versions))
     }
 }
 
@@ -146,17 +146,17 @@ pub enum BuildOutcome {
 }
 
 /// An open record.
-pub struct Record {
-    pub header: Header,
+pub struct BuildRecord {
+    pub header: RecordHeader,
     /// The time since its last line was written.
     pub age: Duration,
     /// The lines after the header.
     rest: BufReader<std::io::Take<File>>,
 }
 
-impl Record {
+impl BuildRecord {
     /// Reads the header. Returns `None` unless this is a regular file with a complete one.
-    pub fn read(file: File) -> Option<Record> {
+    pub fn read(file: File) -> Option<BuildRecord> {
         let metadata = file.metadata().ok()?;
         if !metadata.is_file() {
             return None;
@@ -166,7 +166,7 @@ impl Record {
         let mut rest = BufReader::new(file.take(MAX_RECORD_BYTES));
         let mut line = String::new();
         rest.read_line(&mut line).ok()?;
-        Some(Record {
+        Some(BuildRecord {
             header: serde_json::from_str(&line).ok()?,
             // If the clock was set back, the file seems to come from the future. That distance counts as its age, so
             // that a retry does not wait for the clock to catch up.
@@ -179,7 +179,7 @@ impl Record {
     ///
     /// `is_building` says whether the build's lock was held. The caller must test that before this call reads the file.
     /// In the other order, a build that ends between the two steps would look interrupted.
-    pub fn outcome(&mut self, is_building: bool) -> Option<BuildOutcome> {
+    pub fn read_outcome(&mut self, is_building: bool) -> Option<BuildOutcome> {
         let lines = self.rest.by_ref().split(b'\n').map_while(|line| line.ok());
         let last_outcome = lines.filter_map(|line| serde_json::from_slice(&line).ok()).last();
         // A build that no longer runs and has left no outcome was interrupted.
@@ -192,8 +192,10 @@ impl Record {
 }
 
 /// Appends a header or an outcome.
-pub fn append(mut record: &File, line: &impl Serialize) -> Result {
-    let mut bytes = serde_json::to_vec(line).map_err(cannot("describe the build"))?;
+pub fn append_line(mut record: &File, line: &impl Serialize) -> Result {
+    let mut bytes = serde_json::to_vec(line).map_err(to_system_error("describe the build"))?;
     bytes.push(b'\n');
-    record.write_all(&bytes).map_err(cannot("write to /dev/shm"))
+    record
+        .write_all(&bytes)
+        .map_err(to_system_error("write to /dev/shm"))
 }

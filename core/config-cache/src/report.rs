@@ -11,9 +11,9 @@ use cfgstore_os::effective_user_id;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
-use crate::folder::{RecordFolder, check_room_for_mirror, users};
+use crate::folder::{RecordFolder, check_free_space_for_mirror, users_with_folder};
 use crate::inputs::{Inputs, STAMP};
-use crate::record::{BuildOutcome, Header, RecordName};
+use crate::record::{BuildOutcome, RecordHeader, RecordName};
 use crate::wording;
 
 /// The state of a cache.
@@ -52,31 +52,31 @@ pub(crate) enum CacheFinding<'a> {
     /// A build has failed or cannot start. `output` is the application's output, and may be empty.
     Failed { error: &'a Error, output: &'a str },
     /// No `config:cache` has run in the application.
-    NotAskedFor { application: &'a Path },
+    NotRequested { application: &'a Path },
     /// The only good build is from before the last edit of the dotenv file.
-    OnlyBeforeEdit,
+    OlderThanDotenv,
     /// The caller sees no record, but cannot look into the folders of other users.
-    PerhapsOfOtherUser,
-    /// No record exists. `is_asked_for` is false if nobody can tell whether `config:cache` has run.
-    NoBuild { is_asked_for: bool },
+    MaybeInOtherUsersFolder,
+    /// No record exists. `is_requested` is false if nobody can tell whether `config:cache` has run.
+    NoBuild { is_requested: bool },
 }
 
 /// The records that the caller can read.
 #[derive(Default)]
 pub struct CacheReports {
-    records: Vec<ExaminedRecord>,
-    obstacles: Vec<Obstacle>,
+    records: Vec<RecordStatus>,
+    storage_problems: Vec<StorageProblem>,
 }
 
-struct ExaminedRecord {
+struct RecordStatus {
     /// The user in whose folder the record lies.
     user: u32,
-    header: Header,
+    header: RecordHeader,
     report: CacheReport,
 }
 
 /// A problem that may explain a missing record, such as a full `/dev/shm`.
-struct Obstacle {
+struct StorageProblem {
     /// The user whom it concerns, or `None` if it concerns all.
     user: Option<u32>,
     report: CacheReport,
@@ -86,35 +86,39 @@ impl CacheReports {
     /// Reads the folders of all users, as far as the caller may.
     pub fn read() -> CacheReports {
         let mut reports = CacheReports::default();
-        if let Err(error) = check_room_for_mirror(0) {
-            reports.add_obstacle(None, "", &error);
+        if let Err(error) = check_free_space_for_mirror(0) {
+            reports.add_storage_problem(None, "", &error);
         }
-        for user in users() {
+        for user in users_with_folder() {
             reports.read_folder(user);
         }
         reports
     }
 
     fn read_folder(&mut self, user: u32) {
-        let whose = wording::for_user(user);
-        let folder = match RecordFolder::of(user) {
+        let owner_phrase = wording::user_phrase(user);
+        let folder = match RecordFolder::open_for_user(user) {
             Ok(folder) => folder,
-            Err(error @ Error::NotPrivate(_)) => return self.add_obstacle(Some(user), &whose, &error),
+            Err(error @ Error::NotPrivate(_)) => {
+                return self.add_storage_problem(Some(user), &owner_phrase, &error);
+            }
             Err(_) => return,
         };
 
-        for name in folder.names() {
-            self.records.extend(examine(&folder, &name, user, &whose));
+        for name in folder.list_records() {
+            self.records
+                .extend(read_record_status(&folder, &name, user, &owner_phrase));
         }
-        if let Err(error) = folder.check_share(0) {
-            self.add_obstacle(Some(user), &whose, &error);
+        if let Err(error) = folder.check_quota(0) {
+            self.add_storage_problem(Some(user), &owner_phrase, &error);
         }
     }
 
-    /// Adds a problem. `whose` is a phrase such as " for user shop", and is empty if the problem concerns all users.
-    fn add_obstacle(&mut self, user: Option<u32>, whose: &str, error: &Error) {
-        let report = CacheFinding::Failed { error, output: "" }.report(whose);
-        self.obstacles.push(Obstacle { user, report });
+    /// Adds a problem. `owner_phrase` is a phrase such as " for user shop", and is empty if the problem concerns all
+    /// users.
+    fn add_storage_problem(&mut self, user: Option<u32>, owner_phrase: &str, error: &Error) {
+        let report = CacheFinding::Failed { error, output: "" }.report(owner_phrase);
+        self.storage_problems.push(StorageProblem { user, report });
     }
 
     /// Returns the reports about an application's cache, and at least one. `application` is `None` if its directory is
@@ -128,25 +132,25 @@ impl CacheReports {
         application: Option<&Path>,
         site_users: &BTreeSet<u32>,
     ) -> Vec<CacheReport> {
-        // Caching is off if `config:cache` has left neither its stamp (an empty marker file) nor a real cache.
+        // Caching is off if `config:cache` has left neither its marker file nor a real cache.
         // `try_exists` fails if the caller may not look into the folder, and nothing is concluded then.
         if let Some(application) = application
             && application.join(STAMP).try_exists().is_ok()
             && Inputs::of(application, None).versions().is_none()
         {
-            return vec![CacheFinding::NotAskedFor { application }.report("")];
+            return vec![CacheFinding::NotRequested { application }.report("")];
         }
 
-        let is_of_site = |user: u32| site_users.is_empty() || site_users.contains(&user);
-        let is_of_application = |record: &&ExaminedRecord| {
-            is_of_site(record.user)
+        let is_site_user = |user: u32| site_users.is_empty() || site_users.contains(&user);
+        let belongs_to_application = |record: &&RecordStatus| {
+            is_site_user(record.user)
                 && record.header.environment == environment.trim_matches('/')
                 && application.is_none_or(|directory| is_same(directory, &record.header.application))
         };
-        let own_records = || self.records.iter().filter(is_of_application);
+        let application_records = || self.records.iter().filter(belongs_to_application);
 
         // The best answer comes from the builds of the application's present files.
-        let current = own_records().filter(|record| record.header.is_current());
+        let current = application_records().filter(|record| record.header.is_current());
         let mut reports = Vec::from_iter(current.map(|record| record.report.clone()));
         reports.sort_by(|one, other| one.text.cmp(&other.text));
         reports.dedup();
@@ -155,27 +159,29 @@ impl CacheReports {
         }
 
         // Without such a build, requests may still be using one from before the last edit of the dotenv file.
-        if own_records().any(|record| record.header.is_of_use() && record.report.state == CacheState::Cached)
+        if application_records()
+            .any(|record| record.header.is_usable() && record.report.state == CacheState::Cached)
         {
-            return vec![CacheFinding::OnlyBeforeEdit.report("")];
+            return vec![CacheFinding::OlderThanDotenv.report("")];
         }
 
         // Otherwise look for a reason why there is no record.
-        let obstacles = self
-            .obstacles
+        let storage_problems = self
+            .storage_problems
             .iter()
-            .filter(|obstacle| obstacle.user.is_none_or(is_of_site));
-        let reports = Vec::from_iter(obstacles.map(|obstacle| obstacle.report.clone()));
+            .filter(|problem| problem.user.is_none_or(is_site_user));
+        let reports = Vec::from_iter(storage_problems.map(|problem| problem.report.clone()));
         if !reports.is_empty() {
             return reports;
         }
 
-        let has_closed_folders = effective_user_id() != 0 && users().any(|user| user != effective_user_id());
-        let finding = if has_closed_folders {
-            CacheFinding::PerhapsOfOtherUser
+        let has_unreadable_folders =
+            effective_user_id() != 0 && users_with_folder().any(|user| user != effective_user_id());
+        let finding = if has_unreadable_folders {
+            CacheFinding::MaybeInOtherUsersFolder
         } else {
             CacheFinding::NoBuild {
-                is_asked_for: application.is_some(),
+                is_requested: application.is_some(),
             }
         };
         vec![finding.report("")]
@@ -183,17 +189,22 @@ impl CacheReports {
 }
 
 /// Reads one record, and says how its build has ended.
-fn examine(folder: &RecordFolder, name: &RecordName, user: u32, whose: &str) -> Option<ExaminedRecord> {
-    let mut record = folder.read(name)?;
-    let outcome = record.outcome(folder.is_building(name));
+fn read_record_status(
+    folder: &RecordFolder,
+    name: &RecordName,
+    user: u32,
+    owner_phrase: &str,
+) -> Option<RecordStatus> {
+    let mut record = folder.read_record(name)?;
+    let outcome = record.read_outcome(folder.is_building(name));
     let finding = match &outcome {
         Some(BuildOutcome::Built(_)) => CacheFinding::Cached,
         Some(BuildOutcome::Failed(error, output)) => CacheFinding::Failed { error, output },
         None => CacheFinding::Building,
     };
-    Some(ExaminedRecord {
+    Some(RecordStatus {
         user,
         header: record.header,
-        report: finding.report(&wording::for_record(whose, name.canaries > 0)),
+        report: finding.report(&wording::with_canary_phrase(owner_phrase, name.canaries > 0)),
     })
 }

@@ -11,20 +11,20 @@ use std::os::fd::AsFd;
 
 use cfgstore_client::seal::Keyring;
 
-use crate::builder::build;
+use crate::builder::run_builder;
 use crate::error::{Error, Result};
 use crate::folder::RecordFolder;
 use crate::job::BuildJob;
-use crate::record::{BuildOutcome, RecordName, append};
+use crate::record::{BuildOutcome, RecordName, append_line};
 
 const MAX_SUMMARY_CHARACTERS: usize = 400;
 /// A value of at least this length is redacted from the output of a failed build. A shorter one is redacted only if it
 /// is a secret, because replacing `1` or `file` would garble any message.
-const MIN_HIDDEN_BYTES: usize = 12;
+const MIN_REDACTED_BYTES: usize = 12;
 
 /// Runs the [`BuildJob`] on the standard input. If this returns an error, the record has no outcome, and its build
 /// counts as interrupted.
-pub fn supervise() -> io::Result<()> {
+pub fn run_supervisor() -> io::Result<()> {
     // The worker has passed the open record as the standard output, and the locked folder as the standard error.
     let job: BuildJob = serde_json::from_reader(io::stdin().lock())?;
     let record = File::from(io::stdout().as_fd().try_clone_to_owned()?);
@@ -32,30 +32,35 @@ pub fn supervise() -> io::Result<()> {
 
     // Remove the records whose application has changed or gone. No request comes for a directory that a deployment has
     // deleted, so nobody else would remove its records.
-    folder.remove(|name| folder.read(name).is_some_and(|other| !other.header.is_of_use()));
+    folder.remove_records(|name| {
+        folder
+            .read_record(name)
+            .is_some_and(|other| !other.header.is_usable())
+    });
 
     let mut output = Vec::new();
-    let sealed = build(&job, &mut output).and_then(|configuration| seal(&job, &configuration, &folder));
+    let sealed = run_builder(&job, &mut output)
+        .and_then(|configuration| encrypt_configuration(&job, &configuration, &folder));
     let outcome = match sealed {
         Ok(sealed) => BuildOutcome::Built(sealed),
         Err(error @ (Error::Failed(_) | Error::TimedOut(_) | Error::NoResult)) => {
-            BuildOutcome::Failed(error, summary(&output, &job))
+            BuildOutcome::Failed(error, summarize_output(&output, &job))
         }
         Err(error) => BuildOutcome::Failed(error, String::new()),
     };
-    append(&record, &outcome).map_err(io::Error::other)?;
+    append_line(&record, &outcome).map_err(io::Error::other)?;
 
     // A good build replaces the earlier ones in its *slot*, which are those for the same application and pool.
     if matches!(outcome, BuildOutcome::Built(_))
-        && let Some(own) = RecordName::parse(&job.record)
+        && let Some(this_record) = RecordName::parse(&job.record)
     {
-        folder.remove(|other| other.slot == own.slot && *other != own);
+        folder.remove_records(|other| other.slot == this_record.slot && *other != this_record);
     }
     Ok(())
 }
 
 /// Encrypts a configuration, and makes room for it in the folder.
-fn seal(job: &BuildJob, configuration: &[u8], folder: &RecordFolder) -> Result<String> {
+fn encrypt_configuration(job: &BuildJob, configuration: &[u8], folder: &RecordFolder) -> Result<String> {
     let keys = Keyring::from_line(&job.keys).ok_or(Error::NoKey)?;
     let sealed = keys
         .seal(job.record.as_bytes(), configuration)
@@ -66,27 +71,27 @@ fn seal(job: &BuildJob, configuration: &[u8], folder: &RecordFolder) -> Result<S
 
 /// Returns the start of a failed builder's output in one line. An exception may quote a password, so `${NAME}` replaces
 /// the value of each variable.
-fn summary(output: &[u8], job: &BuildJob) -> String {
+fn summarize_output(output: &[u8], job: &BuildJob) -> String {
     // The console indents each line of a multi-line value. So the white space in both the values and the output is
     // reduced to single spaces before they are compared.
-    let in_one_line = |text: &str| Vec::from_iter(text.split_whitespace()).join(" ");
-    let mut hidden = Vec::from_iter(
+    let collapse_whitespace = |text: &str| Vec::from_iter(text.split_whitespace()).join(" ");
+    let mut to_redact = Vec::from_iter(
         job.variables
             .iter()
-            .map(|(name, value)| (name, in_one_line(value))),
+            .map(|(name, value)| (name, collapse_whitespace(value))),
     );
-    hidden.retain(|(name, value)| {
-        value.len() >= MIN_HIDDEN_BYTES || (job.secrets.contains(*name) && !value.is_empty())
+    to_redact.retain(|(name, value)| {
+        value.len() >= MIN_REDACTED_BYTES || (job.secrets.contains(*name) && !value.is_empty())
     });
     // The longest value comes first, because another one may be its beginning.
-    hidden.sort_by_key(|(_, value)| Reverse(value.len()));
+    to_redact.sort_by_key(|(_, value)| Reverse(value.len()));
 
-    let text = in_one_line(&String::from_utf8_lossy(output));
+    let text = collapse_whitespace(&String::from_utf8_lossy(output));
     let mut rest = text.chars();
     let mut summary = String::new();
     // Each round copies one character, or replaces one whole value.
     for _ in 0..MAX_SUMMARY_CHARACTERS {
-        let value_here = hidden
+        let value_here = to_redact
             .iter()
             .find_map(|(name, value)| Some((name, rest.as_str().strip_prefix(value)?)));
         match value_here {
