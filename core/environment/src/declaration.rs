@@ -6,10 +6,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::name::FOLDER;
+use crate::name::ENV_SEPARATOR;
 
 /// Every declaration begins with these bytes, so a reader recognises one without parsing it.
-const START: &[u8] = br#"{"$environment":"#;
+const DECLARATION_PREFIX: &[u8] = br#"{"$environment":"#;
 
 /// The content of a declaration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,12 +35,13 @@ impl Declaration {
     /// end of `/env/`, or nothing.
     #[inline]
     pub fn is_entry(key: &[u8], value: &[u8]) -> bool {
-        value.starts_with(START) && (key.ends_with(FOLDER.as_bytes()) || FOLDER.as_bytes().ends_with(key))
+        value.starts_with(DECLARATION_PREFIX)
+            && (key.ends_with(ENV_SEPARATOR.as_bytes()) || ENV_SEPARATOR.as_bytes().ends_with(key))
     }
 
     /// Reads the stored form.
     pub fn parse(value: &[u8]) -> Option<Declaration> {
-        if !value.starts_with(START) {
+        if !value.starts_with(DECLARATION_PREFIX) {
             return None;
         }
         serde_json::from_slice(value).ok()

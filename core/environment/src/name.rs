@@ -12,7 +12,7 @@ use cfgstore_common::namespace::is_reserved;
 use crate::error::{Error, Problem};
 
 /// The separator between the environment and the variable in a key.
-pub(crate) const FOLDER: &str = "/env/";
+pub(crate) const ENV_SEPARATOR: &str = "/env/";
 const MAX_NAME_BYTES: usize = 128;
 
 /// The name of an environment, such as `shop/prod`. No part is `env`, so one environment never contains another.
@@ -27,11 +27,13 @@ impl FromStr for Name {
         let name = text.strip_prefix('/').unwrap_or(text);
         let name = Name(name.strip_suffix('/').unwrap_or(name).to_owned());
 
-        let is_legal_part = |part: &str| {
-            !matches!(part, "" | "env") && !part.starts_with(['.', '-']) && consists_of(part, b"_.-")
+        let is_valid_part = |part: &str| {
+            !matches!(part, "" | "env")
+                && !part.starts_with(['.', '-'])
+                && has_only_allowed_chars(part, b"_.-")
         };
         if name.0.len() > MAX_NAME_BYTES
-            || !name.0.split('/').all(is_legal_part)
+            || !name.0.split('/').all(is_valid_part)
             || is_reserved(name.prefix().as_bytes())
         {
             return Err(Problem::IllegalEnvironment.of(text));
@@ -45,8 +47,8 @@ impl Name {
     /// not know whether that environment exists.
     pub fn of_key(key: &[u8]) -> Option<(Name, &[u8])> {
         // `/env/` begins at most `MAX_NAME_BYTES + 1` bytes into the key, after the leading slash and the longest name.
-        let mut windows = key.windows(FOLDER.len()).take(MAX_NAME_BYTES + 2);
-        let end = windows.position(|window| window == FOLDER.as_bytes())?;
+        let mut windows = key.windows(ENV_SEPARATOR.len()).take(MAX_NAME_BYTES + 2);
+        let end = windows.position(|window| window == ENV_SEPARATOR.as_bytes())?;
         let name: Name = str::from_utf8(&key[..end]).ok()?.parse().ok()?;
         let rest = key.strip_prefix(name.folder().as_bytes())?;
         Some((name, rest))
@@ -69,7 +71,7 @@ impl Name {
 
     /// Returns the key of a variable.
     pub fn key(&self, variable: &str) -> String {
-        format!("/{}{FOLDER}{variable}", self.0)
+        format!("/{}{ENV_SEPARATOR}{variable}", self.0)
     }
 }
 
@@ -81,17 +83,17 @@ impl fmt::Display for Name {
 
 /// Checks the name of a variable. It needs a letter, because PHP would take a number for an array index.
 pub fn check_name(name: &[u8]) -> Result<&str, Error> {
-    let is_legal = |name: &&str| {
+    let is_valid = |name: &&str| {
         name.len() <= MAX_NAME_BYTES
-            && consists_of(name, b"_.")
-            && name.contains(|letter: char| letter.is_ascii_alphabetic())
+            && has_only_allowed_chars(name, b"_.")
+            && name.contains(|character: char| character.is_ascii_alphabetic())
     };
-    let legal = str::from_utf8(name).ok().filter(is_legal);
-    legal.ok_or_else(|| Problem::IllegalName.of(&String::from_utf8_lossy(name)))
+    let valid = str::from_utf8(name).ok().filter(is_valid);
+    valid.ok_or_else(|| Problem::IllegalName.of(&String::from_utf8_lossy(name)))
 }
 
 /// Returns whether a text has only ASCII letters, digits and these signs.
-fn consists_of(text: &str, signs: &[u8]) -> bool {
+fn has_only_allowed_chars(text: &str, punctuation: &[u8]) -> bool {
     text.bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || signs.contains(&byte))
+        .all(|byte| byte.is_ascii_alphanumeric() || punctuation.contains(&byte))
 }

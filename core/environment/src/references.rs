@@ -26,26 +26,26 @@ pub(crate) const MAX_DEPTH: usize = 16;
 pub(crate) const MAX_REFERENCES: usize = 32;
 
 /// The size and the references of a variable, which suffice to check the limits.
-struct Outline<'a> {
+struct VariableInfo<'a> {
     /// The size of its value without that of its targets.
-    own_bytes: usize,
+    literal_bytes: usize,
     /// The target of each of its references.
     uses: Vec<&'a str>,
 }
 
-/// The outlines of an environment's variables, by their names.
-type Outlines<'a> = BTreeMap<&'a str, Outline<'a>>;
+/// The sizes and references of an environment's variables, by their names.
+type VariableInfos<'a> = BTreeMap<&'a str, VariableInfo<'a>>;
 
 /// Checks without decrypting that [`resolve`] will accept these variables.
 pub fn check(environment: &Name, variables: &BTreeMap<&str, &Stored>) -> Result<(), Error> {
-    let outlines = variables.iter().map(|(name, stored)| {
-        let outline = Outline {
-            own_bytes: stored.own_bytes(),
+    let infos = variables.iter().map(|(name, stored)| {
+        let info = VariableInfo {
+            literal_bytes: stored.literal_bytes(),
             uses: stored.uses(),
         };
-        (*name, outline)
+        (*name, info)
     });
-    targets_first(environment, &outlines.collect()).map(drop)
+    sort_topologically(environment, &infos.collect()).map(drop)
 }
 
 /// Returns the values that an application sees.
@@ -53,16 +53,16 @@ pub fn resolve(
     environment: &Name,
     texts: &BTreeMap<String, Text>,
 ) -> Result<BTreeMap<String, String>, Error> {
-    let outlines = texts.iter().map(|(name, text)| {
-        let outline = Outline {
-            own_bytes: text.own_texts().map(String::len).sum(),
+    let infos = texts.iter().map(|(name, text)| {
+        let info = VariableInfo {
+            literal_bytes: text.literal_pieces().map(String::len).sum(),
             uses: text.uses().collect(),
         };
-        (name.as_str(), outline)
+        (name.as_str(), info)
     });
 
     let mut values = BTreeMap::<String, String>::new();
-    for name in targets_first(environment, &outlines.collect())? {
+    for name in sort_topologically(environment, &infos.collect())? {
         let value = String::from_iter(texts[name].parts().iter().map(|part| match part {
             Part::Literal(text) => text.as_str(),
             Part::Reference { name, default } if values[name].is_empty() => default,
@@ -74,9 +74,9 @@ pub fn resolve(
 }
 
 /// Orders the variables so that each follows its targets, and applies the limits.
-fn targets_first<'a>(environment: &Name, outlines: &Outlines<'a>) -> Result<Vec<&'a str>, Error> {
-    for (name, Outline { uses, .. }) in outlines {
-        if let Some(&target) = uses.iter().find(|target| !outlines.contains_key(*target)) {
+fn sort_topologically<'a>(environment: &Name, infos: &VariableInfos<'a>) -> Result<Vec<&'a str>, Error> {
+    for (name, VariableInfo { uses, .. }) in infos {
+        if let Some(&target) = uses.iter().find(|target| !infos.contains_key(*target)) {
             return Err(Problem::MissingTarget(target.into()).of(name));
         }
     }
@@ -86,15 +86,15 @@ fn targets_first<'a>(environment: &Name, outlines: &Outlines<'a>) -> Result<Vec<
     let mut order = Vec::new();
     let mut sizes = BTreeMap::new();
     let mut total_bytes = 0;
-    let mut waiting = Vec::from_iter(outlines);
+    let mut unresolved = Vec::from_iter(infos);
     for _ in 0..=MAX_DEPTH {
         let ready: Vec<_>;
-        (ready, waiting) = waiting
+        (ready, unresolved) = unresolved
             .into_iter()
-            .partition(|(_, outline)| outline.uses.iter().all(|target| sizes.contains_key(target)));
+            .partition(|(_, info)| info.uses.iter().all(|target| sizes.contains_key(target)));
 
-        for (&name, Outline { own_bytes, uses }) in ready {
-            let value_bytes = own_bytes + uses.iter().map(|target| sizes[target]).sum::<usize>();
+        for (&name, VariableInfo { literal_bytes, uses }) in ready {
+            let value_bytes = literal_bytes + uses.iter().map(|target| sizes[target]).sum::<usize>();
             // In a process's environment, a variable also has a `=` and a zero byte.
             let variable_bytes = name.len() + value_bytes + 2;
             if variable_bytes > MAX_VARIABLE_BYTES || uses.len() > MAX_REFERENCES {
@@ -112,13 +112,13 @@ fn targets_first<'a>(environment: &Name, outlines: &Outlines<'a>) -> Result<Vec<
     // A variable that still waits depends on a cycle, or on too long a chain. The error should name a variable inside
     // the cycle: with `A -> B -> C -> B`, that is B or C, and not A. So follow the references from the first waiting
     // variable, visiting as many variables as are waiting. If none waits, the walk is empty, and all is well.
-    let first_waiting = waiting.first().map(|(name, _)| **name);
-    let waiting_target = |name: &&str| {
-        let mut targets = outlines[name].uses.iter().copied();
+    let first_unresolved = unresolved.first().map(|(name, _)| **name);
+    let unresolved_target = |name: &&str| {
+        let mut targets = infos[name].uses.iter().copied();
         targets.find(|target| !sizes.contains_key(target))
     };
-    let chain = std::iter::successors(first_waiting, waiting_target);
-    match chain.take(waiting.len()).last() {
+    let chain = std::iter::successors(first_unresolved, unresolved_target);
+    match chain.take(unresolved.len()).last() {
         Some(name) => Err(Problem::Cycle.of(name)),
         None => Ok(order),
     }

@@ -72,7 +72,7 @@ impl Stored {
         } else {
             Text::literal(from_json::<String>(value)?)
         };
-        if text.own_texts().any(|piece| piece.contains('\0')) {
+        if text.literal_pieces().any(|piece| piece.contains('\0')) {
             return Err(Problem::ZeroByte);
         }
         Ok(Stored::Plain(text))
@@ -153,9 +153,9 @@ impl Stored {
     }
 
     /// Returns an upper bound for its size without that of its targets.
-    pub(crate) fn own_bytes(&self) -> usize {
+    pub(crate) fn literal_bytes(&self) -> usize {
         match self {
-            Stored::Plain(text) => text.own_texts().map(String::len).sum(),
+            Stored::Plain(text) => text.literal_pieces().map(String::len).sum(),
             // Base64 has four characters for three bytes.
             Stored::Secret { sealed, .. } => sealed.len() * 3 / 4,
         }

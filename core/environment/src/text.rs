@@ -26,7 +26,7 @@ pub enum Part {
 
 impl Part {
     /// Parses the text between `${` and `}`.
-    fn in_braces(inner: &str) -> Result<Part, Problem> {
+    fn parse_placeholder(inner: &str) -> Result<Part, Problem> {
         if inner == "$" {
             return Ok(Part::Literal("$".into()));
         }
@@ -53,7 +53,7 @@ impl Text {
         let mut parts = Vec::new();
         while let Some((before, rest)) = template.split_once("${") {
             let (inner, after) = rest.split_once('}').ok_or(Problem::MalformedReference)?;
-            parts.extend([Part::Literal(before.into()), Part::in_braces(inner)?]);
+            parts.extend([Part::Literal(before.into()), Part::parse_placeholder(inner)?]);
             template = after;
         }
         parts.push(Part::Literal(template.into()));
@@ -92,7 +92,7 @@ impl Text {
     }
 
     /// Returns the pieces that it can add to a value by itself: its literals, and the defaults of its references.
-    pub(crate) fn own_texts(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn literal_pieces(&self) -> impl Iterator<Item = &String> {
         self.0
             .iter()
             .map(|(Part::Literal(text) | Part::Reference { default: text, .. })| text)

@@ -50,7 +50,7 @@ pub enum EditError {
 /// Returns the document with `value` at `path`. Missing objects are created, and the position after the end of a
 /// list appends.
 pub fn set(document: &[u8], path: &[u8], value: &[u8]) -> Result<Vec<u8>, EditError> {
-    let names = names(path)?;
+    let names = decode_segments(path)?;
     let value = json::parse(value).ok_or(EditError::ValueNotJson)?;
     if names.len() + json::depth(value) > MAX_DEPTH {
         return Err(EditError::TooDeep);
@@ -73,17 +73,17 @@ pub fn set(document: &[u8], path: &[u8], value: &[u8]) -> Result<Vec<u8>, EditEr
         {
             return Err(EditError::NoList(number.clone()));
         }
-        let wrap = |value, name: &String| json::object([(json::quote(name), value)]);
+        let wrap = |value, name: &String| json::build_object([(json::quote(name), value)]);
         let value = remaining.iter().rfold(value.to_owned(), wrap);
-        let (range, text) = append(document, current, &container, name, value)?;
+        let (range, text) = append_item(document, current, &container, name, value)?;
         return Ok(splice(document, range, &text));
     }
-    Ok(splice(document, span(document, current), value))
+    Ok(splice(document, byte_range(document, current), value))
 }
 
 /// Returns the document without the member or item at `path`.
 pub fn remove(document: &[u8], path: &[u8]) -> Result<Vec<u8>, EditError> {
-    let names = names(path)?;
+    let names = decode_segments(path)?;
     let (name, parents) = names.split_last().expect("a path has a segment");
     let mut current = json::parse(document).ok_or(EditError::NotJson)?;
     for parent in parents {
@@ -116,7 +116,7 @@ pub fn remove(document: &[u8], path: &[u8]) -> Result<Vec<u8>, EditError> {
 }
 
 /// Returns the segments of a path without their escapes.
-fn names(path: &[u8]) -> Result<Vec<String>, EditError> {
+fn decode_segments(path: &[u8]) -> Result<Vec<String>, EditError> {
     let name = |segment: std::borrow::Cow<[u8]>| {
         let name = String::from_utf8(segment.into_owned()).ok();
         name.filter(|name| !name.is_empty()).ok_or(EditError::BadSegment)
@@ -130,7 +130,7 @@ fn names(path: &[u8]) -> Result<Vec<String>, EditError> {
 
 /// Adds an item to a container, whose JSON is `text`. Returns the bytes of the document to replace, and their
 /// replacement.
-fn append(
+fn append_item(
     document: &[u8],
     text: &str,
     container: &Container,
@@ -139,7 +139,7 @@ fn append(
 ) -> Result<(Range<usize>, String), EditError> {
     let length = container.items.len();
     let is_next_index = !container.is_object && path::index(name.as_bytes()) == Some(length);
-    let whole = span(document, text);
+    let whole = byte_range(document, text);
 
     // An empty container has no layout to imitate.
     let Some(last) = container.items.last() else {
@@ -150,9 +150,9 @@ fn append(
             Ok((after_bracket, value))
         } else if path::index(name.as_bytes()).is_none() {
             // PHP writes an empty array as a list, so an empty list must be able to become an object.
-            Ok((whole, json::object([(json::quote(name), value)])))
+            Ok((whole, json::build_object([(json::quote(name), value)])))
         } else {
-            Err(outside(name, 0))
+            Err(outside_list_error(name, 0))
         };
     };
 
@@ -164,29 +164,29 @@ fn append(
     let indent = &before[before.trim_ascii_end().len()..];
     let item = match last.name {
         Some(last_name) => {
-            let colon = between(span(document, last_name).end..span(document, last.value).start);
+            let colon = between(byte_range(document, last_name).end..byte_range(document, last.value).start);
             format!(",{indent}{}{colon}{value}", json::quote(name))
         }
         None if is_next_index => format!(",{indent}{value}"),
-        None => return Err(outside(name, length)),
+        None => return Err(outside_list_error(name, length)),
     };
     Ok((last_span.end..last_span.end, item))
 }
 
-fn outside(segment: &str, length: usize) -> EditError {
+fn outside_list_error(segment: &str, length: usize) -> EditError {
     let segment = segment.to_owned();
     EditError::OutsideList { segment, length }
 }
 
 /// Returns the position of `part`, which was borrowed from `document`.
-fn span(document: &[u8], part: &str) -> Range<usize> {
+fn byte_range(document: &[u8], part: &str) -> Range<usize> {
     let start = part.as_ptr().addr() - document.as_ptr().addr();
     start..start + part.len()
 }
 
 /// Returns the position of an item in `document`, including its name if it has one.
 fn item_span(document: &[u8], item: &Item) -> Range<usize> {
-    span(document, item.name.unwrap_or(item.value)).start..span(document, item.value).end
+    byte_range(document, item.name.unwrap_or(item.value)).start..byte_range(document, item.value).end
 }
 
 /// Returns the document with `text` in place of the bytes in `range`.

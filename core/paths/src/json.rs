@@ -40,14 +40,14 @@ pub fn is_same(left: &[u8], right: &[u8]) -> bool {
         return true;
     }
     match (parse(left), parse(right)) {
-        (Some(left), Some(right)) => tokens(left).eq(tokens(right)),
+        (Some(left), Some(right)) => tokenize(left).eq(tokenize(right)),
         _ => false,
     }
 }
 
 /// Splits valid JSON into tokens for a comparison, and drops the white space. Each string is one token, with its
 /// escapes normalized. Every other character is a token of its own.
-fn tokens(mut rest: &str) -> impl Iterator<Item = Cow<'_, str>> {
+fn tokenize(mut rest: &str) -> impl Iterator<Item = Cow<'_, str>> {
     std::iter::from_fn(move || {
         rest = rest.trim_ascii_start();
         let length = if rest.starts_with('"') {
@@ -79,7 +79,9 @@ pub(crate) fn quote(text: &str) -> String {
 }
 
 /// Returns the object with these members, whose names are quoted already.
-pub(crate) fn object<N: AsRef<str>, V: AsRef<str>>(members: impl IntoIterator<Item = (N, V)>) -> String {
+pub(crate) fn build_object<N: AsRef<str>, V: AsRef<str>>(
+    members: impl IntoIterator<Item = (N, V)>,
+) -> String {
     let mut text = String::from("{");
     for (name, value) in members {
         let comma = if text.len() > 1 { "," } else { "" };

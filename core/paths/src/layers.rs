@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 
 use crate::json::{self, Item, MAX_DEPTH};
-use crate::outline::Outline;
+use crate::outline::ObjectIndex;
 use crate::sealed;
 
 /// Maximum number of layers.
@@ -126,7 +126,7 @@ impl Layers {
         let base = Cow::Borrowed(documents.pop()?);
         let merged = documents
             .iter()
-            .rfold(base, |target, patch| merge(&target, patch).into());
+            .rfold(base, |target, patch| apply_merge_patch(&target, patch).into());
         Some(Cow::Owned(merged.into_owned().into_bytes()))
     }
 }
@@ -188,18 +188,18 @@ struct PairedMember<'a> {
 
 /// Applies a JSON merge patch to an object. It uses an explicit stack, because deep recursion would overflow the 128
 /// KiB that a thread has under musl.
-fn merge(target: &str, patch: &str) -> String {
-    // An `Outline` looks up the members of each object in a document.
-    let targets = Outline::of(target);
-    let patches = Outline::of(patch);
-    let members = |target: &str, patch: &str| paired(targets.members(target), patches.members(patch));
+fn apply_merge_patch(target: &str, patch: &str) -> String {
+    // An `ObjectIndex` looks up the members of each object in a document.
+    let targets = ObjectIndex::of(target);
+    let patches = ObjectIndex::of(patch);
+    let members = |target: &str, patch: &str| pair_members(targets.members(target), patches.members(patch));
 
     let mut text = String::from("{");
     // For each object that is being written, this has the members that are still to come.
-    let mut unfinished = vec![members(target, patch).into_iter()];
-    while let Some(innermost) = unfinished.last_mut() {
+    let mut stack = vec![members(target, patch).into_iter()];
+    while let Some(innermost) = stack.last_mut() {
         let Some(member) = innermost.next() else {
-            unfinished.pop();
+            stack.pop();
             text.push('}');
             continue;
         };
@@ -211,9 +211,9 @@ fn merge(target: &str, patch: &str) -> String {
 
         text.extend([if text.ends_with('{') { "" } else { "," }, member.name, ":"]);
         let is_nested_patch = member.in_patch.is_some() && value.starts_with('{');
-        if is_nested_patch && unfinished.len() < MAX_DEPTH {
+        if is_nested_patch && stack.len() < MAX_DEPTH {
             text.push('{');
-            unfinished.push(members(member.in_target.unwrap_or("null"), value).into_iter());
+            stack.push(members(member.in_target.unwrap_or("null"), value).into_iter());
         } else {
             text.push_str(value);
         }
@@ -222,7 +222,7 @@ fn merge(target: &str, patch: &str) -> String {
 }
 
 /// Pairs the members of two objects by name, in the order in which the names first occur.
-fn paired<'a>(target: &[Item<'a>], patch: &[Item<'a>]) -> Vec<PairedMember<'a>> {
+fn pair_members<'a>(target: &[Item<'a>], patch: &[Item<'a>]) -> Vec<PairedMember<'a>> {
     let mut members = Vec::<PairedMember>::new();
     let mut positions = HashMap::new();
     for (items, is_patch) in [(target, false), (patch, true)] {

@@ -16,7 +16,7 @@ pub const MAX_PARTS: usize = 64;
 pub struct TooManyParts(pub String);
 
 /// Returns the parts of a key that are not empty.
-fn parts(key: &[u8]) -> impl Iterator<Item = &[u8]> {
+fn split_key(key: &[u8]) -> impl Iterator<Item = &[u8]> {
     key.split(|&byte| byte == b'/').filter(|part| !part.is_empty())
 }
 
@@ -39,10 +39,10 @@ impl<'k, V> Tree<'k, V> {
     pub fn of(entries: impl IntoIterator<Item = (&'k [u8], V)>) -> Result<Self, TooManyParts> {
         let mut root = Tree::empty();
         for (key, value) in entries {
-            if parts(key).nth(MAX_PARTS).is_some() {
+            if split_key(key).nth(MAX_PARTS).is_some() {
                 return Err(TooManyParts(String::from_utf8_lossy(key).into_owned()));
             }
-            let node = parts(key).fold(&mut root, Tree::child);
+            let node = split_key(key).fold(&mut root, Tree::child);
             node.value = Some(value);
         }
         // A key without parts has stored its value in the root.
@@ -117,5 +117,5 @@ fn render<'a>(tree: &Tree<'a, &'a [u8]>, inherited: Option<&'a str>) -> Cow<'a, 
         let value = render(child, replaced.get(*name).copied());
         members.push((json::quote(&String::from_utf8_lossy(name)), value));
     }
-    json::object(members).into()
+    json::build_object(members).into()
 }

@@ -29,8 +29,8 @@ pub const DATA_KEYS_PREFIX: &str = "/_cfgstore/env/keys/";
 
 const MAX_FILE_BYTES: u64 = 16 << 10;
 /// Each master key is a keyring of its own, in which it has this id.
-const ID: &str = "master";
-const HEADING: &str =
+const MASTER_KEY_ID: &str = "master";
+const FILE_HEADER: &str =
     "# With a backup of its cfgstore, this key decrypts all secrets of environments. Keep them apart.\n";
 
 /// Returns the non-empty lines of a *record*: the value at [`CHECKS_KEY`], or one below [`DATA_KEYS_PREFIX`].
@@ -47,7 +47,7 @@ pub struct MasterKeys(Vec<Keyring>);
 impl MasterKeys {
     /// Creates one random key.
     pub fn generate() -> io::Result<MasterKeys> {
-        let key = Keyring::generate(ID, Vec::new()).map_err(io::Error::other)?;
+        let key = Keyring::generate(MASTER_KEY_ID, Vec::new()).map_err(io::Error::other)?;
         Ok(MasterKeys(vec![key]))
     }
 
@@ -60,10 +60,10 @@ impl MasterKeys {
         );
         let keys: Option<Vec<_>> = text
             .lines()
-            .flat_map(keys_in)
+            .flat_map(split_keys)
             // One more than the limit suffices to detect a file with too many keys.
             .take(MAX_KEYS + 1)
-            .map(|base64| Keyring::of_keys([(ID, base64)]))
+            .map(|base64| Keyring::of_keys([(MASTER_KEY_ID, base64)]))
             .collect();
 
         match keys {
@@ -110,17 +110,17 @@ impl MasterKeys {
         }
         let dir = data_dir.join(MASTER_KEYS);
         cfgstore_os::create_dirs(&dir, 0o700)?;
-        let file = dir.join(format!("{:016x}.key", random()?));
+        let file = dir.join(format!("{:016x}.key", random_u64()?));
         cfgstore_os::replace_file(&file, self.to_text().as_bytes(), 0o600)
     }
 
     /// Returns the content of a file.
     pub fn to_text(&self) -> Zeroizing<String> {
-        let mut text = Zeroizing::new(String::with_capacity(HEADING.len() + 64 * self.0.len()));
-        text.push_str(HEADING);
+        let mut text = Zeroizing::new(String::with_capacity(FILE_HEADER.len() + 64 * self.0.len()));
+        text.push_str(FILE_HEADER);
         for key in &self.0 {
             // The file leaves out the id and its colon.
-            text.push_str(&key.to_line()[ID.len() + 1..]);
+            text.push_str(&key.to_line()[MASTER_KEY_ID.len() + 1..]);
             text.push('\n');
         }
         text
@@ -167,7 +167,7 @@ impl MasterKeys {
     /// Generates a data key, and returns it in an envelope. The envelope is bound to `store_key`, under which it will
     /// be stored, and does not open anywhere else.
     pub fn new_data_key(&self, store_key: &[u8]) -> io::Result<Vec<u8>> {
-        let new = Keyring::generate(&managed_id(random()?), Vec::new()).map_err(io::Error::other)?;
+        let new = Keyring::generate(&managed_id(random_u64()?), Vec::new()).map_err(io::Error::other)?;
         self.seal(store_key, new.to_line().as_bytes())
     }
 
@@ -198,13 +198,13 @@ impl MasterKeys {
 ///
 /// A file that was pasted into a password manager may have lost its line breaks, as in `# heading… KEY1=KEY2=`. So a
 /// line may begin with the heading, and keys may be separated by spaces or only by the `=` that ends each.
-fn keys_in(line: &str) -> impl Iterator<Item = &str> {
+fn split_keys(line: &str) -> impl Iterator<Item = &str> {
     let line = line.trim();
-    let rest = line.strip_prefix(HEADING.trim_end()).unwrap_or(line);
+    let rest = line.strip_prefix(FILE_HEADER.trim_end()).unwrap_or(line);
     let keys = if rest.starts_with('#') { "" } else { rest };
     keys.split_whitespace().flat_map(|word| word.split_inclusive('='))
 }
 
-fn random() -> io::Result<u64> {
+fn random_u64() -> io::Result<u64> {
     getrandom::u64().map_err(|error| io::Error::other(error.to_string()))
 }
