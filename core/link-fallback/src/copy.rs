@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::file;
 
-const HEADING: &str = "cfgstore saved copy 1";
+const HEADER: &str = "cfgstore saved copy 1";
 
 /// A saved copy of an *environment*, an application's set of variables, with the encryption keys of its secrets.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,13 +108,13 @@ impl SavedEnvironment {
     /// Returns whether the copy has at least one variable, and all of its variables can be parsed and decrypted.
     pub fn is_usable(&self) -> bool {
         let keyring = self.keyring();
-        let opens = |(key, value)| {
+        let can_decrypt = |(key, value)| {
             Stored::parse(value)
                 .and_then(|stored| stored.open(key, keyring.as_ref()))
                 .is_ok()
         };
         // The first entry is the declaration.
-        self.entries.len() > 1 && self.entries().skip(1).all(opens)
+        self.entries.len() > 1 && self.entries().skip(1).all(can_decrypt)
     }
 
     /// Returns whether a mirror of this store at this revision is at least as new as the copy.
@@ -130,11 +130,11 @@ impl SavedEnvironment {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        file::with_checksum(HEADING, self).into()
+        file::encode_with_checksum(HEADER, self).into()
     }
 
     pub(crate) fn decode(bytes: &[u8], environment: &Name) -> Result<SavedEnvironment, &'static str> {
-        let copy: SavedEnvironment = file::checked(HEADING, bytes)?;
+        let copy: SavedEnvironment = file::verify_and_decode(HEADER, bytes)?;
         copy.check_environment(environment)?;
         Ok(copy)
     }

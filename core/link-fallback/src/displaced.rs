@@ -4,7 +4,7 @@
 //! some days, so that an administrator can import them again.
 //!
 //! An *environment* is an application's set of variables, and a *saved copy* is the host's copy of one on disk. The
-//! file of displaced values has three lines: the heading `cfgstore displaced values 1`, a checksum, and JSON.
+//! file of displaced values has three lines: the header `cfgstore displaced values 1`, a checksum, and JSON.
 //!
 //! A second restore must not lose the values that the first one displaced:
 //!
@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{SavedEnvironment, file};
 
-const HEADING: &str = "cfgstore displaced values 1";
+const HEADER: &str = "cfgstore displaced values 1";
 const DAY_MS: u64 = 24 * 3_600_000;
 
 /// All variables of an environment, as they were before a restore.
@@ -85,23 +85,23 @@ impl Displaced {
         })
     }
 
-    /// Removes each variable from [`missing`](Self::missing) whose displaced value equals its value in `present`, a
+    /// Removes each variable from [`missing`](Self::missing) whose displaced value equals its value in `current`, a
     /// copy of the environment from the restored store.
-    pub fn note_equal(&mut self, environment: &Name, present: &SavedEnvironment) {
+    pub fn note_equal(&mut self, environment: &Name, current: &SavedEnvironment) {
         // A variable that is absent or cannot be decrypted gives `None`.
         let text_in = |copy, name: &str| match decrypt(environment, copy, name) {
             Ok(Some(variable)) => Some(variable.text),
             Ok(None) | Err(_) => None,
         };
         self.missing
-            .retain(|name| text_in(&self.copy, name) != text_in(present, name));
+            .retain(|name| text_in(&self.copy, name) != text_in(current, name));
     }
 
-    /// Removes each variable from [`missing`](Self::missing) that was written after the backup's revision. `present`
+    /// Removes each variable from [`missing`](Self::missing) that was written after the backup's revision. `current`
     /// must come from the live store, because a copy from a file lacks the revisions of its entries.
-    pub fn note_rewritten(&mut self, environment: &Name, present: &SavedEnvironment, backup_revision: i64) {
+    pub fn note_rewritten(&mut self, environment: &Name, current: &SavedEnvironment, backup_revision: i64) {
         self.missing.retain(|name| {
-            let written = present.mod_revisions.get(&environment.key(name));
+            let written = current.mod_revisions.get(&environment.key(name));
             written.is_none_or(|revision| *revision <= backup_revision)
         });
     }
@@ -113,11 +113,11 @@ impl Displaced {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        file::with_checksum(HEADING, self).into()
+        file::encode_with_checksum(HEADER, self).into()
     }
 
     pub(crate) fn decode(bytes: &[u8], environment: &Name) -> std::result::Result<Displaced, &'static str> {
-        let displaced: Displaced = file::checked(HEADING, bytes)?;
+        let displaced: Displaced = file::verify_and_decode(HEADER, bytes)?;
         displaced.copy.check_environment(environment)?;
         Ok(displaced)
     }

@@ -1,7 +1,7 @@
 //! The file from which a new container starts during an outage. A host has saved its variables on its own disk, but
 //! a new container has nothing, so an administrator exports them for it.
 //!
-//! It has the same three lines as a host's *saved copy* of an environment: a heading (`cfgstore exported copy 1`), a
+//! It has the same three lines as a host's *saved copy* of an environment: a header (`cfgstore exported copy 1`), a
 //! checksum, and JSON. Its secrets are in plaintext, because shipping the environment's key with them would also reveal
 //! their later values.
 
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Lack, SavedEnvironment, file};
 
-const HEADING: &str = "cfgstore exported copy 1";
+const HEADER: &str = "cfgstore exported copy 1";
 
 /// The variables of an environment at one revision.
 #[derive(Serialize, Deserialize)]
@@ -42,7 +42,7 @@ impl ExportedCopy {
 
     /// Returns the text of the file.
     pub fn encode(&self) -> String {
-        file::with_checksum(HEADING, self)
+        file::encode_with_checksum(HEADER, self)
     }
 
     /// Reads a file, which may have passed through the shell or the editor of any system.
@@ -51,7 +51,7 @@ impl ExportedCopy {
         match text.trim() {
             "" => Err("it is empty"),
             text if !text.starts_with("cfgstore ") => Err("it is another kind of file"),
-            text => file::checked(HEADING, text.as_bytes()),
+            text => file::verify_and_decode(HEADER, text.as_bytes()),
         }
     }
 

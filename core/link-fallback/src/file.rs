@@ -20,20 +20,20 @@ use serde::de::DeserializeOwned;
 /// escapes and encryption enlarge the values.
 pub const MAX_FILE_BYTES: u64 = 16 * MAX_ENVIRONMENT_BYTES as u64;
 
-/// Returns three lines: the heading, the CRC-32C of the third line, and the content as JSON.
-pub fn with_checksum(heading: &str, content: &impl Serialize) -> String {
+/// Returns three lines: the header, the CRC-32C of the third line, and the content as JSON.
+pub fn encode_with_checksum(header: &str, content: &impl Serialize) -> String {
     let json = serde_json::to_string(content).expect("strings and numbers are JSON");
-    format!("{heading}\n{:08x}\n{json}\n", crc32c::crc32c(json.as_bytes()))
+    format!("{header}\n{:08x}\n{json}\n", crc32c::crc32c(json.as_bytes()))
 }
 
-/// Verifies the heading and the checksum that [`with_checksum`] has written, and parses the content.
-pub fn checked<T: DeserializeOwned>(heading: &str, bytes: &[u8]) -> Result<T, &'static str> {
+/// Verifies the header and the checksum that [`encode_with_checksum`] has written, and parses the content.
+pub fn verify_and_decode<T: DeserializeOwned>(header: &str, bytes: &[u8]) -> Result<T, &'static str> {
     let mut lines = bytes.split(|byte| *byte == b'\n');
     let first_line = lines.next().unwrap_or_default();
     let checksum = lines.next().unwrap_or_default();
     let json = lines.next().unwrap_or_default();
 
-    if first_line != heading.as_bytes() {
+    if first_line != header.as_bytes() {
         return Err("it is damaged, or of a newer version");
     }
     if checksum != format!("{:08x}", crc32c::crc32c(json)).as_bytes() {
@@ -43,12 +43,12 @@ pub fn checked<T: DeserializeOwned>(heading: &str, bytes: &[u8]) -> Result<T, &'
 }
 
 /// Returns the name of an environment's file, such as `shop+prod`. No environment has a plus in its own name.
-pub fn name_of(environment: &Name) -> String {
+pub fn to_file_name(environment: &Name) -> String {
     environment.as_str().replace('/', "+")
 }
 
-/// Reverses [`name_of`].
-pub fn environment_of(name: &OsStr) -> Option<Name> {
+/// Reverses [`to_file_name`].
+pub fn parse_file_name(name: &OsStr) -> Option<Name> {
     name.to_str()?.replace('+', "/").parse().ok()
 }
 
@@ -59,22 +59,22 @@ pub fn environment_of(name: &OsStr) -> Option<Name> {
 pub const DISPLACED_SUFFIX: &str = "@before-restore";
 
 /// Returns the environment to which a file belongs, with or without [`DISPLACED_SUFFIX`].
-pub fn owner_of(name: &OsStr) -> Option<Name> {
+pub fn environment_of_any_file(name: &OsStr) -> Option<Name> {
     let name = name.to_str()?;
-    environment_of(name.strip_suffix(DISPLACED_SUFFIX).unwrap_or(name).as_ref())
+    parse_file_name(name.strip_suffix(DISPLACED_SUFFIX).unwrap_or(name).as_ref())
 }
 
 /// Lists the environments that have a file in a folder.
-pub fn environments_in(folder: &Path) -> Vec<Name> {
+pub fn list_environments(folder: &Path) -> Vec<Name> {
     let entries = folder.read_dir().into_iter().flatten().flatten();
-    let mut names = Vec::from_iter(entries.filter_map(|entry| environment_of(&entry.file_name())));
+    let mut names = Vec::from_iter(entries.filter_map(|entry| parse_file_name(&entry.file_name())));
     names.sort();
     names
 }
 
 /// Reads a file, and fails if an untrusted user could have changed it. Returns `None` if the file is missing,
 /// or lies in a folder that is closed to this process.
-pub fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
+pub fn read_trusted(path: &Path) -> io::Result<Option<Vec<u8>>> {
     let file = match open_without_waiting(path) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
             return Ok(None);
@@ -91,7 +91,7 @@ pub fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
 
 /// Replaces a file in one step. Every user may read it whatever the umask, because the folder or the encryption decides
 /// who gets the content.
-pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
+pub fn replace_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut staged = StagedFile::with_suffix(path, "~", 0o644)?;
     staged.file.set_permissions(Permissions::from_mode(0o644))?;
     staged.file.write_all(content)?;
@@ -99,13 +99,13 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 /// Durably removes a file. A missing file is no error.
-pub fn remove(path: &Path) -> io::Result<()> {
-    sync_removal(path, fs::remove_file(path))
+pub fn remove_durably(path: &Path) -> io::Result<()> {
+    sync_after_removal(path, fs::remove_file(path))
 }
 
 /// Syncs the parent folder after an attempt to remove `path`, whose result is `removed`. "Not found" counts as success,
 /// because `cfgctl` and the server may both be removing the files of a user who has lost access.
-pub fn sync_removal(path: &Path, removed: io::Result<()>) -> io::Result<()> {
+pub fn sync_after_removal(path: &Path, removed: io::Result<()>) -> io::Result<()> {
     match removed.and_then(|()| sync_parent(path)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         result => result,
@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn a_removal_succeeds_if_the_folder_goes_before_its_sync() {
         let path = Path::new("/nonexistent/shop+prod");
-        assert!(sync_removal(path, Ok(())).is_ok());
-        assert!(sync_removal(path, Err(ErrorKind::PermissionDenied.into())).is_err());
+        assert!(sync_after_removal(path, Ok(())).is_ok());
+        assert!(sync_after_removal(path, Err(ErrorKind::PermissionDenied.into())).is_err());
     }
 }

@@ -23,7 +23,7 @@ use cfgstore_os::data_dir::{MIRROR, PRIVATE_COPIES, SAVED};
 use crate::{Displaced, Lack, SavedEnvironment, file};
 
 /// Each file has this much spare room, so that an environment can grow while the disk is full.
-const SPARE_BYTES: usize = 4 << 10;
+const PADDING_BYTES: usize = 4 << 10;
 /// The mode of the folder that holds the folders of all mirrors.
 const PARENT_MODE: u32 = 0o711;
 
@@ -96,27 +96,28 @@ impl SavedFolder {
             .into_iter()
             .flat_map(|folder| readable_entries(&folder.0));
         files
-            .filter_map(|entry| file::owner_of(&entry.file_name()))
+            .filter_map(|entry| file::environment_of_any_file(&entry.file_name()))
             .collect()
     }
 
     /// Lists the environments that have a copy.
     pub fn environments(&self) -> Vec<Name> {
-        file::environments_in(&self.0)
+        file::list_environments(&self.0)
     }
 
-    fn path_of(&self, environment: &Name) -> PathBuf {
-        self.0.join(file::name_of(environment))
+    fn copy_path(&self, environment: &Name) -> PathBuf {
+        self.0.join(file::to_file_name(environment))
     }
 
-    fn path_of_displaced(&self, environment: &Name) -> PathBuf {
-        self.0.join(file::name_of(environment) + file::DISPLACED_SUFFIX)
+    fn displaced_path(&self, environment: &Name) -> PathBuf {
+        self.0
+            .join(file::to_file_name(environment) + file::DISPLACED_SUFFIX)
     }
 
     /// Reads the displaced values, or returns `None` if there are none. A damaged file fails with
     /// [`io::ErrorKind::InvalidData`].
     pub fn read_displaced(&self, environment: &Name) -> io::Result<Option<Displaced>> {
-        let Some(bytes) = file::read(&self.path_of_displaced(environment))? else {
+        let Some(bytes) = file::read_trusted(&self.displaced_path(environment))? else {
             return Ok(None);
         };
         Displaced::decode(&bytes, environment)
@@ -127,21 +128,21 @@ impl SavedFolder {
     /// Writes the values that a restore has displaced. Only the server's user can read the file, so it does not matter
     /// whom the folder admits later.
     pub fn write_displaced(&self, environment: &Name, displaced: &Displaced) -> io::Result<()> {
-        let mut staged = StagedFile::with_suffix(&self.path_of_displaced(environment), "~", 0o600)?;
+        let mut staged = StagedFile::with_suffix(&self.displaced_path(environment), "~", 0o600)?;
         staged.file.write_all(&displaced.encode())?;
         staged.commit()
     }
 
     /// Removes an environment's displaced values.
     pub fn remove_displaced(&self, environment: &Name) -> io::Result<()> {
-        file::remove(&self.path_of_displaced(environment))
+        file::remove_durably(&self.displaced_path(environment))
     }
 
     /// Reads an environment's copy. Returns `None` if there is none, or none for this process.
     pub fn read(&self, environment: &Name) -> Result<Option<SavedEnvironment>> {
-        let path = self.path_of(environment);
+        let path = self.copy_path(environment);
         let decode = |bytes: Vec<u8>| SavedEnvironment::decode(&bytes, environment).map_err(io::Error::other);
-        file::read(&path)
+        file::read_trusted(&path)
             .and_then(|content| content.map(decode).transpose())
             .map_err(|error| {
                 let message = cause!("cannot use the saved copy {}: {error}", path.display());
@@ -162,16 +163,16 @@ impl SavedFolder {
     /// or a redacted value.
     pub fn write(&self, environment: &Name, copy: &SavedEnvironment) -> io::Result<()> {
         self.create()?;
-        let path = self.path_of(environment);
+        let path = self.copy_path(environment);
         let content = copy.encode();
 
-        let with_spare_room = [&content[..], &[b'\n'; SPARE_BYTES]].concat();
-        if file::replace(&path, &with_spare_room).is_ok() {
+        let padded = [&content[..], &[b'\n'; PADDING_BYTES]].concat();
+        if file::replace_atomically(&path, &padded).is_ok() {
             return Ok(());
         }
 
         // The disk is probably full, so reuse the blocks of the old file. If that fails too, remove it.
-        overwrite_in_place(&path, content).inspect_err(|_| _ = file::remove(&path))
+        overwrite_in_place(&path, content).inspect_err(|_| _ = file::remove_durably(&path))
     }
 
     /// Prepares the copies for a change of store, as when the host joins a cluster. Programs then keep using each copy
@@ -210,21 +211,23 @@ impl SavedFolder {
 
     /// Removes an environment's copy, and keeps its displaced values.
     pub fn remove_copy(&self, environment: &Name) -> io::Result<()> {
-        file::remove(&self.path_of(environment))
+        file::remove_durably(&self.copy_path(environment))
     }
 
-    /// Keeps the files of the environments that `keeps` accepts, and removes all others, including the temporary files
-    /// of interrupted writes.
-    pub fn retain(&self, keeps: impl Fn(&Name) -> bool) -> io::Result<()> {
+    /// Keeps the files of the environments that `should_keep` accepts, and removes all others, including the temporary
+    /// files of interrupted writes.
+    pub fn retain(&self, should_keep: impl Fn(&Name) -> bool) -> io::Result<()> {
         let entries = readable_entries(&self.0);
         entries
-            .filter(|entry| !file::owner_of(&entry.file_name()).is_some_and(|name| keeps(&name)))
-            .try_for_each(|entry| file::remove(&entry.path()))
+            .filter(|entry| {
+                !file::environment_of_any_file(&entry.file_name()).is_some_and(|name| should_keep(&name))
+            })
+            .try_for_each(|entry| file::remove_durably(&entry.path()))
     }
 
     /// Removes the folder with its copies.
     pub fn remove_all(&self) -> io::Result<()> {
-        file::sync_removal(&self.0, fs::remove_dir_all(&self.0))
+        file::sync_after_removal(&self.0, fs::remove_dir_all(&self.0))
     }
 }
 

@@ -30,17 +30,20 @@ pub type Overrides = BTreeMap<String, Stored>;
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct SealedOverrides(Option<Vec<u8>>);
 
-fn path_of(paths: &HostPaths, environment: &Name) -> PathBuf {
-    paths.data_dir().join(OVERRIDES).join(file::name_of(environment))
+fn overrides_path(paths: &HostPaths, environment: &Name) -> PathBuf {
+    paths
+        .data_dir()
+        .join(OVERRIDES)
+        .join(file::to_file_name(environment))
 }
 
 /// Returns the associated data of the encryption. With it, a file cannot be decrypted as that of another environment or
 /// format.
-fn purpose(environment: &Name) -> Vec<u8> {
+fn associated_data(environment: &Name) -> Vec<u8> {
     format!("cfgstore overrides 1 {environment}").into()
 }
 
-fn unusable(environment: &Name, reason: &str) -> Error {
+fn read_error(environment: &Name, reason: &str) -> Error {
     let message = cause!("cannot read this host's overrides of {environment}: {reason}");
     Error::new(
         ErrorKind::Sealed,
@@ -51,7 +54,7 @@ fn unusable(environment: &Name, reason: &str) -> Error {
 }
 
 fn decrypt(environment: &Name, sealed: &[u8], keyring: &Keyring) -> Option<Overrides> {
-    let json = keyring.open(&purpose(environment), sealed).ok()?;
+    let json = keyring.open(&associated_data(environment), sealed).ok()?;
     let stored_forms: BTreeMap<String, String> = serde_json::from_slice(&json).ok()?;
     stored_forms
         .into_iter()
@@ -62,14 +65,14 @@ fn decrypt(environment: &Name, sealed: &[u8], keyring: &Keyring) -> Option<Overr
 impl SealedOverrides {
     /// Lists the environments that have overrides, for root and the server's user.
     pub fn environments(paths: &HostPaths) -> Vec<Name> {
-        file::environments_in(&paths.data_dir().join(OVERRIDES))
+        file::list_environments(&paths.data_dir().join(OVERRIDES))
     }
 
     /// Reads the file.
     pub fn read(paths: &HostPaths, environment: &Name) -> Result<SealedOverrides> {
-        file::read(&path_of(paths, environment))
+        file::read_trusted(&overrides_path(paths, environment))
             .map(SealedOverrides)
-            .map_err(|error| unusable(environment, &error.to_string()))
+            .map_err(|error| read_error(environment, &error.to_string()))
     }
 
     /// Returns whether the environment has no overrides.
@@ -89,10 +92,10 @@ impl SealedOverrides {
             return Ok(Overrides::new());
         };
         let keyring =
-            keyring.ok_or_else(|| unusable(environment, "this process lacks the environment's keys"))?;
+            keyring.ok_or_else(|| read_error(environment, "this process lacks the environment's keys"))?;
 
         decrypt(environment, sealed, keyring).ok_or_else(|| {
-            unusable(
+            read_error(
                 environment,
                 "their file is damaged, or is from before the environment was replaced",
             )
@@ -108,7 +111,9 @@ impl SealedOverrides {
             .into_iter()
             .map(|(name, stored)| (name, String::from_utf8_lossy(&stored.encode()).into_owned()));
         let json = serde_json::to_vec(&BTreeMap::from_iter(texts)).expect("strings are JSON");
-        Ok(SealedOverrides(Some(keyring.seal(&purpose(environment), &json)?)))
+        Ok(SealedOverrides(Some(
+            keyring.seal(&associated_data(environment), &json)?,
+        )))
     }
 
     /// Encrypts the file again if some of the `old` keys are gone, as after a restore or a move into a cluster.
@@ -163,10 +168,10 @@ impl SealedOverrides {
     /// Replaces or removes the file, under the [lock](SealedOverrides::lock). It acts as the owner of the data
     /// directory, even if the caller is root.
     pub fn write(&self, paths: &HostPaths, environment: &Name) -> io::Result<()> {
-        let path = path_of(paths, environment);
+        let path = overrides_path(paths, environment);
         as_owner_of(paths.data_dir(), || match &self.0 {
-            Some(sealed) => file::replace(&path, sealed),
-            None => file::remove(&path),
+            Some(sealed) => file::replace_atomically(&path, sealed),
+            None => file::remove_durably(&path),
         })
     }
 }
