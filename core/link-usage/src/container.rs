@@ -27,18 +27,18 @@ use cfgstore_client::environment::Name;
 use cfgstore_links::Link;
 use cfgstore_mirror::notes::{PAGE_NAME, Page, create_for_all};
 
-use crate::notes::{ContainerFact, Event, Note, Stage, lock_patiently, notes_in};
+use crate::notes::{ContainerFact, Event, Note, Stage, lock_page_or_open, read_notes};
 use crate::{Tag, ValuesId};
 
 /// The file with the entrypoint's own facts.
-const ENTRYPOINT_NOTES: &str = "entrypoint-notes";
+const ENTRYPOINT_NOTES_FILE: &str = "entrypoint-notes";
 /// The file with the stored variables to which the container itself gives other values.
-const OUTRANKED: &str = "outranked";
+const OVERRIDDEN_VARIABLES_FILE: &str = "outranked";
 /// The longest wait for a worker's start. A limit is needed, because a worker that blocks on its queue never reports
 /// that it works.
-pub(crate) const MAX_START: Duration = Duration::from_secs(30);
+pub(crate) const WORKER_START_TIMEOUT: Duration = Duration::from_secs(30);
 /// A supervisor starts a worker again within this time.
-pub(crate) const MAX_RESTART: Duration = Duration::from_secs(10);
+pub(crate) const WORKER_RESTART_TIMEOUT: Duration = Duration::from_secs(10);
 /// A worker that exits within this time of its start has probably failed because of its variables.
 pub const TRIAL: Duration = Duration::from_secs(60);
 
@@ -56,39 +56,39 @@ pub fn notes_dir() -> Option<PathBuf> {
 ///
 /// It fails if `/dev/shm` is full. The agent reports that condition.
 pub fn announce(environment: Option<&Name>, fact: ContainerFact) -> io::Result<()> {
-    let note = note_of(environment, fact);
-    let mut notes = entrypoint_notes();
+    let note = to_note(environment, fact);
+    let mut notes = read_entrypoint_notes();
     notes.retain(|earlier| earlier.key() != note.key());
     notes.push(note);
 
-    publish(ENTRYPOINT_NOTES, &serde_json::to_vec(&notes)?)
+    replace_public_file(ENTRYPOINT_NOTES_FILE, &serde_json::to_vec(&notes)?)
 }
 
 /// Writes facts of PHP into the page.
-pub fn announce_from_php(facts: Vec<ContainerFact>) -> io::Result<()> {
-    let page = lock_patiently(&container::dir()?)?;
+pub fn write_php_facts(facts: Vec<ContainerFact>) -> io::Result<()> {
+    let page = lock_page_or_open(&container::dir()?)?;
     facts
         .into_iter()
-        .try_for_each(|fact| note_of(None, fact).put_into(&page))
+        .try_for_each(|fact| to_note(None, fact).write_to(&page))
 }
 
 /// Wraps a fact in a note. `environment` is `None` for a fact that concerns no single one.
-fn note_of(environment: Option<&Name>, fact: ContainerFact) -> Note {
+fn to_note(environment: Option<&Name>, fact: ContainerFact) -> Note {
     // Every note names a directory and an environment. A container's note has `/`, and the name may be empty.
     let link = Link::of_everything(environment.map_or("", Name::as_str));
     Note::new(&link, Event::Container(fact))
 }
 
 /// Reads the entrypoint's file. Each note is parsed on its own, so that one of a later version spoils no other.
-fn entrypoint_notes() -> Vec<Note> {
-    let content = container::file(ENTRYPOINT_NOTES).and_then(|file| fs::read(file).ok());
+fn read_entrypoint_notes() -> Vec<Note> {
+    let content = container::file(ENTRYPOINT_NOTES_FILE).and_then(|file| fs::read(file).ok());
     let items: Vec<serde_json::Value> =
         serde_json::from_slice(&content.unwrap_or_default()).unwrap_or_default();
     items.into_iter().flat_map(serde_json::from_value).collect()
 }
 
 /// Replaces a file of the entrypoint. Every user can read it at every moment, whatever the umask is.
-fn publish(name: &str, content: &[u8]) -> io::Result<()> {
+fn replace_public_file(name: &str, content: &[u8]) -> io::Result<()> {
     let path = container::dir()?.join(name);
     let staged = path.with_extension("new");
 
@@ -110,11 +110,11 @@ impl Notes {
         };
 
         let mut notes = Page::open(&dir)
-            .and_then(|page| notes_in(&page))
+            .and_then(|page| read_notes(&page))
             .unwrap_or_default();
         // Any user can write into the page, so a fact of the entrypoint does not count there.
         notes.retain(|note| !matches!(&note.event, Event::Container(fact) if !fact.is_from_php()));
-        notes.extend(entrypoint_notes());
+        notes.extend(read_entrypoint_notes());
         Notes(notes)
     }
 
@@ -170,7 +170,7 @@ impl Notes {
 
     /// Returns the [expanded](Notes::expanded) variables that have changed in an environment, separated by commas.
     /// Returns `None` if there are none.
-    pub(crate) fn old_settings(&self, tag: Tag) -> Option<&str> {
+    pub(crate) fn outdated_setting_variables(&self, tag: Tag) -> Option<&str> {
         self.facts().find_map(|(note, fact)| match fact {
             ContainerFact::OldSettings { names, .. } if !names.is_empty() && note.tag() == Some(tag) => {
                 Some(names.as_str())
@@ -181,7 +181,7 @@ impl Notes {
 
     /// Returns the [expanded](Notes::expanded) variables that have changed in an environment, but for which the
     /// container sets its own values.
-    pub(crate) fn own_settings(&self, tag: Tag) -> Option<&str> {
+    pub(crate) fn overridden_setting_variables(&self, tag: Tag) -> Option<&str> {
         self.facts().find_map(|(note, fact)| match fact {
             ContainerFact::OldSettings { own_names, .. }
                 if !own_names.is_empty() && note.tag() == Some(tag) =>
@@ -208,7 +208,7 @@ impl Notes {
 
     /// Returns whether the container is still waiting for a queue worker to show that it works with the values of an
     /// environment.
-    pub(crate) fn awaits_worker(&self, tag: Tag) -> bool {
+    pub(crate) fn is_waiting_for_worker(&self, tag: Tag) -> bool {
         let notes = Vec::from_iter(self.0.iter().filter(|note| note.tag() == Some(tag)));
         let has_worked_since = |boot_ms: u64| {
             let later = notes.iter().filter(|note| note.boot_ms >= boot_ms);
@@ -220,7 +220,7 @@ impl Notes {
         notes.iter().any(|note| match &note.event {
             // The entrypoint has just started a script, whose worker has not worked yet.
             Event::Container(ContainerFact::Launched { expects_worker, .. }) => {
-                *expects_worker && note.age() < MAX_START && !has_worked_since(note.boot_ms)
+                *expects_worker && note.age() < WORKER_START_TIMEOUT && !has_worked_since(note.boot_ms)
             }
             // Only the workers that descend from the entrypoint count.
             Event::Worker(worker) if worker.command.is_some() => match worker.stage {
@@ -230,24 +230,24 @@ impl Notes {
                 // A start is awaited only for the container's main worker, or after a change of the variables. Any
                 // other start says nothing about new values, so its failure is only a warning.
                 Stage::Starting | Stage::Failed => {
-                    (worker.is_main || worker.is_after_change) && note.age() < MAX_START
+                    (worker.is_main || worker.is_after_change) && note.age() < WORKER_START_TIMEOUT
                 }
                 // The worker has exited for a change, and its successor is due.
-                Stage::Left => note.age() < MAX_RESTART,
+                Stage::Left => note.age() < WORKER_RESTART_TIMEOUT,
             },
             _ => false,
         })
     }
 }
 
-/// Notes the stored variables to which the container itself gives other values.
+/// Records the stored variables to which the container itself gives other values.
 pub fn note_outranked(tag: Tag, names: &str) -> io::Result<()> {
-    publish(OUTRANKED, format!("{} {names}", tag.0).as_bytes())
+    replace_public_file(OVERRIDDEN_VARIABLES_FILE, format!("{} {names}", tag.0).as_bytes())
 }
 
 /// Reads the environment and the names that [`note_outranked`] has written. Returns `None` if there are no names.
-pub(crate) fn outranked() -> Option<(Tag, String)> {
-    let text = fs::read_to_string(container::file(OUTRANKED)?).ok()?;
+pub(crate) fn read_overridden_variables() -> Option<(Tag, String)> {
+    let text = fs::read_to_string(container::file(OVERRIDDEN_VARIABLES_FILE)?).ok()?;
     let (tag, names) = text.split_once(' ')?;
     if names.is_empty() {
         return None;

@@ -74,7 +74,7 @@ impl EarlierProcess {
 }
 
 /// Returns the listed processes that still run.
-pub fn read(folder: &Path) -> io::Result<Vec<EarlierProcess>> {
+pub fn read_running_processes(folder: &Path) -> io::Result<Vec<EarlierProcess>> {
     let mut processes: Vec<EarlierProcess> = match open_without_waiting(&folder.join(EARLIER_PROCESSES)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         file => serde_json::from_reader(BufReader::new(file?))?,
@@ -85,21 +85,21 @@ pub fn read(folder: &Path) -> io::Result<Vec<EarlierProcess>> {
 
 /// Adds processes to the list in `folder`, and drops those that have ended. A damaged list is replaced. The caller must
 /// hold the lock on the file of links.
-pub fn add(folder: &Path, mut found: Vec<EarlierProcess>) -> io::Result<()> {
-    let known = read(folder);
+pub fn add(folder: &Path, mut processes: Vec<EarlierProcess>) -> io::Result<()> {
+    let stored = read_running_processes(folder);
     // Nothing is written if the list already has all of these processes.
-    if let Ok(known) = &known
-        && found.iter().all(|process| known.contains(process))
+    if let Ok(stored) = &stored
+        && processes.iter().all(|process| stored.contains(process))
     {
         return Ok(());
     }
 
-    found.extend(known.unwrap_or_default());
-    found.sort();
-    found.dedup();
+    processes.extend(stored.unwrap_or_default());
+    processes.sort();
+    processes.dedup();
 
     let mut staged = StagedFile::with_suffix(&folder.join(EARLIER_PROCESSES), ".new", 0o644)?;
     staged.file.set_permissions(Permissions::from_mode(0o644))?;
-    staged.file.write_all(&serde_json::to_vec(&found)?)?;
+    staged.file.write_all(&serde_json::to_vec(&processes)?)?;
     staged.commit()
 }

@@ -2,8 +2,8 @@
 //!
 //! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
 //! in the store. With that option, the application has the values of its last `config:cache`, whatever the store has
-//! now. The server may be unable to read the cache itself, which holds the secrets. So PHP writes a *note* beside it: a
-//! file with one line, which has the cache's [`version`] and a hash ([`Fingerprint`]) of the values.
+//! now. The server may be unable to read the cache itself, which holds the secrets. So PHP writes a sidecar file beside
+//! it, with one line, which has the cache's [version](read_version) and a hash ([`Fingerprint`]) of the values.
 
 use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind, Read, Write};
@@ -20,44 +20,44 @@ use rustix::fs::{Mode, OFlags};
 use crate::notes::version_of;
 use crate::{Cause, Fingerprint};
 
-const MAX_NOTE_BYTES: u64 = 128;
+const MAX_SIDECAR_BYTES: u64 = 128;
 
-fn note_beside(cache: &Path) -> PathBuf {
+fn sidecar_path(cache: &Path) -> PathBuf {
     cache.with_extension("cfgstore-values")
 }
 
 /// Returns a text that changes whenever the cache is written, or `None` without a cache.
-pub fn version(cache: &Path) -> io::Result<Option<String>> {
+pub fn read_version(cache: &Path) -> io::Result<Option<String>> {
     match version_of(cache) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         found => found.map(Some),
     }
 }
 
-/// Notes the values from which this version of the cache was built.
-pub fn note(cache: &Path, version: &str, values: Fingerprint) -> io::Result<()> {
-    let mut staged = StagedFile::new(&note_beside(cache), 0o644)?;
+/// Records the values from which this version of the cache was built.
+pub fn write_fingerprint(cache: &Path, version: &str, values: Fingerprint) -> io::Result<()> {
+    let mut staged = StagedFile::new(&sidecar_path(cache), 0o644)?;
     staged.file.set_permissions(Permissions::from_mode(0o644))?;
     writeln!(staged.file, "{version} {}", values.0)?;
     staged.commit()
 }
 
-/// Returns the values in a cache, or `None` without a cache. They are unknown unless a note describes this very
-/// version.
-pub fn values(cache: &Path) -> io::Result<Option<Fingerprint>> {
-    let Some(version) = version(cache)? else {
+/// Returns the values in a cache, or `None` without a cache. They are unknown unless the sidecar file describes this
+/// very version.
+pub fn read_fingerprint(cache: &Path) -> io::Result<Option<Fingerprint>> {
+    let Some(version) = read_version(cache)? else {
         return Ok(None);
     };
     Ok(Some(
-        noted_values(cache, &version).unwrap_or(Fingerprint::UNKNOWN),
+        read_sidecar(cache, &version).unwrap_or(Fingerprint::UNKNOWN),
     ))
 }
 
-fn noted_values(cache: &Path, version: &str) -> Option<Fingerprint> {
-    // The site may have put a symbolic link or a pipe in the note's place.
+fn read_sidecar(cache: &Path, version: &str) -> Option<Fingerprint> {
+    // The site may have put a symbolic link or a pipe in the sidecar's place.
     let flags = OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
-    let file = File::from(rustix::fs::open(note_beside(cache), flags, Mode::empty()).ok()?);
-    let text = io::read_to_string(file.take(MAX_NOTE_BYTES)).ok()?;
+    let file = File::from(rustix::fs::open(sidecar_path(cache), flags, Mode::empty()).ok()?);
+    let text = io::read_to_string(file.take(MAX_SIDECAR_BYTES)).ok()?;
 
     let number = text.strip_prefix(&format!("{version} "))?.trim();
     number.parse().ok().map(Fingerprint)
@@ -65,7 +65,7 @@ fn noted_values(cache: &Path, version: &str) -> Option<Fingerprint> {
 
 /// Returns why a framework's cache may keep the `wanted` values from a link's application, or `None` if no cache does.
 /// Of several deployed copies, the live one is examined.
-pub(crate) fn examine(link: &Link, wanted: Fingerprint) -> Option<Cause> {
+pub(crate) fn check_framework_cache(link: &Link, wanted: Fingerprint) -> Option<Cause> {
     // Without the option, Laravel has no cache on disk. But CodeIgniter may have one, which no link turns off.
     if !link.has(KEEP_CONFIG_CACHE) {
         let application = live_first(&link.directory).next()?;
@@ -77,7 +77,7 @@ pub(crate) fn examine(link: &Link, wanted: Fingerprint) -> Option<Cause> {
     let Some(cache) = application.and_then(|application| link.config_cache_in(&application)) else {
         return Some(Cause::UnseenCache);
     };
-    match values(&cache) {
+    match read_fingerprint(&cache) {
         Ok(Some(cached)) if cached != wanted => Some(Cause::OldCache),
         Ok(_) => None,
         Err(_) => Some(Cause::UnseenCache),

@@ -23,9 +23,9 @@ use crate::Tag;
 
 /// How long the writer of an [`Event::Edited`] waits for the page's lock. Routine notes do not wait at all, because
 /// that would delay an ordinary request.
-const PATIENCE: Duration = Duration::from_millis(200);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(200);
 /// How long the writer of a note that must not get lost waits for the page's lock.
-const LONG_PATIENCE: Duration = Duration::from_secs(2);
+const CRITICAL_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One event under one link.
 #[derive(Clone, Serialize, Deserialize)]
@@ -88,13 +88,13 @@ pub struct Worker {
     pub name: String,
     /// A hash of its arguments, by which a successor recognises it.
     pub arguments: u64,
-    /// The id of its *seat*: the note that passes from each worker to its successor.
+    /// The id of its [`WorkerSlot`](crate::WorkerSlot): the note that passes from each worker to its successor.
     pub seat: u64,
     /// Its process.
     pub process: u32,
     /// How far it has come.
     pub stage: Stage,
-    /// The last stage of the worker whose seat it has taken, or `None` if it is the first.
+    /// The last stage of the worker whose slot it has taken, or `None` if it is the first.
     pub predecessor: Option<Stage>,
     /// In a container, the process id of the command that `cfgctl entrypoint` has started. That is the worker itself or
     /// one of its ancestors. It is `None` if no entrypoint is above the worker.
@@ -103,7 +103,7 @@ pub struct Worker {
     pub is_in_background: bool,
     /// Whether it is the container's command, or a start script waits for it without a supervisor in between.
     pub is_main: bool,
-    /// Whether a worker in its seat has left for a change, and none has worked there since.
+    /// Whether a worker in its slot has left for a change, and none has worked there since.
     pub is_after_change: bool,
 }
 
@@ -177,7 +177,7 @@ impl ContainerFact {
     }
 
     /// Returns what the fact is about. A new fact replaces an earlier one with the same subject.
-    fn subject(&self) -> String {
+    fn dedup_key(&self) -> String {
         match self {
             ContainerFact::Launched { .. } => "launched".into(),
             ContainerFact::WorkerFailed { .. } | ContainerFact::WorkerLeft { .. } => "ended".into(),
@@ -203,13 +203,13 @@ impl Note {
     /// Reads the notes beside a mirror, and keeps those that still count according to the mirror's `snapshot`. It fails
     /// if there is no page, which an older server does not create.
     pub fn read_all(mirror_dir: &Path, snapshot: &Snapshot) -> io::Result<Vec<Note>> {
-        let notes = notes_in(&Page::open(mirror_dir)?)?.into_iter();
-        Ok(notes.filter_map(|note| note.checked_against(snapshot)).collect())
+        let notes = read_notes(&Page::open(mirror_dir)?)?.into_iter();
+        Ok(notes.filter_map(|note| note.validate_against(snapshot)).collect())
     }
 
     /// Returns the part of a note that still counts. A note about an environment that the mirror lacks is dropped, and
     /// so is one from the future.
-    fn checked_against(mut self, snapshot: &Snapshot) -> Option<Note> {
+    fn validate_against(mut self, snapshot: &Snapshot) -> Option<Note> {
         let environment: Name = self.environment.parse().ok()?;
         if !snapshot.covers_prefix(environment.folder().as_bytes()) || self.boot_ms > boot_ms() {
             return None;
@@ -252,12 +252,12 @@ impl Note {
     /// Writes the note in place of an earlier one about the same subject.
     pub fn save(self, mirror_dir: &Path) -> io::Result<()> {
         let is_routine = !matches!(self.event, Event::Edited { .. });
-        let patience = if is_routine { Duration::ZERO } else { PATIENCE };
-        self.put_into(&Page::lock(mirror_dir, patience)?)
+        let lock_timeout = if is_routine { Duration::ZERO } else { LOCK_TIMEOUT };
+        self.write_to(&Page::lock(mirror_dir, lock_timeout)?)
     }
 
     /// Writes the note into a page. If an edit has too many names to fit, their list is halved until it does.
-    pub(crate) fn put_into(mut self, page: &Page) -> io::Result<()> {
+    pub(crate) fn write_to(mut self, page: &Page) -> io::Result<()> {
         loop {
             let content = serde_json::to_vec(&self)?;
             match &mut self.event {
@@ -275,7 +275,7 @@ impl Note {
         let subject = match &self.event {
             Event::Served { server, .. } => format!("served {server}"),
             Event::Worker(worker) => format!("worker {}", worker.seat),
-            Event::Container(fact) => fact.subject(),
+            Event::Container(fact) => fact.dedup_key(),
             Event::Edited { file, .. } => format!("edited {}", file.display()),
             Event::Broken { file, .. } => format!("broken {}", file.display()),
             Event::OwnCache { .. } => "own_cache".into(),
@@ -284,14 +284,14 @@ impl Note {
     }
 }
 
-/// Opens a page for a note that must not get lost. If the lock is not free within [`LONG_PATIENCE`], the page is opened
-/// without it, because a real writer never holds it for so long.
-pub(crate) fn lock_patiently(dir: &Path) -> io::Result<Page> {
-    Page::lock(dir, LONG_PATIENCE).or_else(|_| Page::open(dir))
+/// Opens a page for a note that must not get lost. If the lock is not free within [`CRITICAL_LOCK_TIMEOUT`], the page
+/// is opened without it, because a real writer never holds it for so long.
+pub(crate) fn lock_page_or_open(dir: &Path) -> io::Result<Page> {
+    Page::lock(dir, CRITICAL_LOCK_TIMEOUT).or_else(|_| Page::open(dir))
 }
 
 /// Returns the notes in a page. A note of a later version is skipped.
-pub(crate) fn notes_in(page: &Page) -> io::Result<Vec<Note>> {
+pub(crate) fn read_notes(page: &Page) -> io::Result<Vec<Note>> {
     let contents = page.notes()?;
     Ok(contents
         .iter()

@@ -4,9 +4,9 @@
 //!
 //! | offsets from | a lock means | the bits of its offset |
 //! |---|---|---|
-//! | 0 | Some process has these values. | the [word](ValuesId::word) of the values |
-//! | [`HOLDERS`] | This is that process. | a hash of the word, the role, the process id |
-//! | [`ACTIVITIES`] | A worker is in a job, or is paused. | the job's start or 0, the process id |
+//! | 0 | Some process has these values. | the [packed](ValuesId::word) id of the values |
+//! | [`PROCESS_LOCKS_START`] | This is that process. | a hash of the packed id, the role, the process id |
+//! | [`ACTIVITY_LOCKS_START`] | A worker is in a job, or is paused. | the job's start or 0, the process id |
 //!
 //! For example, a busy worker holds three locks: one for its values, one that ties its process id to those values, and
 //! one for its job.
@@ -15,9 +15,9 @@
 //! with the last process that has it. The server's user can see it, although that user may not look into other users'
 //! processes.
 //!
-//! An *environment* is an application's set of variables. The *word* is a number of 61 bits, made of hashes of its name
+//! An *environment* is an application's set of variables. The packed id has 61 bits, made of hashes of its name
 //! and its values. It leaves no room for a process id, so a second lock names the process, and a reader joins the two
-//! by a shorter hash of the word.
+//! by a shorter hash of the packed id.
 
 use std::collections::BTreeMap;
 use std::ffi::{CStr, CString};
@@ -36,21 +36,21 @@ use rustix::fs::{Mode, OFlags};
 use rustix::io::{FdFlags, fcntl_dupfd_cloexec, fcntl_setfd};
 
 use crate::ValuesId;
-use crate::values::fold;
+use crate::values::fold_to_u32;
 
 /// The first offset of the locks that name processes. The locks for values lie before it.
-const HOLDERS: u64 = 1 << 61;
+const PROCESS_LOCKS_START: u64 = 1 << 61;
 /// The first offset of the locks that show activities.
-const ACTIVITIES: u64 = 2 << 61;
-const END: u64 = 3 << 61;
+const ACTIVITY_LOCKS_START: u64 = 2 << 61;
+const LOCKS_END: u64 = 3 << 61;
 /// The bits of a process id in an offset. Linux has no higher ids.
-const ID_BITS: u32 = 22;
+const PID_BITS: u32 = 22;
 const ROLE_BITS: u32 = 7;
 /// The most locks that are read from one part of the file.
 const MAX_LOCKS: usize = 4_096;
 /// The lowest descriptor that a record uses. A lower one could be closed by accident, which ends the record: a daemon
 /// reopens its standard streams, and a shell script chooses low numbers itself.
-const FIRST_DESCRIPTOR: i32 = 32;
+const MIN_DESCRIPTOR: i32 = 32;
 
 /// A state in which a queue worker should not be restarted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,16 +71,16 @@ pub struct Record {
     activity: Option<u64>,
 }
 
-const FLAGS: OFlags = OFlags::CLOEXEC.union(OFlags::NOFOLLOW).union(OFlags::NONBLOCK);
+const OPEN_FLAGS: OFlags = OFlags::CLOEXEC.union(OFlags::NOFOLLOW).union(OFlags::NONBLOCK);
 
 /// Opens the file, and takes the two locks that make up a record. They last as long as the descriptor.
-fn lock(path: &CStr, values: ValuesId, role: Role) -> io::Result<OwnedFd> {
-    let file = fcntl_dupfd_cloexec(rustix::fs::open(path, FLAGS, Mode::empty())?, FIRST_DESCRIPTOR)?;
+fn open_and_lock(path: &CStr, values: ValuesId, role: Role) -> io::Result<OwnedFd> {
+    let file = fcntl_dupfd_cloexec(rustix::fs::open(path, OPEN_FLAGS, Mode::empty())?, MIN_DESCRIPTOR)?;
 
     // From the high bits to the low ones: the part of the file, 32 bits of hash, the role, the process id.
-    let values_and_role = u64::from(fold(values.word())) << ROLE_BITS | role as u64;
-    let holder_offset = HOLDERS | values_and_role << ID_BITS | u64::from(std::process::id());
-    set_byte_lock(&file, ByteLock::Shared, holder_offset)?;
+    let values_and_role = u64::from(fold_to_u32(values.word())) << ROLE_BITS | role as u64;
+    let process_offset = PROCESS_LOCKS_START | values_and_role << PID_BITS | u64::from(std::process::id());
+    set_byte_lock(&file, ByteLock::Shared, process_offset)?;
     set_byte_lock(&file, ByteLock::Shared, values.word())?;
     Ok(file)
 }
@@ -93,12 +93,12 @@ impl Activity {
             // 0 is reserved for a pause.
             Activity::JobSince(secs) => secs.max(1),
         };
-        ACTIVITIES | u64::from(since) << ID_BITS | u64::from(std::process::id())
+        ACTIVITY_LOCKS_START | u64::from(since) << PID_BITS | u64::from(std::process::id())
     }
 
     /// Reverses [`Activity::offset`].
-    fn at(offset: u64) -> Activity {
-        match (offset >> ID_BITS) as u32 {
+    fn from_offset(offset: u64) -> Activity {
+        match (offset >> PID_BITS) as u32 {
             0 => Activity::Paused,
             since => Activity::JobSince(since),
         }
@@ -110,7 +110,7 @@ impl Record {
     pub fn new(folder: &Path, values: ValuesId, role: Role) -> io::Result<Record> {
         let path = CString::new(folder.join(LINKED_PROCESSES).as_os_str().as_bytes())?;
         Ok(Record {
-            file: lock(&path, values, role)?,
+            file: open_and_lock(&path, values, role)?,
             path,
             values,
             role,
@@ -125,8 +125,8 @@ impl Record {
 
     /// Takes the locks again with the present process id and this role, as a forked child must. If that fails, the old
     /// record stays. It allocates nothing, and so is safe after a fork.
-    pub fn renew(&mut self, role: Role) {
-        if let Ok(file) = lock(&self.path, self.values, role) {
+    pub fn relock_as(&mut self, role: Role) {
+        if let Ok(file) = open_and_lock(&self.path, self.values, role) {
             self.file = file;
             self.role = role;
             self.activity = None;
@@ -143,8 +143,8 @@ impl Record {
     pub fn set_activity(&mut self, activity: Option<Activity>) {
         // The new lock is taken before the old one is released, so that the worker never looks idle in between.
         let offset = activity.map(Activity::offset);
-        let former_offset = std::mem::replace(&mut self.activity, offset);
-        if offset == former_offset {
+        let previous_offset = std::mem::replace(&mut self.activity, offset);
+        if offset == previous_offset {
             return;
         }
 
@@ -152,15 +152,15 @@ impl Record {
         if let Some(offset) = offset {
             let _ = set_byte_lock(&self.file, ByteLock::Shared, offset);
         }
-        if let Some(former_offset) = former_offset {
-            let _ = set_byte_lock(&self.file, ByteLock::None, former_offset);
+        if let Some(previous_offset) = previous_offset {
+            let _ = set_byte_lock(&self.file, ByteLock::None, previous_offset);
         }
     }
 }
 
 /// A process that has a record. Its threads count once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Holder {
+pub struct RecordedProcess {
     /// Its id in its own namespace, or 0 if that is unknown.
     pub id: u32,
     /// The environment and the values that it has.
@@ -173,7 +173,7 @@ pub struct Holder {
 #[derive(Default)]
 pub struct Records {
     /// The processes, sorted by their ids.
-    pub holders: Vec<Holder>,
+    pub processes: Vec<RecordedProcess>,
     /// The activities by the ids of their processes.
     pub activities: BTreeMap<u32, Activity>,
 }
@@ -181,7 +181,11 @@ pub struct Records {
 impl Records {
     /// Creates the file. It stays empty, and the folder decides who reaches it.
     pub fn prepare(folder: &Path) -> io::Result<()> {
-        let file = rustix::fs::open(folder.join(LINKED_PROCESSES), FLAGS | OFlags::CREATE, Mode::RUSR)?;
+        let file = rustix::fs::open(
+            folder.join(LINKED_PROCESSES),
+            OPEN_FLAGS | OFlags::CREATE,
+            Mode::RUSR,
+        )?;
         File::from(file).set_permissions(Permissions::from_mode(0o644))
     }
 
@@ -189,48 +193,51 @@ impl Records {
     pub fn read(folder: &Path) -> io::Result<Records> {
         let file = File::from(rustix::fs::open(
             folder.join(LINKED_PROCESSES),
-            FLAGS,
+            OPEN_FLAGS,
             Mode::empty(),
         )?);
 
-        let holders = read_holders(&file)?;
-        let activities = locked_offsets(&file, ACTIVITIES..END)?
-            .map(|offset| (process_id_at(offset), Activity::at(offset)))
+        let processes = read_processes(&file)?;
+        let activities = locked_offsets(&file, ACTIVITY_LOCKS_START..LOCKS_END)?
+            .map(|offset| (process_id_at(offset), Activity::from_offset(offset)))
             .collect();
-        Ok(Records { holders, activities })
+        Ok(Records {
+            processes,
+            activities,
+        })
     }
 }
 
 /// Joins the locks that show values with those that name their processes.
-fn read_holders(file: &File) -> io::Result<Vec<Holder>> {
-    let words = locked_offsets(file, 0..HOLDERS)?;
+fn read_processes(file: &File) -> io::Result<Vec<RecordedProcess>> {
+    let packed_ids = locked_offsets(file, 0..PROCESS_LOCKS_START)?;
 
     let mut processes_by_hash = BTreeMap::<u32, Vec<(u32, Role)>>::new();
-    for offset in locked_offsets(file, HOLDERS..ACTIVITIES)? {
-        let hash = (offset >> (ID_BITS + ROLE_BITS)) as u32;
-        let role = Role::with_number((offset >> ID_BITS) as u32 % (1 << ROLE_BITS));
+    for offset in locked_offsets(file, PROCESS_LOCKS_START..ACTIVITY_LOCKS_START)? {
+        let hash = (offset >> (PID_BITS + ROLE_BITS)) as u32;
+        let role = Role::from_number((offset >> PID_BITS) as u32 % (1 << ROLE_BITS));
         processes_by_hash
             .entry(hash)
             .or_default()
             .push((process_id_at(offset), role));
     }
 
-    let mut holders = Vec::new();
-    for word in words {
+    let mut recorded = Vec::new();
+    for packed_id in packed_ids {
         // The locks are not read atomically. If a parent ends and its forked child takes over meanwhile, both of their
-        // process ids can be missed. The values then get a holder with the id 0, for "unknown".
+        // process ids can be missed. The values then get a process with the id 0, for "unknown".
         let processes = processes_by_hash
-            .remove(&fold(word))
+            .remove(&fold_to_u32(packed_id))
             .unwrap_or_else(|| vec![(0, Role::Command)]);
-        let values = ValuesId::of_word(word);
-        holders.extend(
+        let values = ValuesId::of_word(packed_id);
+        recorded.extend(
             processes
                 .into_iter()
-                .map(|(id, role)| Holder { id, values, role }),
+                .map(|(id, role)| RecordedProcess { id, values, role }),
         );
     }
-    holders.sort();
-    Ok(holders)
+    recorded.sort();
+    Ok(recorded)
 }
 
 /// Returns the offsets of the locked bytes in a part of the file. It fails on a lock of more than one byte, which only
@@ -244,5 +251,5 @@ fn locked_offsets(file: &File, part: Range<u64>) -> io::Result<impl Iterator<Ite
 }
 
 fn process_id_at(offset: u64) -> u32 {
-    (offset % (1 << ID_BITS)) as u32
+    (offset % (1 << PID_BITS)) as u32
 }

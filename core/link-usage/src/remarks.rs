@@ -13,14 +13,14 @@ use std::time::Duration;
 
 use cfgstore_links::Link;
 
-use crate::container::MAX_START;
+use crate::container::WORKER_START_TIMEOUT;
 use crate::notes::{Event, Note, Stage, version_of};
 use crate::{Cause, Laggard, Remark, RemarkKind, Survey, Tag, laggard};
 
 /// How long a missing worker is reported. The same limit applies to a note about a file that the server cannot see.
-const MAX_AGE: Duration = Duration::from_secs(24 * 3_600);
+const MAX_NOTE_AGE: Duration = Duration::from_secs(24 * 3_600);
 const MAX_TEXT_CHARS: usize = 120;
-const MAX_SERVERS_OF_LINK: usize = 3;
+const MAX_SERVERS_PER_LINK: usize = 3;
 
 /// The notes and the links of one environment on one host.
 pub struct Evidence<'a> {
@@ -33,20 +33,20 @@ pub struct Evidence<'a> {
 
 impl Evidence<'_> {
     /// Returns the notes whose link still exists.
-    fn notes_of_present_links(&self) -> impl Iterator<Item = &Note> {
-        let is_present = |note: &&Note| {
+    fn notes_of_existing_links(&self) -> impl Iterator<Item = &Note> {
+        let link_exists = |note: &&Note| {
             // A link from `cfgstore.environment` has the directory `/`. It is in no file, and so always counts.
-            let is_of_setting = note.directory.parent().is_none();
-            is_of_setting || self.links.iter().any(|link| note.is_of(link))
+            let is_from_ini_setting = note.directory.parent().is_none();
+            is_from_ini_setting || self.links.iter().any(|link| note.is_of(link))
         };
-        self.notes.iter().copied().filter(is_present)
+        self.notes.iter().copied().filter(link_exists)
     }
 
     /// Returns the configuration caches of Laravel that requests have loaded from disk, except those that the link
     /// permits with `keep-config-cache`.
     pub fn own_caches(&self) -> Vec<Laggard> {
         let mut found = Vec::new();
-        for note in self.notes_of_present_links() {
+        for note in self.notes_of_existing_links() {
             let Event::OwnCache { file } = &note.event else {
                 continue;
             };
@@ -55,7 +55,7 @@ impl Evidence<'_> {
                 continue;
             }
             // If the server cannot see the file, the note counts for a while.
-            if file.try_exists().unwrap_or(note.age() < MAX_AGE) {
+            if file.try_exists().unwrap_or(note.age() < MAX_NOTE_AGE) {
                 found.push(laggard(Cause::OwnCache, &file.to_string_lossy()));
             }
         }
@@ -66,20 +66,24 @@ impl Evidence<'_> {
     /// replaced. `survey` has the running processes, and `tag` is the hash of the environment's name.
     pub fn missing_workers(&self, survey: &Survey, tag: Tag) -> Vec<Remark> {
         let mut by_name = BTreeMap::<(&str, bool), Remark>::new();
-        for note in self.notes_of_present_links().filter(|note| note.age() < MAX_AGE) {
+        for note in self
+            .notes_of_existing_links()
+            .filter(|note| note.age() < MAX_NOTE_AGE)
+        {
             let Some(worker) = note.worker() else {
                 continue;
             };
 
-            // The survey cannot know a worker that has started after it was taken, so such a worker counts as running.
+            // The snapshot of the processes cannot know a worker that has started after it was taken, so such a worker
+            // counts as running.
             let is_running = survey.has_record(worker.process, tag)
                 || (worker.stage == Stage::Starting && note.boot_ms >= survey.boot_ms);
             // A worker in a crash loop is often seen running, in the middle of its next start. It still counts as
             // missing.
-            let is_another_try = worker.stage == Stage::Starting
+            let is_retry = worker.stage == Stage::Starting
                 && matches!(worker.predecessor, Some(Stage::Starting | Stage::Failed))
-                && note.age() < MAX_START;
-            if (is_running && !is_another_try) || worker.stage == Stage::Working {
+                && note.age() < WORKER_START_TIMEOUT;
+            if (is_running && !is_retry) || worker.stage == Stage::Working {
                 continue;
             }
 
@@ -87,7 +91,7 @@ impl Evidence<'_> {
             // Workers with the same name and fate are counted in one remark.
             let new_group = Remark {
                 has_failed,
-                ..remark(RemarkKind::WorkerLeft, &worker.name, "", note.age())
+                ..new_remark(RemarkKind::WorkerLeft, &worker.name, "", note.age())
             };
             let group = by_name.entry((&worker.name, has_failed)).or_insert(new_group);
             group.count += 1;
@@ -99,7 +103,7 @@ impl Evidence<'_> {
     /// file. Each is listed until its file changes again.
     pub fn ignored_edits(&self) -> Vec<Remark> {
         let mut found = Vec::new();
-        for note in self.notes_of_present_links() {
+        for note in self.notes_of_existing_links() {
             let (kind, file, version, names) = match &note.event {
                 Event::Edited {
                     file, version, names, ..
@@ -109,11 +113,11 @@ impl Evidence<'_> {
             };
             // A deleted file ends the remark. If the server may not look at the file, the note counts for a while.
             let is_unchanged = match version_of(file) {
-                Ok(present) => present == *version,
-                Err(error) => error.kind() != ErrorKind::NotFound && note.age() < MAX_AGE,
+                Ok(current) => current == *version,
+                Err(error) => error.kind() != ErrorKind::NotFound && note.age() < MAX_NOTE_AGE,
             };
             if is_unchanged {
-                found.push(remark(kind, &file.to_string_lossy(), &names, note.age()));
+                found.push(new_remark(kind, &file.to_string_lossy(), &names, note.age()));
             }
         }
         found
@@ -123,7 +127,7 @@ impl Evidence<'_> {
     pub fn requests(&self) -> Vec<Remark> {
         let mut by_directory = BTreeMap::<_, Vec<_>>::new();
         by_directory.extend(self.links.iter().map(|link| (&link.directory, Vec::new())));
-        for note in self.notes_of_present_links() {
+        for note in self.notes_of_existing_links() {
             if let Event::Served { server, .. } = &note.event {
                 let servers = by_directory.entry(&note.directory).or_default();
                 servers.push((note.age(), server));
@@ -140,12 +144,12 @@ impl Evidence<'_> {
                 directory.to_string_lossy()
             };
             if servers.is_empty() {
-                found.push(remark(RemarkKind::Unserved, &directory, "", Duration::ZERO));
+                found.push(new_remark(RemarkKind::Unserved, &directory, "", Duration::ZERO));
             }
 
             servers.sort();
-            for (age, server) in servers.into_iter().take(MAX_SERVERS_OF_LINK) {
-                found.push(remark(RemarkKind::Served, &directory, server, age));
+            for (age, server) in servers.into_iter().take(MAX_SERVERS_PER_LINK) {
+                found.push(new_remark(RemarkKind::Served, &directory, server, age));
             }
         }
         found
@@ -153,7 +157,7 @@ impl Evidence<'_> {
 }
 
 /// Builds a remark, and shortens its texts. `name` is its subject, such as a file. `detail` may be empty.
-fn remark(kind: RemarkKind, name: &str, detail: &str, age: Duration) -> Remark {
+fn new_remark(kind: RemarkKind, name: &str, detail: &str, age: Duration) -> Remark {
     Remark {
         kind: kind.into(),
         name: name.chars().take(MAX_TEXT_CHARS).collect(),

@@ -1,6 +1,6 @@
-//! A queue worker's *seat*: a note in shared memory that passes to the worker that takes its place.
+//! A queue worker's *slot*: a note in shared memory that passes to the worker that takes its place.
 //!
-//! A worker exits when its variables change, and its supervisor should start a successor. The seat shows whether that
+//! A worker exits when its variables change, and its supervisor should start a successor. The slot shows whether that
 //! has happened. On a host, the steps are:
 //!
 //! 1. The worker exits for a change, and writes a note with the stage `Left`.
@@ -18,43 +18,43 @@ use cfgstore_os::lineage;
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 
-use crate::container::MAX_START;
-use crate::notes::{Event, Note, Stage, Worker, lock_patiently, notes_in};
+use crate::container::WORKER_START_TIMEOUT;
+use crate::notes::{Event, Note, Stage, Worker, lock_page_or_open, read_notes};
 
-/// The seat of this process.
-pub struct Seat {
+/// The slot of this process.
+pub struct WorkerSlot {
     /// The link under which the worker runs.
     pub link: Link,
     /// The content of the note.
     pub worker: Worker,
 }
 
-impl Seat {
-    /// Takes over the seat of a worker with the same arguments that has left or ended, if there is one. `dir` is the
+impl WorkerSlot {
+    /// Takes over the slot of a worker with the same arguments that has left or ended, if there is one. `dir` is the
     /// directory of the *page*, the shared file with the notes.
-    pub fn take(&mut self, dir: &Path) -> io::Result<()> {
-        let page = lock_patiently(dir)?;
-        let notes = notes_in(&page)?;
-        let of_link = notes.iter().filter(|note| note.is_of(&self.link));
-        // A seat is vacant if its worker has left, or its process is gone.
-        let vacant = of_link
+    pub fn take_over(&mut self, dir: &Path) -> io::Result<()> {
+        let page = lock_page_or_open(dir)?;
+        let notes = read_notes(&page)?;
+        let notes_of_link = notes.iter().filter(|note| note.is_of(&self.link));
+        // A slot is vacant if its worker has left, or its process is gone.
+        let vacant = notes_of_link
             .filter_map(|note| Some((note.age(), note.worker()?)))
-            .filter(|(_, other)| other.stage == Stage::Left || !is_running(other.process));
+            .filter(|(_, other)| other.stage == Stage::Left || !process_exists(other.process));
 
-        // Prefer the seat of a real predecessor, which has the same arguments. Otherwise reuse any seat whose last
+        // Prefer the slot of a real predecessor, which has the same arguments. Otherwise reuse any slot whose last
         // stage is `Working`, because that worker has ended in good order and needs no successor.
         let predecessor = vacant
             .filter(|(_, other)| other.arguments == self.worker.arguments || other.stage == Stage::Working)
             .min_by_key(|(_, other)| other.stage == Stage::Working);
         if let Some((age, predecessor)) = predecessor {
-            // A change is unproven until some worker has worked with the new values. This worker inherits that duty,
+            // A change is unverified until some worker has worked with the new values. This worker inherits that duty,
             // unless the note is old.
-            let is_unproven = match predecessor.stage {
+            let is_unverified = match predecessor.stage {
                 Stage::Left => true,
                 Stage::Starting | Stage::Failed => predecessor.is_after_change,
                 Stage::Working => false,
             };
-            self.worker.is_after_change = is_unproven && age < MAX_START;
+            self.worker.is_after_change = is_unverified && age < WORKER_START_TIMEOUT;
             self.worker.seat = predecessor.seat;
             self.worker.predecessor = Some(predecessor.stage);
         } else if !self.is_below_entrypoint() {
@@ -62,22 +62,22 @@ impl Seat {
             return Ok(());
         }
 
-        self.note().put_into(&page)
+        self.to_note().write_to(&page)
     }
 
     /// Writes the worker's present stage into its note, unless a successor has taken that over.
-    pub fn announce(&self, dir: &Path) -> io::Result<()> {
+    pub fn write_stage(&self, dir: &Path) -> io::Result<()> {
         let stage = self.worker.stage;
-        let page = lock_patiently(dir)?;
-        let notes = notes_in(&page)?;
-        let own = self.note();
+        let page = lock_page_or_open(dir)?;
+        let notes = read_notes(&page)?;
+        let own_note = self.to_note();
 
-        let stored = notes.iter().find(|note| note.key() == own.key());
+        let stored = notes.iter().find(|note| note.key() == own_note.key());
         if let Some(stored) = stored.and_then(Note::worker) {
-            // Write nothing if a child has already marked this worker as working (see `confirm_ancestors`), or if a
-            // successor has taken the seat.
-            let is_confirmed = stage == Stage::Starting && stored.stage == Stage::Working;
-            if is_confirmed || stored.process != self.worker.process {
+            // Write nothing if a child has already marked this worker as working (see `mark_ancestors_working`), or if
+            // a successor has taken the slot.
+            let is_marked_working = stage == Stage::Starting && stored.stage == Stage::Working;
+            if is_marked_working || stored.process != self.worker.process {
                 return Ok(());
             }
         } else if stage != Stage::Left && !self.is_below_entrypoint() {
@@ -87,24 +87,24 @@ impl Seat {
 
         // On a host, the note has done its job once a successor works.
         if stage == Stage::Working && !self.is_below_entrypoint() {
-            return page.remove(own.key());
+            return page.remove(own_note.key());
         }
-        own.put_into(&page)
+        own_note.write_to(&page)
     }
 
     /// Marks the starting workers among this process's ancestors as working. A worker of Horizon (Laravel's manager of
     /// workers) does so for its master, which cannot test the values itself.
-    pub fn confirm_ancestors(dir: &Path) -> io::Result<()> {
+    pub fn mark_ancestors_working(dir: &Path) -> io::Result<()> {
         let ancestors = Vec::from_iter(lineage(std::process::id()).skip(1));
-        let page = lock_patiently(dir)?;
+        let page = lock_page_or_open(dir)?;
 
-        for mut note in notes_in(&page)? {
+        for mut note in read_notes(&page)? {
             if let Event::Worker(worker) = &mut note.event
                 && worker.stage == Stage::Starting
                 && ancestors.contains(&worker.process)
             {
                 worker.stage = Stage::Working;
-                note.put_into(&page)?;
+                note.write_to(&page)?;
             }
         }
         Ok(())
@@ -115,13 +115,13 @@ impl Seat {
         self.worker.command.is_some()
     }
 
-    fn note(&self) -> Note {
+    fn to_note(&self) -> Note {
         Note::new(&self.link, Event::Worker(self.worker.clone()))
     }
 }
 
 /// Returns whether a process exists. A refused test signal also shows that it does.
-fn is_running(process: u32) -> bool {
+fn process_exists(process: u32) -> bool {
     let id = i32::try_from(process).ok().and_then(Pid::from_raw);
     id.is_some_and(|id| test_kill_process(id) != Err(Errno::SRCH))
 }

@@ -1,7 +1,7 @@
-//! Names an environment and the present values of its variables in one word of 64 bits.
+//! Identifies an environment and the current values of its variables by one number of 61 bits, a [`ValuesId`].
 //!
-//! An *environment* is an application's set of variables. A process publishes the word of its variables, and the host
-//! compares that with the word of the stored values to see whether the process is outdated. So all servers and hosts of
+//! An *environment* is an application's set of variables. A process publishes the id of its variables, and the host
+//! compares that with the id of the stored values to see whether the process is outdated. So all servers and hosts of
 //! a cluster must compute the same, in every version.
 
 use std::collections::BTreeMap;
@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_common::fnv1a;
 
-/// The width of a [`Tag`]. With the 32 bits of a fingerprint, a word has 61 bits. It must be that short, because a
-/// process publishes its word as the offset of a file lock.
+/// The width of a [`Tag`]. With the 32 bits of a fingerprint, a packed id has 61 bits. It must be that short, because a
+/// process publishes its id as the offset of a file lock.
 const TAG_BITS: u32 = 29;
 
 /// Reduces a hash to 32 bits. The multiplication (Fibonacci hashing) lets all its bits affect the result.
-pub fn fold(hash: u64) -> u32 {
+pub fn fold_to_u32(hash: u64) -> u32 {
     (hash.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32
 }
 
@@ -25,7 +25,7 @@ pub struct Tag(pub u32);
 impl Tag {
     /// Hashes a name.
     pub fn of(environment: &Name) -> Tag {
-        Tag((fold(fnv1a(environment.as_str().as_bytes())) >> (32 - TAG_BITS)).max(1))
+        Tag((fold_to_u32(fnv1a(environment.as_str().as_bytes())) >> (32 - TAG_BITS)).max(1))
     }
 }
 
@@ -43,7 +43,7 @@ impl Fingerprint {
     /// The process was started with a variable of its own, as from its shell, that outranks a stored secret.
     pub const OWN_SECRET: Fingerprint = Fingerprint(2);
     /// Real fingerprints begin here, above the special ones.
-    const FIRST: u32 = 16;
+    const FIRST_REAL: u32 = 16;
 
     /// Hashes the variables, by their names.
     pub fn of(variables: &BTreeMap<String, Stored>) -> Fingerprint {
@@ -51,7 +51,7 @@ impl Fingerprint {
         for (name, value) in variables {
             text.extend([name.as_bytes(), b"=", &value.clone().encode(), b"\n"].concat());
         }
-        Fingerprint(fold(fnv1a(&text)).max(Fingerprint::FIRST))
+        Fingerprint(fold_to_u32(fnv1a(&text)).max(Fingerprint::FIRST_REAL))
     }
 
     /// Hashes the variables, given as the store's keys and values below [`Name::folder`].
@@ -77,7 +77,7 @@ impl Fingerprint {
     /// 0 and changes nothing.
     #[must_use]
     pub fn overridden(self, digest: u64) -> Fingerprint {
-        Fingerprint((self.0 ^ fold(digest)).max(Fingerprint::FIRST))
+        Fingerprint((self.0 ^ fold_to_u32(digest)).max(Fingerprint::FIRST_REAL))
     }
 }
 

@@ -15,7 +15,7 @@ use cfgstore_links::frameworks::codeigniter;
 use cfgstore_os::service_links;
 use cfgstore_proto::cfgstore::v1::UsageFinding;
 
-use crate::container::MAX_RESTART;
+use crate::container::WORKER_RESTART_TIMEOUT;
 use crate::{Cause, Laggard, Remark, RemarkKind};
 
 /// Everything that can be seen has the stored values.
@@ -90,15 +90,15 @@ pub fn warning(cause: &str, message: String, next_step: &str) -> UsageFinding {
 
 /// Replaces unusual characters with `?`. Any process can choose the text in a laggard or a remark, and must not be able
 /// to make it look like a command that we advise.
-fn harmless(text: &str) -> String {
-    let is_odd = |letter: char| !letter.is_alphanumeric() && !" ,-_.:/*".contains(letter);
-    text.replace(is_odd, "?")
+fn sanitize(text: &str) -> String {
+    let is_unsafe = |character: char| !character.is_alphanumeric() && !" ,-_.:/*".contains(character);
+    text.replace(is_unsafe, "?")
 }
 
 /// Returns the advice for edited lines of a dotenv file that have no effect, because the stored values outrank them.
 pub fn edit_advice(environment: &str, file: &str) -> String {
     // The advice is a command to paste, so a file name that a shell would interpret is replaced with a placeholder.
-    let is_plain_word = harmless(file) == file && !file.contains([' ', '*']);
+    let is_plain_word = sanitize(file) == file && !file.contains([' ', '*']);
     let file = if is_plain_word { file } else { "FILE" };
     format!(
         "store the new value with `cfgctl env set {environment} NAME=VALUE`, or all of the file with `cfgctl env import {environment} {file} --overwrite`. Or leave a variable to the file with `cfgctl env unset {environment} NAME`"
@@ -113,7 +113,7 @@ pub fn displaced_advice(environment: &str) -> String {
 }
 
 /// Formats a duration for the phrase "for another …", as in `hour at most`, `5 hours` or `3 days`.
-fn rounded_up(secs: u32) -> String {
+fn format_rounded_up(secs: u32) -> String {
     match secs.div_ceil(3_600) {
         ..=1 => "hour at most".to_owned(),
         hours @ ..=48 => format!("{hours} hours"),
@@ -128,8 +128,8 @@ pub fn is_warning(remark: &Remark) -> bool {
 
 /// Puts a remark into words. Returns `None` for an unknown kind, which a host with a later version may send.
 pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFinding> {
-    let name = harmless(&remark.name);
-    let detail = harmless(&remark.detail);
+    let name = sanitize(&remark.name);
+    let detail = sanitize(&remark.detail);
     let ago = match remark.age_secs {
         secs @ ..120 => format!("{secs}s ago"),
         secs @ ..7_200 => format!("{} minutes ago", secs / 60),
@@ -158,7 +158,7 @@ pub fn describe_remark(environment: &Name, remark: &Remark) -> Option<UsageFindi
         RemarkKind::Displaced => (
             format!(
                 "a restore has displaced the values of {name}; this host keeps those of revision {detail} for another {}",
-                rounded_up(remark.remaining_secs)
+                format_rounded_up(remark.remaining_secs)
             ),
             &displaced_advice(environment.as_str()),
         ),
@@ -193,7 +193,7 @@ fn describe_missing_worker(remark: &Remark, name: &str, ago: &str) -> (String, &
     }
 
     let stopped = format!("{name}{more} stopped for a change {ago}");
-    if u64::from(remark.age_secs) < MAX_RESTART.as_secs() {
+    if u64::from(remark.age_secs) < WORKER_RESTART_TIMEOUT.as_secs() {
         (
             format!("{stopped}, and its successor has not started yet"),
             "ask again in ten seconds, to see whether its supervisor has restarted it",
@@ -238,16 +238,16 @@ pub fn describe(environment: &Name, laggard: &Laggard) -> UsageFinding {
     UsageFinding {
         state: state_of(cause).into(),
         cause: cause.as_str_name().to_lowercase(),
-        message: message_of(laggard),
-        next_step: next_step_of(environment, laggard),
+        message: laggard_message(laggard),
+        next_step: laggard_next_step(environment, laggard),
         processes: laggard.count,
     }
 }
 
 /// Names a laggard's processes, as in `artisan queue:work (process 12 and 3 more)`.
-fn processes_of(laggard: &Laggard) -> String {
-    let role = Role::with_number(laggard.role);
-    let name = harmless(&laggard.name);
+fn describe_processes(laggard: &Laggard) -> String {
+    let role = Role::from_number(laggard.role);
+    let name = sanitize(&laggard.name);
     let who = if name.is_empty() {
         role.noun().to_owned()
     } else if role == Role::Request {
@@ -266,9 +266,9 @@ fn processes_of(laggard: &Laggard) -> String {
 }
 
 /// Returns the sentence that says what is wrong with a laggard.
-fn message_of(laggard: &Laggard) -> String {
-    let who = processes_of(laggard);
-    let name = harmless(&laggard.name);
+fn laggard_message(laggard: &Laggard) -> String {
+    let who = describe_processes(laggard);
+    let name = sanitize(&laggard.name);
     let name_or = |general| if name.is_empty() { general } else { &*name };
 
     match laggard.cause() {
@@ -314,8 +314,8 @@ fn message_of(laggard: &Laggard) -> String {
 }
 
 /// Returns the user's next step for a laggard.
-fn next_step_of(environment: &Name, laggard: &Laggard) -> String {
-    let role = Role::with_number(laggard.role);
+fn laggard_next_step(environment: &Name, laggard: &Laggard) -> String {
+    let role = Role::from_number(laggard.role);
 
     let next_step: &str = match laggard.cause() {
         Cause::OldValues | Cause::Unrecorded => role.next_step(),
@@ -346,7 +346,7 @@ fn next_step_of(environment: &Name, laggard: &Laggard) -> String {
         Cause::UnseenCache => {
             "link the application's own directory and let the server's user enter bootstrap/cache (below /home, its unit needs ProtectHome=read-only), or use cache-config instead"
         }
-        Cause::CodeigniterCache => codeigniter::UNCACHING,
+        Cause::CodeigniterCache => codeigniter::DISABLE_CACHE_ADVICE,
         Cause::OwnCache => OWN_CACHE_ADVICE,
         Cause::Release => "wait until it ends; see `cfgctl release list`",
         Cause::Arriving => "if this lasts, run `sudo cfgctl doctor` there",
