@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::{is_in, name_of, words};
+use crate::{contains_ignore_case, file_name_str, split_words};
 
 /// The options of `php` that are followed by a value.
 const PHP_OPTIONS_WITH_VALUE: [&str; 6] = ["-c", "-d", "-t", "-z", "--define", "--php-ini"];
@@ -14,7 +14,7 @@ const PHP_OPTIONS_WITH_VALUE: [&str; 6] = ["-c", "-d", "-t", "-z", "--define", "
 /// subcommand.
 const SCRIPT_OPTIONS_WITH_VALUE: [&str; 4] = ["--env", "-e", "--working-dir", "-d"];
 
-/// A PHP script on the command line.
+/// A PHP script on the command line, such as `artisan queue:work --once` in `php -d a=1 artisan queue:work --once`.
 #[derive(Clone, Debug, Default)]
 pub struct Command {
     /// The path of the script, with its symbolic links as they were typed. It names no file for `php -r`.
@@ -38,9 +38,9 @@ impl Invocation {
     /// Parses a command line that runs in `directory`. Returns `None` if it calls another program than PHP.
     pub fn parse(line: &[&str], directory: &Path) -> Option<Invocation> {
         let mut rest = line.iter().copied().peekable();
-        let program = name_of(Path::new(rest.next()?));
+        let program = file_name_str(Path::new(rest.next()?));
         // `words` splits at everything but letters, so `php8.3` gives `php` and some empty words.
-        let is_php = words(program).all(|word| ["php", "phpdbg", ""].contains(&word));
+        let is_php = split_words(program).all(|word| ["php", "phpdbg", ""].contains(&word));
         if !is_php {
             // Apart from those, only `frankenphp php-cli` runs PHP commands.
             if program != "frankenphp" {
@@ -93,16 +93,16 @@ impl Invocation {
 impl Command {
     /// Returns the command of a process, if that is PHP's command-line program with a script.
     pub fn of_process(id: u32) -> Option<Command> {
-        Command::of_process_named(id, None)
+        Command::read_from_proc(id, None)
     }
 
     /// Like [`Command::of_process`], for a process that is known to be PHP, under whatever name it was started.
     pub fn of_php_process(id: u32) -> Option<Command> {
-        Command::of_process_named(id, Some("php"))
+        Command::read_from_proc(id, Some("php"))
     }
 
     /// Reads a process's command line from `/proc`. `program`, if given, replaces its first word.
-    fn of_process_named(id: u32, program: Option<&str>) -> Option<Command> {
+    fn read_from_proc(id: u32, program: Option<&str>) -> Option<Command> {
         let line = fs::read(format!("/proc/{id}/cmdline")).ok()?;
         let line = String::from_utf8_lossy(&line);
         let mut words = Vec::from_iter(line.split_terminator('\0'));
@@ -116,7 +116,7 @@ impl Command {
 
     /// Returns the script's file name.
     pub fn name(&self) -> &str {
-        name_of(&self.script)
+        file_name_str(&self.script)
     }
 
     /// Returns the first operand, such as `queue:work`. It is empty if the command has none.
@@ -128,7 +128,7 @@ impl Command {
     pub(crate) fn operands(&self) -> impl Iterator<Item = &str> {
         let mut previous = "";
         self.arguments.iter().map(String::as_str).filter(move |word| {
-            let is_value = is_in(&SCRIPT_OPTIONS_WITH_VALUE, previous);
+            let is_value = contains_ignore_case(&SCRIPT_OPTIONS_WITH_VALUE, previous);
             previous = word;
             !is_value && !word.starts_with('-')
         })
@@ -139,11 +139,11 @@ impl Command {
         let before_end = self.arguments.iter().take_while(|word| *word != "--");
         before_end
             .enumerate()
-            .map(|(at, word)| (word.as_str(), self.arguments.get(at + 1).map(String::as_str)))
+            .map(|(index, word)| (word.as_str(), self.arguments.get(index + 1).map(String::as_str)))
     }
 
     /// Returns the values of an option, as in `--root DIR`, `--root=DIR` and `-rDIR`.
-    pub(crate) fn values_of(&self, option: &str) -> impl Iterator<Item = &str> {
+    pub(crate) fn option_values(&self, option: &str) -> impl Iterator<Item = &str> {
         self.options().filter_map(move |(word, next)| {
             if option.starts_with("--") {
                 let rest = word.strip_prefix(option)?;
@@ -168,11 +168,13 @@ impl Command {
     /// `composer`, and `phpunit-nightly.phar` as `phpunit`.
     pub(crate) fn is_program(&self, programs: &[&str]) -> bool {
         if let Some(phar) = self.name().strip_suffix(".phar") {
-            return words(phar).next().is_some_and(|first| is_in(programs, first));
+            return split_words(phar)
+                .next()
+                .is_some_and(|first| contains_ignore_case(programs, first));
         }
         let without_version = self
             .name()
-            .trim_end_matches(|letter: char| !letter.is_alphabetic());
-        is_in(programs, without_version)
+            .trim_end_matches(|character: char| !character.is_alphabetic());
+        contains_ignore_case(programs, without_version)
     }
 }

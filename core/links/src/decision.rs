@@ -7,9 +7,9 @@
 //! Some rules only guess from names. A user overrules those with the *switch* `CFGSTORE_LINK=on`, and turns a link off
 //! with `CFGSTORE_LINK=off`. The rules have the numbers of the list in
 //! `docs/reference/link-rules.md#who-gets-the-variables`. The first one that applies decides,
-//! except that [`apply_last_rules`] can still withdraw a grant.
+//! except that [`apply_final_checks`] can still withdraw a grant.
 //!
-//! A [`Place`] is a path together with the link that covers it. A *site* is one application with its database. The PHP
+//! A *site* is one application with its database. The PHP
 //! setting `cfgstore.environment` acts as a link of every script. `cfgctl env run` starts a program with variables that
 //! it has read itself, and turns the switch off for that program.
 
@@ -87,56 +87,56 @@ pub fn decide(facts: &ProgramFacts<'_>) -> Decision {
     }
 
     let decision = match facts.program {
-        Program::Command(command) => for_command(command, facts),
-        Program::Request(request) => for_request(request, facts),
-        Program::Container => for_container(facts),
+        Program::Command(command) => decide_for_command(command, facts),
+        Program::Request(request) => decide_for_request(request, facts),
+        Program::Container => decide_for_container(facts),
     };
-    apply_last_rules(decision, facts)
+    apply_final_checks(decision, facts)
 }
 
 /// Applies rules 2 to 7 to PHP on the command line.
 #[cold]
-fn for_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision {
-    let script_place = facts.place_of(&command.script);
-    let may_guess = facts.process.switch != Switch::On;
-    let tool_decision = for_tool(command, script_place.as_deref(), facts);
-    let could_get_variables = script_place.is_some() || tool_decision.is_some();
+fn decide_for_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision {
+    let linked_script = facts.find_link(&command.script);
+    let use_heuristics = facts.process.switch != Switch::On;
+    let tool_decision = decide_for_tool(command, linked_script.as_deref(), facts);
+    let could_get_variables = linked_script.is_some() || tool_decision.is_some();
     // Finds the link to name in a refusal. A test runner may be installed outside of the link, but PHP must still know
     // the link, to keep the tests from loading Laravel's configuration cache with the real values.
-    let concerned_place = || {
-        script_place
+    let find_related_link = || {
+        linked_script
             .clone()
-            .or_else(|| place_of_arguments(command, facts))
+            .or_else(|| find_link_of_arguments(command, facts))
     };
 
     // Rule 2: Tests get nothing, and neither does a command whose link is switched off.
     if let Some(reason) = reason_to_exclude(command, could_get_variables, facts) {
         // Composer's refusal names no link, so PHP does not hide the configuration cache from it. Laravel's scripts run
         // inside Composer, and must be able to delete that cache.
-        let place = if is_composer(command) {
+        let linked_path = if is_composer(command) {
             None
         } else {
-            concerned_place()
+            find_related_link()
         };
-        return Decision::new(reason, place);
+        return Decision::new(reason, linked_path);
     }
 
     // Rule 3: A command that looks like a test gets nothing, unless the link is switched on.
-    let has_path_of_test = |place: &Place| test_runners::may_be_test(command, &place.rest);
+    let has_test_path = |linked_path: &Place| test_runners::may_be_test(command, &linked_path.rest);
     let looks_like_test = test_runners::may_start_runner(command)
         || (could_get_variables && has_app_env_for_tests(command, facts))
-        || (tool_decision.is_some() && phinx::asks_for_tests(command))
-        || script_place.as_deref().is_some_and(has_path_of_test);
-    if may_guess && looks_like_test {
-        return match concerned_place().or_else(|| tool_decision?.place) {
-            Some(place) => Decision::new(Reason::LooksLikeTest, Some(place)),
+        || (tool_decision.is_some() && phinx::selects_test_database(command))
+        || linked_script.as_deref().is_some_and(has_test_path);
+    if use_heuristics && looks_like_test {
+        return match find_related_link().or_else(|| tool_decision?.place) {
+            Some(linked_path) => Decision::new(Reason::LooksLikeTest, Some(linked_path)),
             None => Decision::new(Reason::NoLink, None),
         };
     }
 
     // Rule 4: Composer gets nothing. The scripts that it starts are judged on their own.
     if is_composer(command) {
-        return Decision::new(Reason::Composer, concerned_place());
+        return Decision::new(Reason::Composer, find_related_link());
     }
 
     // Rule 5: A tool that a link names has the variables of the site on which it works.
@@ -145,34 +145,35 @@ fn for_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision {
     }
 
     // Rule 6: Any other script has the innermost link around it, unless it belongs to a nested application.
-    let Some(place) = script_place else {
-        return for_unlinked_command(command, facts);
+    let Some(linked_path) = linked_script else {
+        return decide_for_unlinked_command(command, facts);
     };
-    if place.nested.is_some() {
-        return Decision::new(Reason::Nested, Some(place));
+    if linked_path.nested.is_some() {
+        return Decision::new(Reason::Nested, Some(linked_path));
     }
-    if !tools::looks_like_tool(command, &place.rest) {
-        return Decision::new(Reason::Linked, Some(place));
+    if !tools::looks_like_tool(command, &linked_path.rest) {
+        return Decision::new(Reason::Linked, Some(linked_path));
     }
 
     // Rule 7: A script that looks like a tool gets nothing, unless the link is switched on.
-    let reason = if may_guess {
+    let reason = if use_heuristics {
         Reason::LooksLikeTool(tools::name(command).into())
     } else {
         Reason::SwitchedOnTool
     };
-    Decision::new(reason, Some(place))
+    Decision::new(reason, Some(linked_path))
 }
 
 /// Applies rules 2 and 6 to a web request.
-fn for_request(request: Request<'_>, facts: &ProgramFacts<'_>) -> Decision {
-    let place = facts.links.around_request(request.script);
-    let Some(place) = place.or_else(|| facts.place_under_parent(request.script?)) else {
+fn decide_for_request(request: Request<'_>, facts: &ProgramFacts<'_>) -> Decision {
+    let linked_path = facts.links.find_for_request(request.script);
+    let Some(linked_path) = linked_path.or_else(|| facts.find_parent_link(request.script?)) else {
         return Decision::new(Reason::NoLink, None);
     };
     let is_off = facts.process.switch == Switch::Off;
     // `cfgctl env run` turns the switch off, but a php-fpm below it still follows a link to the same environment.
-    let is_under_env_run = || facts.process.run_environment == place.link.environment().trim_matches('/');
+    let is_under_env_run =
+        || facts.process.run_environment == linked_path.link.environment().trim_matches('/');
 
     // A test may start PHP's built-in server, so rule 2 applies to that server as to a command. Other servers obey
     // `CFGSTORE_LINK=off` only in a container, whose link covers everything. They ignore it for the link of a
@@ -181,57 +182,63 @@ fn for_request(request: Request<'_>, facts: &ProgramFacts<'_>) -> Decision {
         facts.reason_for_switch_off()
     } else if request.is_built_in_server && facts.is_under_test_runner() {
         Reason::UnderTestRunner
-    } else if is_off && facts.is_link_of_container(&place) && !is_under_env_run() {
+    } else if is_off && facts.is_container_link(&linked_path) && !is_under_env_run() {
         Reason::ServerSwitchedOff
-    } else if place.nested.is_some() {
+    } else if linked_path.nested.is_some() {
         Reason::Nested
     } else {
         Reason::Linked
     };
-    Decision::new(reason, Some(place))
+    Decision::new(reason, Some(linked_path))
 }
 
 /// Decides for the main program of a container, whose link covers the whole file system.
 #[cold]
-fn for_container(facts: &ProgramFacts<'_>) -> Decision {
-    let place = facts.links.around(Path::new("/"));
-    let reason = match place {
+fn decide_for_container(facts: &ProgramFacts<'_>) -> Decision {
+    let linked_path = facts.links.around(Path::new("/"));
+    let reason = match linked_path {
         None => Reason::NoLink,
         Some(_) if facts.process.switch == Switch::Off => Reason::SwitchedOff,
         Some(_) => Reason::Linked,
     };
-    Decision::new(reason, place)
+    Decision::new(reason, linked_path)
 }
 
 /// Decides again for a tool that started without variables, because its site was unknown. The tool has now opened a
 /// file such as `wp-config.php`, which belongs to `site`.
-pub(crate) fn for_loaded_site(command: &Command, site: Rc<Place>, facts: &ProgramFacts<'_>) -> Decision {
-    let may_guess = facts.process.switch != Switch::On;
+pub(crate) fn decide_for_loaded_site(
+    command: &Command,
+    site: Rc<Place>,
+    facts: &ProgramFacts<'_>,
+) -> Decision {
+    let use_heuristics = facts.process.switch != Switch::On;
     let could_get_variables = true;
     let reason = if let Some(reason) = reason_to_exclude(command, could_get_variables, facts) {
         reason
-    } else if may_guess && (has_app_env_for_tests(command, facts) || phinx::asks_for_tests(command)) {
+    } else if use_heuristics
+        && (has_app_env_for_tests(command, facts) || phinx::selects_test_database(command))
+    {
         Reason::LooksLikeTest
     } else {
         Reason::Tool(tools::name(command).into())
     };
-    apply_last_rules(Decision::new(reason, Some(site)), facts)
+    apply_final_checks(Decision::new(reason, Some(site)), facts)
 }
 
 /// Applies the last rules, which concern every program that would get variables.
 #[inline]
-fn apply_last_rules(mut decision: Decision, facts: &ProgramFacts<'_>) -> Decision {
-    let Some(place) = decision.granted() else {
+fn apply_final_checks(mut decision: Decision, facts: &ProgramFacts<'_>) -> Decision {
+    let Some(linked_path) = decision.granted() else {
         return decision;
     };
     if facts.process.parent_link.is_some()
-        && let Some(conflict) = conflict_with_parent(place, facts)
+        && let Some(conflict) = conflict_with_parent(linked_path, facts)
     {
         return conflict;
     }
 
     // Rule 8: A program that asks for another APP_ENV than the stored one gets nothing.
-    decision.app_env_conditions = app_env_conditions(place, facts);
+    decision.app_env_conditions = app_env_conditions(linked_path, facts);
     decision
 }
 
@@ -272,7 +279,7 @@ fn requested_app_envs<'a>(command: &'a Command, process: &'a Process) -> impl It
 }
 
 /// Returns the link of a path among the arguments, or else of the working directory.
-fn place_of_arguments(command: &Command, facts: &ProgramFacts<'_>) -> Option<Rc<Place>> {
+fn find_link_of_arguments(command: &Command, facts: &ProgramFacts<'_>) -> Option<Rc<Place>> {
     // In `--option=PATH`, the path follows the `=`.
     let paths = command
         .arguments
@@ -280,34 +287,40 @@ fn place_of_arguments(command: &Command, facts: &ProgramFacts<'_>) -> Option<Rc<
         .filter_map(|argument| argument.rsplit('=').next());
     paths
         .chain(["."])
-        .find_map(|path| facts.place_of(&command.directory.join(path)))
+        .find_map(|path| facts.find_link(&command.directory.join(path)))
 }
 
 /// Applies rule 5. Returns `None` unless a link names the command or its parent as a tool.
-fn for_tool(command: &Command, script_place: Option<&Place>, facts: &ProgramFacts<'_>) -> Option<Decision> {
+fn decide_for_tool(
+    command: &Command,
+    linked_script: Option<&Place>,
+    facts: &ProgramFacts<'_>,
+) -> Option<Decision> {
     // An application's own script keeps its link, even if another site has a tool of that name.
-    if let Some(place) = script_place
-        && !tools::looks_like_tool(command, &place.rest)
+    if let Some(linked_path) = linked_script
+        && !tools::looks_like_tool(command, &linked_path.rest)
         && !tools::is_known(command)
     {
         return None;
     }
 
     let is_listed_by = |link: &Link| tools::is_listed(command, link);
-    let is_listed_by_own_link = script_place.is_some_and(|place| is_listed_by(&place.link));
+    let is_listed_by_own_link = linked_script.is_some_and(|linked_path| is_listed_by(&linked_path.link));
     if !is_listed_by_own_link && !facts.links.lines().iter().any(is_listed_by) {
-        return for_child_of_tool(command, script_place, facts);
+        return decide_for_child_of_tool(command, linked_script, facts);
     }
 
     // Some link names the tool. It gets variables only if that is the link of the site on which it works.
     let name = || tools::name(command).to_owned();
-    let path_in_site = tools::path_in_site(command, facts.process, facts.links);
-    let site = path_in_site.as_ref().and_then(|path| facts.links.covering(path));
-    if let Some(place) = &site
-        && is_listed_by(&place.link)
+    let find_working_site = tools::find_working_site(command, facts.process, facts.links);
+    let site = find_working_site
+        .as_ref()
+        .and_then(|path| facts.links.covering(path));
+    if let Some(linked_path) = &site
+        && is_listed_by(&linked_path.link)
     {
         // drush loads its own project first, and since version 12 it ignores a `--root` that names another.
-        let reason = match tools::other_named_site(command, &place.link, facts.links) {
+        let reason = match tools::other_named_site(command, &linked_path.link, facts.links) {
             Some(other_site) => Reason::NamesOtherSite(other_site),
             None => Reason::Tool(name()),
         };
@@ -316,7 +329,7 @@ fn for_tool(command: &Command, script_place: Option<&Place>, facts: &ProgramFact
 
     // The script lies in a linked directory, and only other links name it as a tool. Their options must not change what
     // it gets, so rule 5 does not apply.
-    if script_place.is_some() && !is_listed_by_own_link {
+    if linked_script.is_some() && !is_listed_by_own_link {
         return None;
     }
 
@@ -330,14 +343,14 @@ fn for_tool(command: &Command, script_place: Option<&Place>, facts: &ProgramFact
 
 /// Gives the child of a tool the variables of that tool's site. Returns `None` if no tool has started the command, or
 /// if the command must be judged on its own.
-fn for_child_of_tool(
+fn decide_for_child_of_tool(
     command: &Command,
-    script_place: Option<&Place>,
+    linked_script: Option<&Place>,
     facts: &ProgramFacts<'_>,
 ) -> Option<Decision> {
     let site = facts.links.covering(facts.process.tool_site.as_ref()?)?;
-    let is_of_other_site = match script_place {
-        Some(place) => place.nested.is_some() || !place.link.has_environment_of(&site.link),
+    let is_of_other_site = match linked_script {
+        Some(linked_path) => linked_path.nested.is_some() || !linked_path.link.has_environment_of(&site.link),
         None => command.script.is_file() && sites::is_in_any_site(&command.script),
     };
     // A child does not get the tool's variables if it belongs to another site, if the link forbids passing them on, or
@@ -349,7 +362,7 @@ fn for_child_of_tool(
 }
 
 /// Chooses the most helpful reason for a command that no link covers. It gets no variables in any case.
-fn for_unlinked_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision {
+fn decide_for_unlinked_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision {
     // The command drops the variables of its linked parent. That is worth a line in the log, unless it has a `.env` of
     // its own.
     if facts.process.has_linked_parent
@@ -362,7 +375,7 @@ fn for_unlinked_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision
         return Decision::new(Reason::ToolWithAlias(tools::name(command).into()), None);
     }
     if tools::is_known(command)
-        && let Some(path) = tools::path_in_site(command, facts.process, facts.links)
+        && let Some(path) = tools::find_working_site(command, facts.process, facts.links)
         && let Some(site) = facts.links.covering(&path)
     {
         return Decision::new(Reason::UnlistedTool(tools::name(command).into()), Some(site));
@@ -376,8 +389,8 @@ fn for_unlinked_command(command: &Command, facts: &ProgramFacts<'_>) -> Decision
 /// The child does not inherit that setting, and only the user knows whether it belongs to the parent's environment. So
 /// it stops with an error, unless its own link names the same environment.
 #[cold]
-fn conflict_with_parent(place: &Place, facts: &ProgramFacts<'_>) -> Option<Decision> {
-    let parent = facts.place_under_parent(&place.path)?;
+fn conflict_with_parent(linked_path: &Place, facts: &ProgramFacts<'_>) -> Option<Decision> {
+    let parent = facts.find_parent_link(&linked_path.path)?;
     // With a setting of its own, or with the switch, the user has said what the child should get.
     if facts.links.has_setting() || facts.process.switch == Switch::On {
         return None;
@@ -385,22 +398,22 @@ fn conflict_with_parent(place: &Place, facts: &ProgramFacts<'_>) -> Option<Decis
 
     let parent_environment = parent.link.environment();
     let has_no_file = matches!(facts.program, Program::Command(command) if !command.script.is_file());
-    match facts.links.around(&place.path) {
+    match facts.links.around(&linked_path.path) {
         // Code without a file, as in `php -r`, has no link of its own. It runs without variables, and does not stop.
         None if has_no_file => Some(Decision::new(Reason::NoLink, None)),
-        Some(own_place) if own_place.link.environment() == parent_environment => None,
-        own_place => Some(Decision::new(
+        Some(own_link) if own_link.link.environment() == parent_environment => None,
+        own_link => Some(Decision::new(
             Reason::ParentHasSetting(parent_environment.into()),
-            own_place,
+            own_link,
         )),
     }
 }
 
 /// Prepares rule 8: returns a reason for each `APP_ENV` that the program asks for.
 #[inline]
-fn app_env_conditions(place: &Place, facts: &ProgramFacts<'_>) -> Vec<Reason> {
+fn app_env_conditions(linked_path: &Place, facts: &ProgramFacts<'_>) -> Vec<Reason> {
     let other_app_env = |value: &str| Reason::OtherAppEnv(value.into());
-    let of_process = facts.process.app_env.as_deref();
+    let process_app_env = facts.process.app_env.as_deref();
     match facts.program {
         Program::Command(command) => requested_app_envs(command, facts.process)
             .map(other_app_env)
@@ -412,16 +425,16 @@ fn app_env_conditions(place: &Place, facts: &ProgramFacts<'_>) -> Vec<Reason> {
         //   a site's variables away.
         // - If the request has none, a value for tests in the server's own process, but only in a container. php-fpm
         //   hides that variable from the request.
-        Program::Request(request) => match (request.app_env, of_process) {
+        Program::Request(request) => match (request.app_env, process_app_env) {
             (Some(value), _) if request.is_built_in_server || app_env::is_for_tests(value) => {
                 vec![other_app_env(value)]
             }
-            (None, Some(value)) if facts.is_link_of_container(place) && app_env::is_for_tests(value) => {
+            (None, Some(value)) if facts.is_container_link(linked_path) && app_env::is_for_tests(value) => {
                 vec![other_app_env(value)]
             }
             _ => Vec::new(),
         },
-        Program::Container => match of_process {
+        Program::Container => match process_app_env {
             None | Some("") => Vec::new(),
             Some(value) if app_env::is_for_tests(value) => vec![other_app_env(value)],
             Some(value) => vec![Reason::ContainerAppEnv(value.into())],
@@ -440,24 +453,26 @@ impl ProgramFacts<'_> {
     }
 
     /// Returns the link around a path, or else the one that the parent's `cfgstore.environment` stands for.
-    fn place_of(&self, path: &Path) -> Option<Rc<Place>> {
-        self.links.around(path).or_else(|| self.place_under_parent(path))
+    fn find_link(&self, path: &Path) -> Option<Rc<Place>> {
+        self.links.around(path).or_else(|| self.find_parent_link(path))
     }
 
     /// Treats the parent's `cfgstore.environment` as the link of a path. Returns `None` if the parent has no such
     /// setting, or if the program is neither a command nor PHP's built-in server.
-    fn place_under_parent(&self, path: &Path) -> Option<Rc<Place>> {
+    fn find_parent_link(&self, path: &Path) -> Option<Rc<Place>> {
         let link = self.process.parent_link.as_ref()?;
         match self.program {
-            Program::Command(_) => Some(Place::under_setting(link, path)),
-            Program::Request(request) if request.is_built_in_server => Some(Place::under_setting(link, path)),
+            Program::Command(_) => Some(Place::from_ini_setting(link, path)),
+            Program::Request(request) if request.is_built_in_server => {
+                Some(Place::from_ini_setting(link, path))
+            }
             _ => None,
         }
     }
 
     /// Returns whether a line of the file links all scripts, as `cfgctl entrypoint` writes it in a container.
-    fn is_link_of_container(&self, place: &Place) -> bool {
-        place.link.is_of_everything() && !self.links.has_setting()
+    fn is_container_link(&self, linked_path: &Place) -> bool {
+        linked_path.link.is_of_everything() && !self.links.has_setting()
     }
 
     /// Looks for a test runner among the ancestors. A runner turns the switch off for its children, but that does not
@@ -477,10 +492,10 @@ impl ProgramFacts<'_> {
 
 impl Decision {
     #[inline]
-    pub(crate) fn new(reason: Reason, place: Option<Rc<Place>>) -> Decision {
+    pub(crate) fn new(reason: Reason, linked_path: Option<Rc<Place>>) -> Decision {
         Decision {
             reason,
-            place,
+            place: linked_path,
             app_env_conditions: Vec::new(),
         }
     }
@@ -495,7 +510,7 @@ impl Decision {
         }
     }
 
-    /// Returns the place whose variables the program gets, or `None` if it gets none.
+    /// Returns the linked path if the program gets its variables.
     #[inline]
     pub fn granted(&self) -> Option<&Rc<Place>> {
         match self.reason.outcome() {
@@ -508,7 +523,9 @@ impl Decision {
     #[inline]
     pub fn overruled_by(&self, stored_app_env: Option<&str>) -> Option<Decision> {
         let applies = |reason: &&Reason| match reason {
-            Reason::OtherAppEnv(own) | Reason::ContainerAppEnv(own) => app_env::differs(own, stored_app_env),
+            Reason::OtherAppEnv(requested) | Reason::ContainerAppEnv(requested) => {
+                app_env::differs_from_stored(requested, stored_app_env)
+            }
             _ => false,
         };
         let reason = self.app_env_conditions.iter().find(applies)?;

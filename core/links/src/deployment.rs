@@ -28,6 +28,19 @@ pub(crate) const SHARED: &str = "shared";
 /// Other names of folders that hold nothing but releases. `apps` or `sites` may hold different applications.
 const OTHER_RELEASE_FOLDERS: [&str; 5] = ["builds", "deployments", "deploys", "revisions", "versions"];
 
+/// Why a path cannot be a link's directory.
+#[derive(Debug)]
+pub(crate) enum DirectoryError {
+    /// It has several `*`, one within a name, or a `..` after it.
+    MalformedPattern,
+    /// As in `shop/current/*`.
+    StarBelowCurrent,
+    /// As in `sites/*/current`.
+    CurrentBelowStar,
+    /// It is `/`, or a line of the file of links cannot hold it.
+    InvalidName,
+}
+
 /// The directory of a link, in the form in which it is written into the file of links.
 pub struct LinkDirectory {
     /// An absolute path, which may have a `*`.
@@ -38,13 +51,13 @@ pub struct LinkDirectory {
 
 impl LinkDirectory {
     /// Turns the path that a user has typed into a directory that survives deployments.
-    pub fn named(named: &Path) -> io::Result<LinkDirectory> {
-        let named = PathBuf::from_iter(&std::path::absolute(named)?);
-        if named.as_os_str().as_encoded_bytes().contains(&b'*') {
-            return LinkDirectory::of_pattern(&named);
+    pub fn named(typed: &Path) -> io::Result<LinkDirectory> {
+        let typed = PathBuf::from_iter(&std::path::absolute(typed)?);
+        if typed.as_os_str().as_encoded_bytes().contains(&b'*') {
+            return LinkDirectory::from_pattern(&typed);
         }
 
-        let real = real_directory(&named)?;
+        let real = real_directory(&typed)?;
         let current = real.join(CURRENT);
         // A missing `current` is fine. One that leads to the files of another user is an error.
         let live_copy = match real_path(&current) {
@@ -53,7 +66,7 @@ impl LinkDirectory {
         };
 
         // A path in one release becomes a pattern: `/srv/shop/current` gives `/srv/shop/releases/*`.
-        if let Some(pattern) = pattern_for_all_releases(&named, &real) {
+        if let Some(pattern) = pattern_for_all_releases(&typed, &real) {
             return Ok(LinkDirectory {
                 path: pattern,
                 is_symlink: false,
@@ -69,9 +82,9 @@ impl LinkDirectory {
         }
         // The typed path has a symbolic link, which a deployment may point elsewhere, so it is kept as typed. That is
         // not possible with a `..` in it, because such a directory matches no script.
-        if named != real && named.iter().all(|part| part != "..") {
+        if typed != real && typed.iter().all(|part| part != "..") {
             return Ok(LinkDirectory {
-                path: named,
+                path: typed,
                 is_symlink: true,
             });
         }
@@ -82,29 +95,23 @@ impl LinkDirectory {
     }
 
     /// Checks a path in which the user has typed a `*`, and resolves the part above that.
-    fn of_pattern(named: &Path) -> io::Result<LinkDirectory> {
-        let fixed = fixed_part(named);
-        let rest = after_star(named);
+    fn from_pattern(typed: &Path) -> io::Result<LinkDirectory> {
+        let fixed = fixed_part(typed);
+        let rest = after_star(typed);
 
-        let has_several_stars = named.to_string_lossy().matches('*').count() > 1;
-        let is_star_within_name = fixed == named;
+        let has_several_stars = typed.to_string_lossy().matches('*').count() > 1;
+        let is_star_within_name = fixed == typed;
         if has_several_stars || is_star_within_name || rest.iter().any(|part| part == "..") {
-            return Err(io::Error::other(
-                "a link can have one *, which stands for the whole name of a folder, as in releases/*",
-            ));
+            return Err(io::Error::other(DirectoryError::MalformedPattern));
         }
         let is_current_symlink = |folder: &Path| folder.ends_with(CURRENT) && folder.is_symlink();
         if fixed.ancestors().any(is_current_symlink) {
-            return Err(io::Error::other(
-                "a * below current would cover only the present release",
-            ));
+            return Err(io::Error::other(DirectoryError::StarBelowCurrent));
         }
         if rest.iter().any(|part| part == CURRENT) {
-            return Err(io::Error::other(
-                "PHP follows no symbolic link after a *, so each current must be named",
-            ));
+            return Err(io::Error::other(DirectoryError::CurrentBelowStar));
         }
-        check_name(&rest)?;
+        check_path_is_linkable(&rest)?;
 
         Ok(LinkDirectory {
             path: real_directory(&fixed)?.join("*").iter().chain(&rest).collect(),
@@ -115,36 +122,34 @@ impl LinkDirectory {
 
 /// Returns the real path of a directory. It fails unless both the typed and the real path can be written into the file
 /// of links.
-fn real_directory(named: &Path) -> io::Result<PathBuf> {
-    let real = real_path(named)?;
+fn real_directory(typed: &Path) -> io::Result<PathBuf> {
+    let real = real_path(typed)?;
     if !real.is_dir() {
         return Err(io::ErrorKind::NotADirectory.into());
     }
-    check_name(named)?;
-    check_name(&real)?;
+    check_path_is_linkable(typed)?;
+    check_path_is_linkable(&real)?;
     Ok(real)
 }
 
 /// Refuses a path that a line of the file of links cannot hold.
-fn check_name(path: &Path) -> io::Result<()> {
-    let is_special = |letter: char| letter == '*' || letter.is_control();
+fn check_path_is_linkable(path: &Path) -> io::Result<()> {
+    let is_special = |character: char| character == '*' || character.is_control();
     match path.to_str() {
         Some(text) if text != "/" && text.trim() == text && !text.contains(is_special) => Ok(()),
-        _ => Err(io::Error::other(
-            "it is the root, or its name has a character that a link cannot hold",
-        )),
+        _ => Err(io::Error::other(DirectoryError::InvalidName)),
     }
 }
 
 /// Turns a path in one release, such as `releases/7/app`, into `releases/*/app`. Returns `None` for any other path.
 ///
 /// A deployment runs commands in the next release before `current` points there, so the link must cover all of them.
-fn pattern_for_all_releases(named: &Path, real: &Path) -> Option<PathBuf> {
+fn pattern_for_all_releases(typed: &Path, real: &Path) -> Option<PathBuf> {
     let holds_releases = |folder: &&Path| {
         let current = folder.with_file_name(CURRENT);
         // A name such as `builds` counts only if the user has named the path through `current`.
         let has_name =
-            folder.ends_with(RELEASES) || (named.starts_with(&current) && is_named_for_releases(folder));
+            folder.ends_with(RELEASES) || (typed.starts_with(&current) && is_named_for_releases(folder));
         has_name && current.is_symlink() && current.canonicalize().is_ok_and(|live| live.starts_with(folder))
     };
     let releases = real.ancestors().skip(1).find(holds_releases)?;

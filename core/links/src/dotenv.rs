@@ -19,7 +19,7 @@ use cfgstore_documents::{Dialect, Format, Value, ValuePiece, env_entries};
 
 use crate::app_env::{self, APP_ENV};
 use crate::frameworks::{self, Framework, cakephp, laravel, symfony};
-use crate::{document_roots, file, name_of, wording};
+use crate::{document_roots, file, file_name_str, wording};
 
 /// The files that most applications load, under any `APP_ENV`.
 ///
@@ -28,9 +28,9 @@ use crate::{document_roots, file, name_of, wording};
 /// env link` refuses to link `/srv/shop` then.
 pub const USUAL: [&str; 3] = [".env", symfony::LOCAL, symfony::DUMP];
 /// With one of these parts in its name, as in `.env.example`, a file is only a sample.
-const SAMPLES: [&str; 4] = ["dist", "example", "sample", "template"];
+const SAMPLE_WORDS: [&str; 4] = ["dist", "example", "sample", "template"];
 /// With one of these parts in its name, a file is meant for tests.
-const FOR_TESTS: [&str; 2] = ["test", "testing"];
+const TEST_WORDS: [&str; 2] = ["test", "testing"];
 
 /// The start of a comment in a dotenv file, which goes on with a list of names. `cfgctl env clean` writes it when it
 /// removes lines whose values are now in the store.
@@ -62,14 +62,17 @@ impl ReadText for AsSite {
 
 /// Returns whether a file is named like `.env`, `.env.local` or `tenant.env`, and is no sample.
 pub fn is_dotenv(file: &Path) -> bool {
-    let name = name_of(file);
+    let name = file_name_str(file);
     (name.starts_with(".env") || name.ends_with(".env"))
-        && !name.split('.').any(|part| SAMPLES.contains(&part))
+        && !name.split('.').any(|part| SAMPLE_WORDS.contains(&part))
 }
 
 /// Returns whether a file is a dotenv file that is not meant for tests.
 pub fn is_for_servers(file: &Path) -> bool {
-    is_dotenv(file) && !name_of(file).split('.').any(|part| FOR_TESTS.contains(&part))
+    is_dotenv(file)
+        && !file_name_str(file)
+            .split('.')
+            .any(|part| TEST_WORDS.contains(&part))
 }
 
 /// Returns whether a folder has one of the usual files.
@@ -80,9 +83,11 @@ pub fn exists_in(folder: &Path) -> bool {
 /// Returns whether any framework would load a file of this name by itself, under the stored `APP_ENV`. Under `prod`,
 /// that holds for `.env`, `.env.local` and `.env.prod.local`, but not for `.env.staging` or `tenant.env`.
 pub fn is_named_for(file: &Path, stored_app_env: Option<&str>) -> bool {
-    let name = name_of(file).trim_end_matches(".php").trim_end_matches(".local");
+    let name = file_name_str(file)
+        .trim_end_matches(".php")
+        .trim_end_matches(".local");
     match name.strip_prefix(".env.") {
-        Some(file_app_env) => !app_env::differs(file_app_env, stored_app_env),
+        Some(file_app_env) => !app_env::differs_from_stored(file_app_env, stored_app_env),
         None => name.starts_with(".env"),
     }
 }
@@ -144,7 +149,7 @@ pub fn lines(reader: &dyn ReadText, files: &[PathBuf], existing: &Values) -> BTr
         let mut bytes_left = 2 * file::MAX_FILE_BYTES;
         for (name, pieces) in parse_file(reader, file) {
             let value_of = |name: &str| existing.get(name).or_else(|| lines.get(name)?.value.as_ref());
-            let value = expand(&pieces, value_of, bytes_left.min(MAX_VARIABLE_BYTES));
+            let value = expand_references(&pieces, value_of, bytes_left.min(MAX_VARIABLE_BYTES));
             bytes_left -= value.as_ref().map_or(0, String::len);
             let file = file.clone();
             lines.insert(name, DotenvLine { file, value });
@@ -204,7 +209,7 @@ fn dialect_of(file: &Path) -> Dialect {
 }
 
 /// Joins the pieces of a value. Returns `None` if it runs a command, refers to an unknown name, or is too long.
-fn expand<'a>(
+fn expand_references<'a>(
     pieces: &[ValuePiece],
     value_of: impl Fn(&str) -> Option<&'a String>,
     max_bytes: usize,
@@ -247,7 +252,7 @@ pub fn ignored(
         }
 
         // The remaining lines differ from the link. Skip those that nobody expects to have an effect.
-        let is_default = dialect_of(&file) == Dialect::Symfony && symfony::is_committed(name_of(&file));
+        let is_default = dialect_of(&file) == Dialect::Symfony && symfony::is_committed(file_name_str(&file));
         let is_secret = secrets.contains(&name);
         // A secret that was blanked out, as in `DB_PASSWORD=`.
         if is_secret && ["", "null"].contains(&value.as_str()) {
@@ -299,7 +304,7 @@ pub fn describe_ignored(
     let files = files(reader, application, stored.get(APP_ENV).map(String::as_str));
     ignored(reader, &files, stored, secrets)
         .into_iter()
-        .map(|(file, names)| wording::ignored_lines(&file, environment, &names))
+        .map(|(file, names)| wording::describe_ignored_lines(&file, environment, &names))
         .collect()
 }
 
@@ -332,14 +337,14 @@ pub fn overwriting(
     }
 
     // Search the files that usually load `.env`, and the `index.php` of each folder that a web server may serve.
-    let usual_loaders = frameworks::LOADERS.concat();
+    let usual_loaders = frameworks::DOTENV_LOADERS.concat();
     let usual_loaders = BTreeSet::from_iter(usual_loaders.iter().map(|loader| application.join(loader)));
     let index_pages = BTreeSet::from_iter(document_roots(application).map(|root| root.join("index.php")));
     usual_loaders
         .union(&index_pages)
         .filter(|file| reader.text_of(file).lines().any(turns_overwriting_on))
         .map(|file| Overwriting {
-            sentence: wording::overwriting_file(file),
+            sentence: wording::describe_overwriting_file(file),
             prevents_link: usual_loaders.contains(file),
         })
         .collect()
@@ -349,7 +354,7 @@ pub fn overwriting(
 fn turns_overwriting_on(line: &str) -> bool {
     let code = line.replace([' ', '\t', '"', '\''], "");
     let is_comment = code.starts_with(['/', '#', '*']);
-    let mut calls = symfony::OVERWRITING.iter().chain(laravel::OVERWRITING);
+    let mut calls = symfony::OVERWRITE_CALLS.iter().chain(laravel::OVERWRITE_CALLS);
     !is_comment && calls.any(|call| code.contains(call))
 }
 
@@ -372,12 +377,12 @@ pub fn displaced_by_laravel(
     let before = assignments(reader, &application.join(".env"));
     let after = assignments(reader, &app_env_file);
     // Vite reads a `.env.production` too, so its variables there are no mistake.
-    let changes = |name: &&String| {
+    let is_changed = |name: &&String| {
         !is_set(name) && before.get(*name) != after.get(*name) && !laravel::is_for_build(name)
     };
-    let changed = BTreeSet::from_iter(before.keys().chain(after.keys()).filter(changes).cloned());
+    let changed = BTreeSet::from_iter(before.keys().chain(after.keys()).filter(is_changed).cloned());
     if changed.is_empty() {
         return None;
     }
-    Some(wording::displaced_dotenv(&app_env_file, changed))
+    Some(wording::describe_dotenv_switch(&app_env_file, changed))
 }

@@ -58,17 +58,17 @@ pub use switched::after_switch;
 pub use wording::{BECAUSE_OF_ENV_RUN, describe_unlisted_tools, log_line};
 
 /// Returns whether a list has a word, in upper or lower case.
-fn is_in(list: &[&str], word: &str) -> bool {
-    list.iter().any(|listed| listed.eq_ignore_ascii_case(word))
+fn contains_ignore_case(list: &[&str], word: &str) -> bool {
+    list.iter().any(|item| item.eq_ignore_ascii_case(word))
 }
 
 /// Splits a name such as `run-behat.php` at everything but letters.
-fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|letter: char| !letter.is_ascii_alphabetic())
+fn split_words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|character: char| !character.is_ascii_alphabetic())
 }
 
 /// Returns the file name of a path. It is empty if there is none, or if it is not UTF-8.
-fn name_of(path: &std::path::Path) -> &str {
+fn file_name_str(path: &std::path::Path) -> &str {
     path.file_name()
         .and_then(|name| name.to_str())
         .unwrap_or_default()

@@ -102,7 +102,8 @@ impl Link {
 
     /// Returns whether a word can be written into an option without breaking the syntax of the line.
     pub fn can_hold(word: &str) -> bool {
-        let is_special = |letter: char| letter == '=' || letter.is_whitespace() || letter.is_control();
+        let is_special =
+            |character: char| character == '=' || character.is_whitespace() || character.is_control();
         !word.is_empty() && !word.contains(is_special)
     }
 

@@ -13,13 +13,16 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use crate::app_env::{self, APP_ENV};
-use crate::decision::for_loaded_site;
+use crate::decision::decide_for_loaded_site;
 use crate::deployment::is_same;
 use crate::dotenv::AsSite;
 use crate::frameworks::{self, composer, symfony};
-use crate::sites::{is_in_other_site, is_own, place_of, site_of, without_parent_parts};
+use crate::sites::{
+    belongs_to_link, find_link_of_file, find_site_of_file, is_in_other_site, resolve_dot_dot,
+};
 use crate::{
-    Command, Decision, Link, Links, ProgramFacts, Reason, Switch, dotenv, is_application, is_in, tools,
+    Command, Decision, Link, Links, ProgramFacts, Reason, Switch, contains_ignore_case, dotenv,
+    is_application, tools,
 };
 
 /// The functions of PHP that open a file without handing its text to the script. Backups and deployments use them.
@@ -81,7 +84,7 @@ pub struct OpenedFiles {
 
 impl OpenedFiles {
     /// Starts to watch a command. Returns `None` if no file can change what it gets.
-    pub fn of(command: &Command, decision: &Decision) -> Option<OpenedFiles> {
+    pub fn for_command(command: &Command, decision: &Decision) -> Option<OpenedFiles> {
         // No file can give variables to a test, to a command whose link is switched off, to Composer, or to a PHP that
         // takes its variables from the setting `cfgstore.env`.
         if decision.reason.excludes_children()
@@ -90,7 +93,7 @@ impl OpenedFiles {
             return None;
         }
         Some(OpenedFiles {
-            named_by_option: tools::named_path(command).filter(|path| path.is_file()),
+            named_by_option: tools::site_option_path(command).filter(|path| path.is_file()),
             first_dotenv: None,
             has_own_settings: false,
             has_logged: decision.reason.is_logged(),
@@ -98,7 +101,7 @@ impl OpenedFiles {
     }
 
     /// Returns whether a file needs [`OpenedFiles::check`]. For almost all files, the name suffices to say no.
-    pub fn concerns(&self, file: &Path) -> bool {
+    pub fn needs_check(&self, file: &Path) -> bool {
         if let Some(named) = &self.named_by_option
             && named.file_name() == file.file_name()
             && is_same(named, file)
@@ -107,30 +110,32 @@ impl OpenedFiles {
         }
 
         // Installed packages have files of these names too.
-        let has_name_of_settings = dotenv::is_dotenv(file) || frameworks::is_site_file(file);
-        has_name_of_settings && !composer::is_installed(&without_parent_parts(file))
+        let has_settings_file_name = dotenv::is_dotenv(file) || frameworks::is_site_file(file);
+        has_settings_file_name && !composer::is_in_installed_package(&resolve_dot_dot(file))
     }
 
     /// Judges a file with an absolute path. It need not exist, because a site may have deleted its `.env`.
-    pub fn check(&mut self, file: &Path, running: &CommandState<'_>) -> FileVerdict {
-        if is_in(COPYING_FUNCTIONS, running.function) {
+    pub fn check(&mut self, file: &Path, state: &CommandState<'_>) -> FileVerdict {
+        if contains_ignore_case(COPYING_FUNCTIONS, state.function) {
             return FileVerdict::Proceed;
         }
 
-        let file = &without_parent_parts(file);
-        let verdict = match running.decision.granted() {
-            Some(place) if !is_own(file, &place.link, running.facts.links) => {
-                self.check_foreign_file(file, &place.link, running)
+        let file = &resolve_dot_dot(file);
+        let verdict = match state.decision.granted() {
+            Some(linked_path) if !belongs_to_link(file, &linked_path.link, state.facts.links) => {
+                self.check_foreign_file(file, &linked_path.link, state)
             }
-            Some(place) if dotenv::is_dotenv(file) => self.check_own_dotenv(file, &place.link, running),
+            Some(linked_path) if dotenv::is_dotenv(file) => {
+                self.check_own_dotenv(file, &linked_path.link, state)
+            }
             // The file is the site's own `wp-config.php` or the like.
             Some(_) => {
                 self.has_own_settings = true;
                 FileVerdict::Proceed
             }
             // A test, or a command whose link is switched off, never gets variables later.
-            None if running.decision.reason.excludes_children() => FileVerdict::Proceed,
-            None => self.check_without_variables(file, running),
+            None if state.decision.reason.excludes_children() => FileVerdict::Proceed,
+            None => self.check_without_variables(file, state),
         };
 
         // Remember this file for the checks of later ones. Only the first `Log` verdict is passed on. `Decide` means
@@ -148,30 +153,32 @@ impl OpenedFiles {
     }
 
     /// Judges a file outside of the site whose variables the command has.
-    fn check_foreign_file(&self, file: &Path, link: &Link, running: &CommandState<'_>) -> FileVerdict {
-        let links = running.facts.links;
+    fn check_foreign_file(&self, file: &Path, link: &Link, state: &CommandState<'_>) -> FileVerdict {
+        let links = state.facts.links;
 
         // A plugin may bring a dotenv file of its own, which the site's requests load as well. Such a file is loaded
         // after the site's settings, belongs to no linked site, and contradicts no linked variable but APP_ENV.
-        let is_of_plugin = self.has_own_settings
+        let is_plugin_file = self.has_own_settings
             && dotenv::is_dotenv(file)
-            && site_of(file, links).is_none()
-            && outranked_names(file, running).iter().all(|name| name == APP_ENV);
-        if is_of_plugin {
+            && find_site_of_file(file, links).is_none()
+            && overridden_names(file, state).iter().all(|name| name == APP_ENV);
+        if is_plugin_file {
             return FileVerdict::Proceed;
         }
 
-        let must_stop = match running.decision.reason {
+        let must_stop = match state.decision.reason {
             // A tool stops at any foreign file that exists. A missing one counts only in a linked site, which may have
             // deleted its `.env`.
-            Reason::Tool(_) | Reason::ChildOfTool => file.exists() || place_of(file, links).is_some(),
+            Reason::Tool(_) | Reason::ChildOfTool => {
+                file.exists() || find_link_of_file(file, links).is_some()
+            }
             // The user has asked for the link with CFGSTORE_LINK=on, so only a file of another site stops the command.
             Reason::SwitchedOnTool => is_in_other_site(file, link, links),
             // A script that is no known tool may include another application, and keeps its link.
-            _ => tools::is_known(running.command) && is_in_other_site(file, link, links),
+            _ => tools::is_known(state.command) && is_in_other_site(file, link, links),
         };
         if must_stop {
-            stop_for_mixed_sites(running.command, link, file, links)
+            stop_for_mixed_sites(state.command, link, file, links)
         } else {
             FileVerdict::Proceed
         }
@@ -179,11 +186,11 @@ impl OpenedFiles {
 
     /// Judges a dotenv file of the site whose variables the command has. The script may have chosen another `APP_ENV`
     /// or another file, and then expects other values than the link gives.
-    fn check_own_dotenv(&self, file: &Path, link: &Link, running: &CommandState<'_>) -> FileVerdict {
-        let stored_app_env = running.stored.get(APP_ENV).map(String::as_str);
+    fn check_own_dotenv(&self, file: &Path, link: &Link, state: &CommandState<'_>) -> FileVerdict {
+        let stored_app_env = state.stored.get(APP_ENV).map(String::as_str);
         // CFGSTORE_LINK=on keeps the link in any case. Symfony's command that dumps a test's dotenv files sets APP_ENV
         // too, but connects to no database.
-        if running.facts.process.switch == Switch::On || symfony::dumps_variables(running.command) {
+        if state.facts.process.switch == Switch::On || symfony::dumps_variables(state.command) {
             return FileVerdict::Proceed;
         }
         // If no APP_ENV is stored and a dotenv file was already loaded, the present APP_ENV may come from that file. It
@@ -195,42 +202,43 @@ impl OpenedFiles {
         // Collect each APP_ENV that the script has chosen and that differs from the stored one. A script chooses by
         // setting the variable, or by having a dotenv library load an unusual file such as `.env.testing` first. The
         // second way does not count for a framework's console, which loads its usual files before any other.
-        let is_usual_file =
-            dotenv::is_named_for(file, stored_app_env) && !is_below_other_dotenv(file, running.facts.links);
-        let mut chosen_app_envs = running.app_envs.to_vec();
-        if !is_usual_file
+        let is_standard_file =
+            dotenv::is_named_for(file, stored_app_env) && !is_below_other_dotenv(file, state.facts.links);
+        let mut chosen_app_envs = state.app_envs.to_vec();
+        if !is_standard_file
             && self.first_dotenv.is_none()
-            && frameworks::is_dotenv_library(running.class)
-            && !frameworks::is_console(running.command)
+            && frameworks::is_dotenv_library(state.class)
+            && !frameworks::is_console(state.command)
         {
             chosen_app_envs.extend(dotenv::assignments(&AsSite, file).remove(APP_ENV));
         }
-        chosen_app_envs.retain(|value| !value.is_empty() && app_env::differs(value, stored_app_env));
+        chosen_app_envs
+            .retain(|value| !value.is_empty() && app_env::differs_from_stored(value, stored_app_env));
 
         // A test must not go on with the real database. Any other APP_ENV is only worth a line in the log.
         if let Some(app_env) = chosen_app_envs.iter().find(|value| app_env::is_for_tests(value)) {
-            return FileVerdict::Stop(LoadProblem::OwnAppEnv { app_env }.log_line(link));
+            return FileVerdict::Stop(LoadProblem::AppEnvMismatch { app_env }.log_line(link));
         }
-        if is_usual_file {
+        if is_standard_file {
             return match chosen_app_envs.first() {
-                Some(app_env) => FileVerdict::Log(LoadProblem::OwnAppEnv { app_env }.log_line(link)),
+                Some(app_env) => FileVerdict::Log(LoadProblem::AppEnvMismatch { app_env }.log_line(link)),
                 None => FileVerdict::Proceed,
             };
         }
 
         // The script has chosen this file itself, and so probably expects its values.
-        let names = outranked_names(file, running);
+        let names = overridden_names(file, state);
         if names.is_empty() {
             return FileVerdict::Proceed;
         }
-        FileVerdict::Log(LoadProblem::OutrankedFile { file, names }.log_line(link))
+        FileVerdict::Log(LoadProblem::OverriddenFile { file, names }.log_line(link))
     }
 
     /// Judges a file for a command that has no variables so far. It gets them if the file belongs to a site whose link
     /// names it as a tool.
-    fn check_without_variables(&self, file: &Path, running: &CommandState<'_>) -> FileVerdict {
-        let CommandState { command, facts, .. } = running;
-        let Some(site) = site_of(file, facts.links) else {
+    fn check_without_variables(&self, file: &Path, state: &CommandState<'_>) -> FileVerdict {
+        let CommandState { command, facts, .. } = state;
+        let Some(site) = find_site_of_file(file, facts.links) else {
             return FileVerdict::Proceed;
         };
 
@@ -245,18 +253,19 @@ impl OpenedFiles {
 
         // The values of another site's dotenv file may already be in the process.
         if let Some(earlier) = &self.first_dotenv
-            && !is_own(earlier, &site.link, facts.links)
+            && !belongs_to_link(earlier, &site.link, facts.links)
         {
             return stop_for_mixed_sites(command, &site.link, earlier, facts.links);
         }
-        FileVerdict::Decide(for_loaded_site(command, site, facts))
+        FileVerdict::Decide(decide_for_loaded_site(command, site, facts))
     }
 }
 
 /// Returns whether a dotenv file is a secondary one of its application. `shop/tenants/acme/.env` is, if `shop` has its
 /// own `.env` and `acme` is no application.
 fn is_below_other_dotenv(file: &Path, links: &Links) -> bool {
-    let depth_in_link = place_of(file, links).map_or(0, |place| place.rest.iter().count());
+    let depth_in_link =
+        find_link_of_file(file, links).map_or(0, |linked_path| linked_path.rest.iter().count());
     if file.parent().is_some_and(is_application) {
         return false;
     }
@@ -269,8 +278,8 @@ fn is_below_other_dotenv(file: &Path, links: &Links) -> bool {
 }
 
 /// Returns the names for which a dotenv file has other values than the command's link.
-fn outranked_names(file: &Path, running: &CommandState<'_>) -> Vec<String> {
-    dotenv::ignored(&AsSite, &[file.into()], running.stored, &BTreeSet::new())
+fn overridden_names(file: &Path, state: &CommandState<'_>) -> Vec<String> {
+    dotenv::ignored(&AsSite, &[file.into()], state.stored, &BTreeSet::new())
         .remove(file)
         .unwrap_or_default()
 }
@@ -288,9 +297,9 @@ fn stop_for_mixed_sites(command: &Command, link: &Link, file: &Path, links: &Lin
 /// A problem of a command that has the variables of a link, and opens a settings file. `wording` has the sentences.
 pub(crate) enum LoadProblem<'a> {
     /// The script has set another `APP_ENV` than the stored one.
-    OwnAppEnv { app_env: &'a str },
+    AppEnvMismatch { app_env: &'a str },
     /// The script reads a dotenv file of its choice, but the link outranks the file for these names.
-    OutrankedFile { file: &'a Path, names: Vec<String> },
+    OverriddenFile { file: &'a Path, names: Vec<String> },
     /// A tool opens a file that lies outside of its site.
     MixedSites {
         tool: &'a str,

@@ -2,7 +2,7 @@
 //! given to a PHP process from the store, because its script lies in a linked directory.
 //!
 //! A PHP child may belong to another site, or be a test, so it must drop those variables and follow its own link. It
-//! recognises them by the *mark*: one more variable, with a short hash of each name and its value. A value that the
+//! recognises them by the *marker*: one more variable, with a short hash of each name and its value. A value that the
 //! parent has changed for its child no longer matches its hash, and so stays.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ use std::sync::LazyLock;
 use std::{env, fs};
 
 use crate::app_env::APP_ENV;
-use crate::frameworks::symfony::FROM_FILES;
+use crate::frameworks::symfony::DOTENV_VARS_VARIABLE;
 
 /// The variable that holds the hashes. Error trackers hide it, because its name contains `SECRET`.
 pub const MARK: &str = "CFGSTORE_INJECTED_SECRETS";
@@ -21,15 +21,15 @@ pub const MARK: &str = "CFGSTORE_INJECTED_SECRETS";
 /// The variables of a process.
 pub type Variables = BTreeMap<OsString, OsString>;
 
-/// Returns the hash by which the mark names one variable.
+/// Returns the hash by which the marker names one variable.
 ///
 /// The hash is keyed with the kernel's boot id. Parent and child can both read that, but no dump of their variables
-/// contains it. So the mark does not help to guess a password.
+/// contains it. So the marker does not help to guess a password.
 #[allow(
     deprecated,
     reason = "the algorithm of its successor may differ between two builds"
 )]
-pub fn hash(name: &[u8], value: &[u8]) -> String {
+pub fn hash_variable(name: &[u8], value: &[u8]) -> String {
     static KEY: LazyLock<u128> = LazyLock::new(|| {
         let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         u128::from_str_radix(&id.trim().replace('-', ""), 16).unwrap_or_default()
@@ -39,12 +39,12 @@ pub fn hash(name: &[u8], value: &[u8]) -> String {
     format!("{:x}", hasher.finish() as u32)
 }
 
-/// Adds the mark for all these variables.
+/// Adds the marker for all these variables.
 pub fn add(variables: &mut BTreeMap<String, String>) {
     let hashes = Vec::from_iter(
         variables
             .iter()
-            .map(|(name, value)| hash(name.as_bytes(), value.as_bytes())),
+            .map(|(name, value)| hash_variable(name.as_bytes(), value.as_bytes())),
     );
     variables.insert(MARK.into(), hashes.join(","));
 }
@@ -55,29 +55,29 @@ pub fn add(variables: &mut BTreeMap<String, String>) {
 /// the files again. If this process has inherited that list, a copy without the names of the `variables` is added to
 /// them.
 pub fn protect_from_files(variables: &mut BTreeMap<String, String>) {
-    if let Ok(list) = env::var(FROM_FILES) {
+    if let Ok(list) = env::var(DOTENV_VARS_VARIABLE) {
         let others = Vec::from_iter(list.split(',').filter(|name| !variables.contains_key(*name)));
-        variables.insert(FROM_FILES.into(), others.join(","));
+        variables.insert(DOTENV_VARS_VARIABLE.into(), others.join(","));
     }
 }
 
-/// Returns a process's variables that a linked parent has passed on, with the mark itself.
+/// Returns a process's variables that a linked parent has passed on, with the marker itself.
 pub fn inherited(variables: &Variables) -> Variables {
     let text = |name: &str| variables.get(OsStr::new(name))?.to_str();
-    let Some(mark) = text(MARK) else {
+    let Some(marker) = text(MARK) else {
         return Variables::new();
     };
-    let hashes = BTreeSet::from_iter(mark.split(','));
+    let hashes = BTreeSet::from_iter(marker.split(','));
 
     // The variables that a Symfony parent has loaded from its files count as inherited too, although they have no hash.
     // APP_ENV does not, because the parent may have changed it for a test.
-    let mut unmarked_names = BTreeSet::from_iter(text(FROM_FILES).unwrap_or_default().split(','));
+    let mut unmarked_names = BTreeSet::from_iter(text(DOTENV_VARS_VARIABLE).unwrap_or_default().split(','));
     unmarked_names.remove(APP_ENV);
-    unmarked_names.extend([MARK, FROM_FILES]);
+    unmarked_names.extend([MARK, DOTENV_VARS_VARIABLE]);
 
     let mut inherited = variables.clone();
     inherited.retain(|name, value| {
-        let is_marked = hashes.contains(&*hash(name.as_bytes(), value.as_bytes()));
+        let is_marked = hashes.contains(&*hash_variable(name.as_bytes(), value.as_bytes()));
         is_marked || name.to_str().is_some_and(|name| unmarked_names.contains(name))
     });
     inherited

@@ -22,7 +22,7 @@ use crate::resolve::real_path;
 /// Only so much of an `index.php` is searched for the name of a folder.
 const MAX_PAGE_BYTES: u64 = 16 << 10;
 /// Each of these files shows that a folder is the root of an application.
-const ROOT_FILES: [&str; 4] = [
+const APPLICATION_ROOT_FILES: [&str; 4] = [
     composer::MANIFEST,
     laravel::CONSOLE,
     symfony::CONSOLE,
@@ -55,13 +55,15 @@ pub fn is_document_root(folder: &Path) -> bool {
 }
 
 fn has_root_file(folder: &Path) -> bool {
-    ROOT_FILES.iter().any(|name| folder.join(name).is_file())
+    APPLICATION_ROOT_FILES
+        .iter()
+        .any(|name| folder.join(name).is_file())
 }
 
 /// Returns the real paths of the files that make a folder an application.
 fn application_files(folder: &Path) -> impl Iterator<Item = PathBuf> {
     let index_pages = document_roots(folder).map(|root| root.join("index.php"));
-    let root_files = ROOT_FILES.into_iter().map(|name| folder.join(name));
+    let root_files = APPLICATION_ROOT_FILES.into_iter().map(|name| folder.join(name));
     root_files
         .chain(index_pages)
         .filter(|file| file.is_file())
@@ -109,11 +111,11 @@ fn is_only_document_root(outer: &Path, inner: &Path) -> bool {
     }
 
     let mut index_pages = document_roots(outer).flat_map(|root| real_path(&root.join("index.php")));
-    index_pages.any(|page| page.is_file() && page_names_folder(&page, &folder_name))
+    index_pages.any(|page| page.is_file() && page_mentions_folder(&page, &folder_name))
 }
 
 /// Returns whether the start of a PHP file has a path with this folder in it, as in `'/../shop/vendor/autoload.php'`.
-fn page_names_folder(page: &Path, folder_name: &str) -> bool {
+fn page_mentions_folder(page: &Path, folder_name: &str) -> bool {
     // The site may have replaced the page with a pipe.
     let opened = File::options()
         .read(true)
@@ -164,7 +166,7 @@ fn has_other_application(outer: &Path, inner: &Path) -> bool {
 
 /// Returns the folder of the nested application around `path`, if there is one. `path` is `depth` levels below the
 /// linked directory.
-pub fn application_around(path: &Path, depth: usize) -> Option<PathBuf> {
+pub fn find_nested_application(path: &Path, depth: usize) -> Option<PathBuf> {
     // Try each folder between the path and the linked directory, from the innermost on.
     for (levels_up, inner) in path.ancestors().take(depth).enumerate() {
         let inner_depth = depth - levels_up;
@@ -189,7 +191,7 @@ pub fn application_around(path: &Path, depth: usize) -> Option<PathBuf> {
 /// does.
 ///
 /// The `typed` path is `depth` levels below the linked directory, and resolves to `real`.
-pub fn application_behind_symlink(typed: &Path, depth: usize, real: &Path) -> Option<PathBuf> {
+pub fn find_application_behind_symlink(typed: &Path, depth: usize, real: &Path) -> Option<PathBuf> {
     let inner = real
         .ancestors()
         .find(|folder| folder.join(".env").is_file() && is_application(folder))?;

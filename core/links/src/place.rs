@@ -27,7 +27,7 @@ use crate::deployment::{CURRENT, fixed_part};
 use crate::resolve::Route;
 use crate::{Link, SYMLINK, after_switch, file, nested};
 
-const MAX_REMEMBERED_SCRIPTS: usize = 1_024;
+const MAX_CACHED_SCRIPTS: usize = 1_024;
 
 /// A script or a folder, with the link around it.
 #[derive(Debug)]
@@ -44,8 +44,8 @@ pub struct Place {
 }
 
 impl Place {
-    /// Returns the place of a path under `cfgstore.environment`, whose link covers every path.
-    pub(crate) fn under_setting(link: &Link, path: &Path) -> Rc<Place> {
+    /// Returns a path under `cfgstore.environment`, whose link covers every path.
+    pub(crate) fn from_ini_setting(link: &Link, path: &Path) -> Rc<Place> {
         Rc::new(Place {
             link: link.clone(),
             path: path.into(),
@@ -64,16 +64,16 @@ pub struct Links {
     /// `/srv/shop/releases/*` is listed under `/srv/shop/releases`.
     by_directory: HashMap<PathBuf, Vec<usize>, RandomState>,
     /// The positions of the lines that have the option [`SYMLINK`].
-    symlinked: Vec<usize>,
+    symlink_positions: Vec<usize>,
     /// The text from which [`Links::read`] took the lines.
     text: Option<String>,
     /// Why the file cannot be read, if no line is known. Any script might be linked then.
     error: Option<Error>,
-    /// `cfgstore.environment`, as the place of every web request.
-    setting: Option<Rc<Place>>,
-    /// A cache of the places of the scripts that were requested since the last read, which spares a request all system
+    /// `cfgstore.environment`, as the link of every web request.
+    ini_setting: Option<Rc<Place>>,
+    /// A cache of the links of the scripts that were requested since the last read, which spares a request all system
     /// calls. `None` means that a script has no link.
-    requested: RefCell<HashMap<OsString, Option<Rc<Place>>, RandomState>>,
+    script_cache: RefCell<HashMap<OsString, Option<Rc<Place>>, RandomState>>,
 }
 
 impl Links {
@@ -86,14 +86,14 @@ impl Links {
 
     fn set_lines(&mut self, lines: Vec<Link>) {
         self.by_directory.clear();
-        self.symlinked.clear();
+        self.symlink_positions.clear();
         for (position, link) in lines.iter().enumerate() {
             self.by_directory
                 .entry(fixed_part(&link.directory))
                 .or_default()
                 .push(position);
             if link.has(SYMLINK) {
-                self.symlinked.push(position);
+                self.symlink_positions.push(position);
             }
         }
         self.lines = lines;
@@ -102,7 +102,7 @@ impl Links {
     /// Reads the file again. If that fails, the known lines stay.
     #[cold]
     pub fn read(&mut self, path: &Path) {
-        self.requested.get_mut().clear();
+        self.script_cache.get_mut().clear();
         match file::read(path) {
             Ok(text) if self.text.as_ref() != Some(&text) => {
                 self.set_lines(file::parse(&text));
@@ -122,22 +122,25 @@ impl Links {
 
     /// Applies a value of `cfgstore.environment`, which outranks the lines unless it is empty.
     pub fn set_setting(&mut self, value: &str) {
-        self.setting = match value {
+        self.ini_setting = match value {
             "" => None,
-            target => Some(Place::under_setting(&Link::of_everything(target), Path::new(""))),
+            target => Some(Place::from_ini_setting(
+                &Link::of_everything(target),
+                Path::new(""),
+            )),
         };
     }
 
     /// Returns whether `cfgstore.environment` is set.
     #[inline]
     pub fn has_setting(&self) -> bool {
-        self.setting.is_some()
+        self.ini_setting.is_some()
     }
 
     /// Returns whether no script can be linked.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.setting.is_none() && self.lines.is_empty() && self.error.is_none()
+        self.ini_setting.is_none() && self.lines.is_empty() && self.error.is_none()
     }
 
     /// Returns the links of the file.
@@ -154,56 +157,57 @@ impl Links {
         }
     }
 
-    /// Returns the place of a path, even if its link ends at a nested application.
+    /// Finds the link around a path, even if that link ends at a nested application.
     pub fn around(&self, path: &Path) -> Option<Rc<Place>> {
-        match &self.setting {
-            Some(setting) => Some(Place::under_setting(&setting.link, path)),
-            None => self.line_around(path).map(Rc::new),
+        match &self.ini_setting {
+            Some(ini_setting) => Some(Place::from_ini_setting(&ini_setting.link, path)),
+            None => self.find_in_file(path).map(Rc::new),
         }
     }
 
     /// Like [`Links::around`], but returns `None` for a path in a nested application.
     pub fn covering(&self, path: &Path) -> Option<Rc<Place>> {
-        self.around(path).filter(|place| place.nested.is_none())
+        self.around(path)
+            .filter(|linked_path| linked_path.nested.is_none())
     }
 
     /// Like [`Links::around`], for the script of a web request. It remembers the answer for the next request.
-    pub(crate) fn around_request(&self, script: Option<&Path>) -> Option<Rc<Place>> {
+    pub(crate) fn find_for_request(&self, script: Option<&Path>) -> Option<Rc<Place>> {
         if self.has_setting() {
-            return self.setting.clone();
+            return self.ini_setting.clone();
         }
 
         let script = script?;
-        let mut requested = self.requested.borrow_mut();
-        if let Some(known) = requested.get(script.as_os_str()) {
-            return known.clone();
+        let mut script_cache = self.script_cache.borrow_mut();
+        if let Some(cached) = script_cache.get(script.as_os_str()) {
+            return cached.clone();
         }
 
-        let place = self.around(script);
-        if requested.len() < MAX_REMEMBERED_SCRIPTS {
-            requested.insert(script.into(), place.clone());
+        let linked_path = self.around(script);
+        if script_cache.len() < MAX_CACHED_SCRIPTS {
+            script_cache.insert(script.into(), linked_path.clone());
         }
-        place
+        linked_path
     }
 
     /// Looks a path up in the lines of the file.
-    fn line_around(&self, typed: &Path) -> Option<Place> {
+    fn find_in_file(&self, typed: &Path) -> Option<Place> {
         // The real path decides first, so that an application's symbolic link cannot claim another linked application.
         let real = typed.canonicalize().unwrap_or_else(|_| typed.into());
         let by_real_path = self.match_real_path(&real);
         let is_by_real_path = by_real_path.is_some();
         let LinkMatch { link, rest } = by_real_path
             .or_else(|| self.match_literally(typed))
-            .or_else(|| self.match_link_of_everything(typed))?;
+            .or_else(|| self.match_root_link(typed))?;
 
         let depth = rest.iter().count();
         let nested = if link.is_of_everything() {
             None
         } else if is_by_real_path {
-            nested::application_around(&real, depth)
+            nested::find_nested_application(&real, depth)
         } else {
-            nested::application_around(typed, depth)
-                .or_else(|| nested::application_behind_symlink(typed, depth, &real))
+            nested::find_nested_application(typed, depth)
+                .or_else(|| nested::find_application_behind_symlink(typed, depth, &real))
         };
 
         Some(Place {
@@ -220,15 +224,18 @@ impl Links {
         let may_claim = |link: &&Link| {
             literal
                 .as_ref()
-                .is_none_or(|outer| may_outrank(link, outer, real))
+                .is_none_or(|outer| may_take_precedence(link, outer, real))
         };
         // Finds the best of the links with a symbolic link. `resolve` says where the directory of such a link leads.
         let through_symlink = |resolve: &dyn Fn(&Path) -> Option<PathBuf>| {
-            let symlinked = self.symlinked.iter().map(|position| &self.lines[*position]);
-            let claims = symlinked
+            let symlink_positions = self
+                .symlink_positions
+                .iter()
+                .map(|position| &self.lines[*position]);
+            let claims = symlink_positions
                 .filter(may_claim)
                 .filter_map(|link| SymlinkClaim::of(link, &resolve(&link.directory)?, real));
-            innermost_fair_claim(claims.collect())
+            innermost_valid_claim(claims.collect())
         };
 
         // First try where each symbolic link leads now. Then try where it could lead after the next deployment, which
@@ -243,12 +250,12 @@ impl Links {
         let candidates = path.ancestors().flat_map(|folder| self.positions_at(folder));
         let mut positions = Vec::from_iter(candidates.copied());
         positions.sort_unstable();
-        self.innermost(&positions, |link| part_below(&link.directory, path))
+        self.innermost_match(&positions, |link| strip_directory(&link.directory, path))
     }
 
     /// Finds a link of `/`, which also covers the paths that match no directory, such as a relative one.
-    fn match_link_of_everything(&self, path: &Path) -> Option<LinkMatch<'_>> {
-        self.innermost(self.positions_at(Path::new("/")), |link| {
+    fn match_root_link(&self, path: &Path) -> Option<LinkMatch<'_>> {
+        self.innermost_match(self.positions_at(Path::new("/")), |link| {
             link.is_of_everything().then(|| path.into())
         })
     }
@@ -260,7 +267,7 @@ impl Links {
 
     /// Returns the innermost of the links at `positions`, which is the one with the shortest rest of the path below it.
     /// In a tie, the first wins. `rest_below` returns `None` for a link that does not match.
-    fn innermost(
+    fn innermost_match(
         &self,
         positions: &[usize],
         rest_below: impl Fn(&Link) -> Option<PathBuf>,
@@ -291,10 +298,10 @@ impl<'a> SymlinkClaim<'a> {
     /// Returns the claim of a link to the `real` path, unless its symbolic link leads where it must not.
     /// `target` is the real path of the link's directory, or of another copy beside that.
     fn of(link: &'a Link, target: &Path, real: &Path) -> Option<SymlinkClaim<'a>> {
-        let rest = part_below(target, real)?;
+        let rest = strip_directory(target, real)?;
 
         // Resolve the link's directory again, this time noting who owns each symbolic link. The claim holds if no
-        // symbolic link leads to another user's files (an *exit*), and the route still ends at `target`. Otherwise it
+        // symbolic link leads to another user's files, and the path still ends at `target`. Otherwise it
         // holds only if `target` is another copy in the link's own deployment.
         let route = match Route::to(&link.directory) {
             Ok(route) if route.exits().is_empty() && route.real == target => route,
@@ -330,7 +337,7 @@ impl<'a> SymlinkClaim<'a> {
     }
 }
 
-/// Returns the route to the folder that holds a link's `current`, if `copy` lies in that folder. This admits a copy to
+/// Resolves the folder that holds a link's `current`, if `copy` lies in that folder. This admits a copy to
 /// which `current` does not point yet.
 fn route_to_deployment(link: &Link, copy: &Path) -> Option<Route> {
     let current = link.directory.ancestors().find(|path| path.ends_with(CURRENT))?;
@@ -340,10 +347,10 @@ fn route_to_deployment(link: &Link, copy: &Path) -> Option<Route> {
 }
 
 /// Chooses the innermost of the claims that intrude on no other.
-fn innermost_fair_claim(mut claims: Vec<SymlinkClaim<'_>>) -> Option<LinkMatch<'_>> {
+fn innermost_valid_claim(mut claims: Vec<SymlinkClaim<'_>>) -> Option<LinkMatch<'_>> {
     claims.sort_by_key(|claim| claim.found.rest.as_os_str().len());
-    let is_fair = |claim: &SymlinkClaim<'_>| !claims.iter().any(|other| claim.intrudes_on(other));
-    let position = claims.iter().position(is_fair)?;
+    let is_valid = |claim: &SymlinkClaim<'_>| !claims.iter().any(|other| claim.intrudes_on(other));
+    let position = claims.iter().position(is_valid)?;
     Some(claims.swap_remove(position).found)
 }
 
@@ -352,9 +359,9 @@ fn innermost_fair_claim(mut claims: Vec<SymlinkClaim<'_>>) -> Option<LinkMatch<'
 ///
 /// A deployment such as `shop/staging/current` may lie inside another link. It outranks that one only for the paths in
 /// its own folder, so that its symbolic link cannot claim the application around it.
-fn may_outrank(link: &Link, outer: &LinkMatch<'_>, real: &Path) -> bool {
+fn may_take_precedence(link: &Link, outer: &LinkMatch<'_>, real: &Path) -> bool {
     // Ruling out the links of other applications first spares their system calls.
-    if part_below(&outer.link.directory, &link.directory).is_none() {
+    if strip_directory(&outer.link.directory, &link.directory).is_none() {
         return false;
     }
 
@@ -362,12 +369,12 @@ fn may_outrank(link: &Link, outer: &LinkMatch<'_>, real: &Path) -> bool {
     // path, and lie deeper than the outer link's directory.
     let outermost_symlink = link.directory.ancestors().filter(|path| path.is_symlink()).last();
     let own_folder = outermost_symlink.and_then(Path::parent);
-    let rest = own_folder.and_then(|folder| part_below(folder, real));
+    let rest = own_folder.and_then(|folder| strip_directory(folder, real));
     rest.is_some_and(|rest| rest.iter().count() < outer.rest.iter().count())
 }
 
 /// Returns the part of a path below a link's directory, in which a `*` matches any name. A path with `..` matches none.
-fn part_below(directory: &Path, path: &Path) -> Option<PathBuf> {
+fn strip_directory(directory: &Path, path: &Path) -> Option<PathBuf> {
     let mut rest = path.iter();
     let is_inside = directory.iter().all(|expected| {
         rest.next()

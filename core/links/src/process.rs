@@ -10,7 +10,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
 use crate::app_env::APP_ENV;
-use crate::frameworks::symfony::FROM_FILES;
+use crate::frameworks::symfony::DOTENV_VARS_VARIABLE;
 use crate::mark::{self, MARK, Variables};
 use crate::{Command, Link};
 
@@ -24,9 +24,9 @@ pub const RUN_ENVIRONMENT: &str = "CFGSTORE_RUN_ENVIRONMENT";
 pub const RUN_VARIABLES: &str = "CFGSTORE_RUN_VARIABLES";
 /// A parent with `cfgstore.environment` names that environment in this variable, because its child cannot find it in
 /// the file of links.
-pub const PARENT_LINK: &str = "CFGSTORE_PARENT_LINK";
+pub const PARENT_LINK_VARIABLE: &str = "CFGSTORE_PARENT_LINK";
 /// A tool passes the path of its site to its children in this variable.
-pub const TOOL_SITE: &str = "CFGSTORE_TOOL_SITE";
+pub const TOOL_SITE_VARIABLE: &str = "CFGSTORE_TOOL_SITE";
 
 const MAX_ANCESTORS: usize = 32;
 /// The size limit of [`RUN_VARIABLES`]. Linux starts no program that has a variable of more than 128 KiB.
@@ -80,7 +80,7 @@ pub struct Process {
     pub switch: Switch,
     /// `None` unless it runs below `cfgctl env run`.
     pub run: Option<Run>,
-    /// See [`PARENT_LINK`].
+    /// See [`PARENT_LINK_VARIABLE`].
     pub parent_link: Option<Link>,
     /// Whether a linked parent has passed its variables on.
     pub has_linked_parent: bool,
@@ -92,7 +92,7 @@ pub struct Process {
     pub(crate) app_env: Option<String>,
     /// See [`RUN_ENVIRONMENT`].
     pub(crate) run_environment: String,
-    /// See [`TOOL_SITE`].
+    /// See [`TOOL_SITE_VARIABLE`].
     pub(crate) tool_site: Option<PathBuf>,
 }
 
@@ -108,13 +108,13 @@ impl Process {
                 _ => Switch::Unset,
             },
             run: text(RUN_VARIABLES).map(Run::parse),
-            parent_link: text(PARENT_LINK).map(Link::of_everything),
+            parent_link: text(PARENT_LINK_VARIABLE).map(Link::of_everything),
             // The variable `MARK` has one hash for each variable that a linked parent has passed on, separated by
             // commas. A parent without the link's variables, such as a test, passes on only APP_CONFIG_CACHE. So a
             // comma, which means two or more, shows that the parent had the link's variables.
-            has_linked_parent: text(MARK).is_some_and(|mark| mark.contains(',')),
+            has_linked_parent: text(MARK).is_some_and(|marker| marker.contains(',')),
             run_environment: text(RUN_ENVIRONMENT).unwrap_or_default().into(),
-            tool_site: variables.get(OsStr::new(TOOL_SITE)).map(PathBuf::from),
+            tool_site: variables.get(OsStr::new(TOOL_SITE_VARIABLE)).map(PathBuf::from),
             ..Process::default()
         };
 
@@ -147,7 +147,7 @@ impl Process {
     /// Symfony parent has loaded from its dotenv files.
     pub fn of_shell(&self, name: &str) -> Option<String> {
         let value = self.own_text(name)?;
-        let from_files = self.own_text(FROM_FILES).unwrap_or_default();
+        let from_files = self.own_text(DOTENV_VARS_VARIABLE).unwrap_or_default();
         if name == APP_ENV || from_files.split(',').any(|listed| listed == name) {
             return None;
         }
@@ -162,16 +162,16 @@ impl Process {
 
 /// Returns the PHP commands above a process, the nearest first.
 pub fn ancestors(id: u32) -> Vec<Command> {
-    commands_from(cfgstore_os::parent_process(id))
+    commands_in_ancestry(cfgstore_os::parent_process(id))
 }
 
 /// Returns the PHP commands above this process.
 pub fn own_ancestors() -> Vec<Command> {
-    commands_from(Some(std::os::unix::process::parent_id()))
+    commands_in_ancestry(Some(std::os::unix::process::parent_id()))
 }
 
 /// Returns the PHP commands among a process and its ancestors. Other programs are skipped.
-fn commands_from(parent: Option<u32>) -> Vec<Command> {
+fn commands_in_ancestry(parent: Option<u32>) -> Vec<Command> {
     let ids = parent.into_iter().flat_map(cfgstore_os::lineage);
     ids.take(MAX_ANCESTORS).filter_map(Command::of_process).collect()
 }

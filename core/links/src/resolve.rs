@@ -2,11 +2,11 @@
 //!
 //! A *site* is one application on a host, with its own unix user. That user can point `current` or `.env` anywhere.
 //! Inside the site's own folder that is harmless, because the user could as well move the target. A symbolic link that
-//! leaves this folder is followed only if its owner has a right to the target. Otherwise it is a [`ForeignSymlink`], or
-//! *exit*. Root's symbolic links are trusted, because no other user can create one.
+//! leaves this folder is followed only if its owner has a right to the target. Otherwise it is a [`ForeignSymlink`].
+//! Root's symbolic links are trusted, because no other user can create one.
 //!
 //! For example, alice may point `/srv/alice/current` to `/srv/alice/releases/8`, or to her own `/data/build`. If she
-//! points it to bob's `/srv/bob`, that is an exit.
+//! points it to bob's `/srv/bob`, that symbolic link is foreign.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -91,7 +91,7 @@ impl ForeignSymlink {
 pub fn real_path(path: &Path) -> io::Result<PathBuf> {
     let route = Route::to(path)?;
     match route.exits().into_iter().next() {
-        Some(exit) => Err(io::Error::new(io::ErrorKind::PermissionDenied, exit)),
+        Some(foreign) => Err(io::Error::new(io::ErrorKind::PermissionDenied, foreign)),
         None => Ok(route.real),
     }
 }
@@ -99,27 +99,31 @@ pub fn real_path(path: &Path) -> io::Result<PathBuf> {
 impl Route {
     /// Follows a path as the kernel does. It opens no content, so a pipe cannot block it.
     pub fn to(path: &Path) -> io::Result<Route> {
-        let mut walk = Walk::from_root()?;
-        walk.follow(&std::path::absolute(path)?)?;
+        let mut walker = PathWalker::from_root()?;
+        walker.follow(&std::path::absolute(path)?)?;
 
-        let target = &walk.here().status;
-        let folder = walk.entries.iter().nth_back(1).unwrap_or(walk.here());
+        let target = &walker.current_entry().status;
+        let folder = walker
+            .entries
+            .iter()
+            .nth_back(1)
+            .unwrap_or(walker.current_entry());
         Ok(Route {
-            real: walk.path(),
+            real: walker.path(),
             owner: target.st_uid,
             folder_owner: folder.status.st_uid,
             is_folder: FileType::from_raw_mode(target.st_mode) == FileType::Directory,
-            symlinks: walk.symlinks,
+            symlinks: walker.symlinks,
         })
     }
 
     /// Returns the symbolic links that leave their site for something of another user.
     pub fn exits(&self) -> Vec<ForeignSymlink> {
         // Whoever owns a folder could replace a file in it, and so has a right to that file too.
-        let has_right = |user: u32| user == self.owner || (!self.is_folder && user == self.folder_owner);
+        let owns_target = |user: u32| user == self.owner || (!self.is_folder && user == self.folder_owner);
         self.symlinks
             .iter()
-            .filter(|symlink| !has_right(symlink.user) && !symlink.stays_in_site(&self.real))
+            .filter(|symlink| !owns_target(symlink.user) && !symlink.stays_in_site(&self.real))
             .map(|symlink| ForeignSymlink {
                 symlink: symlink.path.clone(),
                 user: symlink.user,
@@ -153,7 +157,8 @@ impl UserSymlink {
         if self.is_in_sticky_folder {
             return false;
         }
-        target.starts_with(&folder) || deployment_around(&folder).is_some_and(|top| target.starts_with(top))
+        target.starts_with(&folder)
+            || enclosing_deployment(&folder).is_some_and(|top| target.starts_with(top))
     }
 }
 
@@ -161,7 +166,7 @@ impl UserSymlink {
 /// `/srv/shop/releases/8/public`, that is `/srv/shop`.
 ///
 /// The whole deployment counts as one site, because each release has symbolic links into `/srv/shop/shared`.
-fn deployment_around(folder: &Path) -> Option<&Path> {
+fn enclosing_deployment(folder: &Path) -> Option<&Path> {
     folder.ancestors().skip(1).find(|top| {
         let current = top.join(CURRENT);
         // Any user can create a `current` in a sticky folder such as `/tmp`, so that proves nothing.
@@ -184,12 +189,12 @@ fn deployment_around(folder: &Path) -> Option<&Path> {
 ///
 /// Each entry is opened relative to its open parent, and is then examined through that handle. So a site cannot swap a
 /// symbolic link between the check of its owner and the reading of its target.
-struct Walk {
+struct PathWalker {
     /// The root, and each folder from there on.
     entries: Vec<OpenEntry>,
     symlinks: Vec<UserSymlink>,
     /// The number of all symbolic links so far, including those of root.
-    followed: usize,
+    symlink_count: usize,
 }
 
 /// A file or folder that is opened with `O_PATH`, which pins it without reading it.
@@ -216,17 +221,17 @@ impl OpenEntry {
     }
 }
 
-impl Walk {
-    fn from_root() -> io::Result<Walk> {
-        Ok(Walk {
+impl PathWalker {
+    fn from_root() -> io::Result<PathWalker> {
+        Ok(PathWalker {
             entries: vec![OpenEntry::open(CWD, "/".into())?],
             symlinks: Vec::new(),
-            followed: 0,
+            symlink_count: 0,
         })
     }
 
     /// Returns the entry that the walk has reached.
-    fn here(&self) -> &OpenEntry {
+    fn current_entry(&self) -> &OpenEntry {
         &self.entries[self.entries.len() - 1]
     }
 
@@ -248,20 +253,20 @@ impl Walk {
 
     /// Goes to an entry of the present folder. If that is a symbolic link, goes on to its target.
     fn enter(&mut self, name: OsString) -> io::Result<()> {
-        let entry = OpenEntry::open(&self.here().handle, name)?;
+        let entry = OpenEntry::open(&self.current_entry().handle, name)?;
         if FileType::from_raw_mode(entry.status.st_mode) != FileType::Symlink {
             self.entries.push(entry);
             return Ok(());
         }
 
-        self.followed += 1;
-        if self.followed > MAX_SYMLINKS {
+        self.symlink_count += 1;
+        if self.symlink_count > MAX_SYMLINKS {
             return Err(Errno::LOOP.into());
         }
         // Record the symbolic link if a user other than root can change it. That is not so if root owns it, or if only
         // root can write to every folder above it.
         if entry.status.st_uid != 0 && self.entries.iter().any(OpenEntry::is_changeable) {
-            let folder = &self.here().status;
+            let folder = &self.current_entry().status;
             self.symlinks.push(UserSymlink {
                 path: self.path().join(&entry.name),
                 user: entry.status.st_uid,

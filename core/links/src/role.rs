@@ -5,12 +5,12 @@
 //! Horizon is Laravel's manager of queue workers, and Octane is its application server.
 
 use crate::frameworks::{laravel, symfony};
-use crate::{Command, Link, NO_RESTART, Process, is_in};
+use crate::{Command, Link, NO_RESTART, Process, contains_ignore_case};
 
 /// The kind of a process. It chooses only the advice, and never who gets variables.
 ///
-/// Hosts report a role by its number, so new ones must be appended. A role that begins with `Staying` is a queue worker
-/// that keeps running with its old values after a change.
+/// Hosts report a role by its number, so new ones must be appended. A role that begins with `ManualRestart` is a queue
+/// worker that keeps running with its old values after a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// A command that has none of the roles below.
@@ -26,11 +26,11 @@ pub enum Role {
     /// Horizon's master, supervisors and workers, which also stop by themselves.
     Horizon,
     /// Laravel's `queue:work`, if it does not stop by itself.
-    StayingQueue,
+    ManualRestartQueue,
     /// Symfony's `messenger:consume`, if it does not stop by itself.
-    StayingMessenger,
+    ManualRestartMessenger,
     /// Horizon, if it does not stop by itself.
-    StayingHorizon,
+    ManualRestartHorizon,
     /// A worker of Octane under RoadRunner or FrankenPHP.
     Octane,
     /// Octane's master under Swoole, and its forks.
@@ -46,20 +46,20 @@ pub enum Role {
 }
 
 use Role::{
-    EnvRun, Fork, FrankenPhp, Horizon, Launcher, Octane, OctaneSwoole, Request, RoadRunner, StayingHorizon,
-    StayingMessenger, StayingQueue, WithoutPcntl, Worker,
+    EnvRun, Fork, FrankenPhp, Horizon, Launcher, ManualRestartHorizon, ManualRestartMessenger,
+    ManualRestartQueue, Octane, OctaneSwoole, Request, RoadRunner, WithoutPcntl, Worker,
 };
 
-const ALL: [Role; 15] = [
+const ALL_ROLES: [Role; 15] = [
     Role::Command,
     Fork,
     Request,
     Launcher,
     Worker,
     Horizon,
-    StayingQueue,
-    StayingMessenger,
-    StayingHorizon,
+    ManualRestartQueue,
+    ManualRestartMessenger,
+    ManualRestartHorizon,
     Octane,
     OctaneSwoole,
     RoadRunner,
@@ -69,31 +69,40 @@ const ALL: [Role; 15] = [
 ];
 
 impl Role {
-    /// Returns the role of a command, assuming that it will not stop by itself. [`Role::stopping_under`] corrects that.
+    /// Returns the role of a command, assuming that it will not stop by itself. [`Role::with_auto_restart`] corrects
+    /// that.
     pub fn of(command: &Command, process: &Process) -> Role {
         match (command.name(), command.subcommand()) {
             (laravel::SWOOLE_SCRIPT, _) => OctaneSwoole,
             (laravel::ROADRUNNER_SCRIPT, _) => Octane,
-            (laravel::CONSOLE, word) if is_in(laravel::LAUNCHERS, word) => Launcher,
-            (_, word) if is_in(laravel::HORIZON, word) => StayingHorizon,
-            (_, laravel::QUEUE_WORKER) => StayingQueue,
-            (_, word) if is_in(symfony::FOLLOWING, word) => StayingMessenger,
+            (laravel::CONSOLE, subcommand)
+                if contains_ignore_case(laravel::LAUNCHER_COMMANDS, subcommand) =>
+            {
+                Launcher
+            }
+            (_, subcommand) if contains_ignore_case(laravel::HORIZON_COMMANDS, subcommand) => {
+                ManualRestartHorizon
+            }
+            (_, laravel::QUEUE_WORKER) => ManualRestartQueue,
+            (_, subcommand) if contains_ignore_case(symfony::WORKER_COMMANDS, subcommand) => {
+                ManualRestartMessenger
+            }
             // RoadRunner sets this variable for its workers.
             _ if process.own_text("RR_MODE").is_some() => RoadRunner,
             _ => Role::Command,
         }
     }
 
-    /// Turns a `Staying` role into the matching one that stops by itself. The caller knows that this PHP can stop
+    /// Turns a `ManualRestart` role into the matching one that stops by itself. The caller knows that this PHP can stop
     /// between two jobs. The role is unchanged if the link has the option `no-restart`.
     #[must_use]
-    pub fn stopping_under(self, link: &Link) -> Role {
+    pub fn with_auto_restart(self, link: &Link) -> Role {
         if link.has(NO_RESTART) {
             return self;
         }
         match self {
-            StayingQueue | StayingMessenger => Worker,
-            StayingHorizon => Horizon,
+            ManualRestartQueue | ManualRestartMessenger => Worker,
+            ManualRestartHorizon => Horizon,
             _ => self,
         }
     }
@@ -102,19 +111,25 @@ impl Role {
     pub fn is_queue_worker(self) -> bool {
         matches!(
             self,
-            Worker | WithoutPcntl | Horizon | StayingQueue | StayingMessenger | StayingHorizon
+            Worker
+                | WithoutPcntl
+                | Horizon
+                | ManualRestartQueue
+                | ManualRestartMessenger
+                | ManualRestartHorizon
         )
     }
 
     /// Returns the role of a forked child.
     #[must_use]
-    pub fn of_fork(self) -> Role {
+    pub fn for_forked_child(self) -> Role {
         if self == Role::Command { Fork } else { self }
     }
 
     /// Returns the role that a host has reported. A role from a newer version counts as [`Role::Command`].
-    pub fn with_number(number: u32) -> Role {
-        ALL.into_iter()
+    pub fn from_number(number: u32) -> Role {
+        ALL_ROLES
+            .into_iter()
             .find(|role| *role as u32 == number)
             .unwrap_or(Role::Command)
     }
@@ -122,50 +137,5 @@ impl Role {
     /// Returns whether nobody needs to restart such a process after a change.
     pub fn follows_changes(self) -> bool {
         matches!(self, Request | Launcher | Worker | Horizon)
-    }
-
-    /// Names such a process if its script is unknown.
-    pub fn noun(self) -> &'static str {
-        match self {
-            Role::Command | Launcher => "a command",
-            Fork => "a forked process",
-            Request => "a request",
-            Worker | StayingQueue | StayingMessenger | WithoutPcntl => "a queue worker",
-            Horizon | StayingHorizon => "Horizon",
-            Octane | OctaneSwoole => "Octane",
-            RoadRunner => "a worker of RoadRunner",
-            FrankenPhp => "a worker of FrankenPHP",
-            EnvRun => "a program of `cfgctl env run`",
-        }
-    }
-
-    /// Tells the user how such a process gets new values.
-    pub fn next_step(self) -> &'static str {
-        match self {
-            Role::Command | EnvRun => "restart it, or wait until it ends",
-            Launcher => "stop it, and start it again",
-            Fork => {
-                "restart its whole server; a reload that forks new workers, as Swoole's does, keeps the old values"
-            }
-            Request => "wait until it ends",
-            Worker => "wait; it restarts after its job",
-            Horizon => "wait; Horizon restarts once no long job runs and nothing is paused",
-            StayingQueue => "run `php artisan queue:restart` as its user",
-            WithoutPcntl => {
-                "run `php artisan queue:restart` or `php bin/console messenger:stop-workers` as its user. It restarts by itself only with PHP's extension pcntl"
-            }
-            StayingMessenger => "run `php bin/console messenger:stop-workers` as its user",
-            StayingHorizon => {
-                "run `php artisan horizon:terminate` on that host, as its user; by default, it takes no job until the running ones end"
-            }
-            Octane => "run `php artisan octane:reload` as its user",
-            OctaneSwoole => {
-                "run `php artisan octane:stop` as its user, and start it again. That drops its requests, but a reload keeps the old values under Swoole"
-            }
-            RoadRunner => "run `rr reset` as its user",
-            FrankenPhp => {
-                "run `curl -X POST localhost:2019/frankenphp/workers/restart`, or restart FrankenPHP"
-            }
-        }
     }
 }

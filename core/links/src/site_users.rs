@@ -22,14 +22,25 @@ use cfgstore_common::{fnv1a, text};
 
 /// The number of users is limited, because each has its own copy of the store's data in shared memory, which every
 /// write must update.
-const MAX_USERS: usize = 100;
+pub(crate) const MAX_USERS: usize = 100;
 /// The server grants each environment through one role of the store's access control. A call to the cluster names at
 /// most 64 roles, and the user's other access rule may take 16 of them.
-const MAX_ENVIRONMENTS_OF_USER: usize = 48;
-const MAX_ENTRIES: usize = 256;
+pub(crate) const MAX_ENVIRONMENTS_PER_USER: usize = 48;
+pub(crate) const MAX_ENTRIES: usize = 256;
 const MAX_NAME_BYTES: usize = 100;
 const MAX_FILE_BYTES: u64 = 256 << 10;
-const HEADING: &str = "# `cfgctl env link --unix-user` writes this file.\n";
+const HEADER: &str = "# `cfgctl env link --unix-user` writes this file.\n";
+
+/// The limit that a further entry would exceed.
+#[derive(Debug)]
+pub enum LimitExceeded {
+    /// The number of a host's users.
+    Users,
+    /// The number of one user's environments.
+    EnvironmentsPerUser,
+    /// The number of entries.
+    Entries,
+}
 
 /// One user's access to one environment.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,25 +99,20 @@ impl SiteUsers {
         Ok(list)
     }
 
-    /// Adds an entry. A user who may already write keeps that right. The error names the limit that the entry would
-    /// exceed.
-    pub fn add(&mut self, mut user: SiteUser) -> Result<(), String> {
+    /// Adds an entry. A user who may already write keeps that right.
+    pub fn add(&mut self, mut user: SiteUser) -> Result<(), LimitExceeded> {
         let key = (user.uid, user.environment.clone());
         let environments_of_user = self.iter().filter(|entry| entry.uid == user.uid).count();
         match self.0.get(&key) {
-            Some(known) => user.writes_variables |= known.writes_variables,
+            Some(existing) => user.writes_variables |= existing.writes_variables,
             None if environments_of_user == 0 && self.user_ids().len() == MAX_USERS => {
-                return Err(format!("the links of a host have at most {MAX_USERS} unix users"));
+                return Err(LimitExceeded::Users);
             }
-            None if environments_of_user == MAX_ENVIRONMENTS_OF_USER => {
-                return Err(format!(
-                    "a unix user has at most {MAX_ENVIRONMENTS_OF_USER} environments"
-                ));
+            None if environments_of_user == MAX_ENVIRONMENTS_PER_USER => {
+                return Err(LimitExceeded::EnvironmentsPerUser);
             }
             None if self.0.len() == MAX_ENTRIES => {
-                return Err(format!(
-                    "a host has at most {MAX_ENTRIES} pairs of a unix user and an environment"
-                ));
+                return Err(LimitExceeded::Entries);
             }
             None => {}
         }
@@ -114,9 +120,9 @@ impl SiteUsers {
         Ok(())
     }
 
-    /// Removes the entries for which `keeps` returns false.
-    pub fn retain(&mut self, keeps: impl Fn(&SiteUser) -> bool) {
-        self.0.retain(|_, user| keeps(user));
+    /// Removes the entries for which `should_keep` returns false.
+    pub fn retain(&mut self, should_keep: impl Fn(&SiteUser) -> bool) {
+        self.0.retain(|_, user| should_keep(user));
     }
 
     /// Returns the entries by user and environment.
@@ -131,7 +137,7 @@ impl SiteUsers {
 
     /// Returns the content of the file.
     pub fn to_text(&self) -> String {
-        let mut text = HEADING.to_owned();
+        let mut text = HEADER.to_owned();
         for user in self.iter() {
             let right = if user.writes_variables { "write" } else { "read" };
             text += &format!("{} {} {} {right}\n", user.uid, user.name, user.environment);

@@ -29,7 +29,7 @@ fn all_site_files(application: &Path) -> impl Iterator<Item = PathBuf> {
 
 /// Returns whether a folder around a path has a site's own settings, whether or not it is linked.
 pub fn is_in_any_site(path: &Path) -> bool {
-    without_parent_parts(path).ancestors().any(has_site_settings)
+    resolve_dot_dot(path).ancestors().any(has_site_settings)
 }
 
 /// Returns whether a folder is an application with a `.env`, or has a file such as `wp-config.php`.
@@ -52,14 +52,14 @@ fn has_site_settings(folder: &Path) -> bool {
 
 /// Returns the link that covers a file. Two sites may share a file through a symbolic link, so the folder through which
 /// it is opened decides.
-pub fn place_of(file: &Path, links: &Links) -> Option<Rc<Place>> {
+pub fn find_link_of_file(file: &Path, links: &Links) -> Option<Rc<Place>> {
     links.covering(file.parent()?)
 }
 
 /// Returns whether a file belongs to a site that has the environment of this link.
-pub fn is_own(file: &Path, link: &Link, links: &Links) -> bool {
-    if let Some(place) = place_of(file, links) {
-        return place.link.has_environment_of(link);
+pub fn belongs_to_link(file: &Path, link: &Link, links: &Links) -> bool {
+    if let Some(linked_path) = find_link_of_file(file, links) {
+        return linked_path.link.has_environment_of(link);
     }
     if link.is_of_everything() {
         return true;
@@ -67,19 +67,19 @@ pub fn is_own(file: &Path, link: &Link, links: &Links) -> bool {
 
     // No link covers the file, but an application with the same environment may still use it.
     let mut same_environment = links.lines().iter().filter(|line| line.has_environment_of(link));
-    same_environment.any(|line| copy_that_uses(file, line, is_same).is_some())
+    same_environment.any(|line| find_copy_using_file(file, line, is_same).is_some())
 }
 
 /// Returns the linked site to which a file belongs, unless several environments share it.
-pub fn site_of(file: &Path, links: &Links) -> Option<Rc<Place>> {
-    if let Some(place) = place_of(file, links) {
-        return Some(place);
+pub fn find_site_of_file(file: &Path, links: &Links) -> Option<Rc<Place>> {
+    if let Some(linked_path) = find_link_of_file(file, links) {
+        return Some(linked_path);
     }
 
-    // No link covers the file, so look for the sites that use it. `leads_to` follows no symbolic link to another user's
-    // files, so a site cannot claim an unlinked neighbour's settings by pointing to them.
+    // No link covers the file, so look for the sites that use it. `resolves_to` follows no symbolic link to another
+    // user's files, so a site cannot claim an unlinked neighbour's settings by pointing to them.
     let mut sites = links.lines().iter().filter_map(|link| {
-        let copy = copy_that_uses(file, link, leads_to)?;
+        let copy = find_copy_using_file(file, link, resolves_to)?;
         links.covering(&copy)
     });
     let first = sites.next()?;
@@ -88,13 +88,13 @@ pub fn site_of(file: &Path, links: &Links) -> Option<Rc<Place>> {
 }
 
 /// Returns whether a site's `own_file` is `file`, or leads there through symbolic links that the site may have.
-fn leads_to(own_file: &Path, file: &Path) -> bool {
+fn resolves_to(own_file: &Path, file: &Path) -> bool {
     real_path(own_file).is_ok_and(|real| is_same(&real, file))
 }
 
 /// Returns a copy (such as a release) of a link's application that uses `file`, although the file lies outside of the
-/// link. `is_same_file` compares a path in the copy with `file`.
-fn copy_that_uses(file: &Path, link: &Link, is_same_file: fn(&Path, &Path) -> bool) -> Option<PathBuf> {
+/// link. `matches_file` compares a path in the copy with `file`.
+fn find_copy_using_file(file: &Path, link: &Link, matches_file: fn(&Path, &Path) -> bool) -> Option<PathBuf> {
     let name = file.file_name()?;
     let folder = file.parent()?.canonicalize().ok()?;
 
@@ -105,10 +105,10 @@ fn copy_that_uses(file: &Path, link: &Link, is_same_file: fn(&Path, &Path) -> bo
         }
 
         // The copy may have a symbolic link to the file, which PHP or the tool has resolved.
-        if !is_dotenv(file) && all_site_files(copy).any(|own_file| is_same_file(&own_file, file)) {
+        if !is_dotenv(file) && all_site_files(copy).any(|own_file| matches_file(&own_file, file)) {
             return true;
         }
-        if is_same_file(&copy.join(name), file) {
+        if matches_file(&copy.join(name), file) {
             return true;
         }
 
@@ -138,7 +138,7 @@ fn is_deployment(folder: &Path) -> bool {
 /// A tool that no link names may keep its own settings elsewhere, as in `/etc` or at the top of a repository. Such a
 /// file must not stop it.
 pub fn is_in_other_site(file: &Path, link: &Link, links: &Links) -> bool {
-    if site_of(file, links).is_some() {
+    if find_site_of_file(file, links).is_some() {
         return true;
     }
 
@@ -160,7 +160,7 @@ pub fn is_in_other_site(file: &Path, link: &Link, links: &Links) -> bool {
 }
 
 /// Resolves a path such as `public/../.env` up to its last `..`, because a link matches no path that has one.
-pub fn without_parent_parts(file: &Path) -> PathBuf {
+pub fn resolve_dot_dot(file: &Path) -> PathBuf {
     let ends_with_parent = |path: &&Path| path.components().next_back() == Some(Component::ParentDir);
     if let Some(start) = file.ancestors().find(ends_with_parent)
         && let (Ok(real), Ok(rest)) = (start.canonicalize(), file.strip_prefix(start))

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use crate::deployment::CURRENT;
 
 /// The names of the two folders between which a blue-green deployment alternates.
-const SLOTS: [&str; 4] = ["a", "b", "blue", "green"];
+const BLUE_GREEN_NAMES: [&str; 4] = ["a", "b", "blue", "green"];
 /// A name that begins with so many digits begins with a date.
 const DATE_DIGITS: usize = 8;
 /// Git abbreviates a commit to at least so many digits.
@@ -19,23 +19,25 @@ const MIN_HASH_DIGITS: usize = 7;
 fn name_without_version(folder: &Path) -> Option<String> {
     let name = folder.file_name()?.to_str()?.to_lowercase();
     // Only a separate word can be a version, because `shop2` may be another shop.
-    let words = name.split(|letter: char| !letter.is_alphanumeric());
+    let words = name.split(|character: char| !character.is_alphanumeric());
 
     // After a date, a branch's name may follow. So all of such a name is its version.
     let is_dated = name.bytes().take_while(u8::is_ascii_digit).count() >= DATE_DIGITS;
-    let is_version = |word: &str| is_dated || SLOTS.contains(&word) || is_commit(word) || is_number(word);
+    let is_version = |word: &str| {
+        is_dated || BLUE_GREEN_NAMES.contains(&word) || is_commit_hash(word) || is_number_or_timestamp(word)
+    };
 
     let stem = String::from_iter(words.clone().filter(|word| !is_version(word)));
     let has_version = stem != String::from_iter(words);
     has_version.then_some(stem)
 }
 
-fn is_commit(word: &str) -> bool {
+fn is_commit_hash(word: &str) -> bool {
     word.len() >= MIN_HASH_DIGITS && word.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// Returns whether a word is like `12`, `v12`, or a time in ISO 8601 such as `20260102t1030z`.
-fn is_number(word: &str) -> bool {
+fn is_number_or_timestamp(word: &str) -> bool {
     let digits = word.trim_start_matches('v');
     let mut date_and_time = digits.trim_end_matches('z').split('t');
     // A lone `v`, as in `shop-v-2`, counts too.

@@ -9,9 +9,20 @@ use std::path::{Path, PathBuf};
 use crate::frameworks::composer::{self, VENDOR};
 use crate::frameworks::{self, TOOLS, Tool, laravel, test_runners};
 use crate::sites::{is_in_any_site, site_files};
-use crate::{Command, Link, Links, Process, is_in, name_of};
+use crate::{Command, Link, Links, Process, contains_ignore_case, file_name_str};
 
 const MAX_NAME_BYTES: usize = 64;
+
+/// Why a link cannot name a program as a tool.
+#[derive(Debug)]
+pub enum ToolNameError {
+    /// The name is too long, or has a character that is not allowed.
+    Malformed,
+    /// It is the name of a test or a test runner.
+    Test,
+    /// It is PHP, Composer or a framework's console.
+    NotATool,
+}
 
 /// Returns a tool's name from its file name: `phinx` for `phinx.php` and `phinx-0.16.phar`, and `wp` for `wp-cli.phar`.
 pub fn plain_name(file: &str) -> &str {
@@ -42,16 +53,14 @@ pub fn name(command: &Command) -> &str {
 
 /// Validates the name of a tool that a user has typed. Returns the form for the link's `tool:NAME`, or the reason for a
 /// refusal.
-pub fn check_name(typed: &str) -> Result<String, &'static str> {
-    let name = plain_name(name_of(Path::new(typed)));
+pub fn check_name(typed: &str) -> Result<String, ToolNameError> {
+    let name = plain_name(file_name_str(Path::new(typed)));
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if !name.starts_with(char::is_alphanumeric)
         || name.len() > MAX_NAME_BYTES
         || !name.bytes().all(is_allowed)
     {
-        return Err(
-            "name one program, such as wp, with at most 64 letters, digits, dots, dashes and underscores",
-        );
+        return Err(ToolNameError::Malformed);
     }
 
     // Apply the rules for commands to the name, as if a script had it.
@@ -60,12 +69,10 @@ pub fn check_name(typed: &str) -> Result<String, &'static str> {
         ..Command::default()
     };
     if test_runners::may_start_runner(&command) || test_runners::may_be_test(&command, Path::new("")) {
-        return Err("tests never get the linked variables, because they could empty the database");
+        return Err(ToolNameError::Test);
     }
     if composer::is_composer(&command) || frameworks::is_console(&command) || name == "php" {
-        return Err(
-            "the application's own commands get the variables without this option, also when Composer starts them",
-        );
+        return Err(ToolNameError::NotATool);
     }
     Ok(name.into())
 }
@@ -91,7 +98,8 @@ pub fn is_listed(command: &Command, link: &Link) -> bool {
 /// itself.
 pub(crate) fn looks_like_tool(command: &Command, path: &Path) -> bool {
     let is_in_vendor = path.iter().any(|part| part == VENDOR);
-    command.name().ends_with(".phar") || (is_in_vendor && !is_in(laravel::SERVER_SCRIPTS, command.name()))
+    command.name().ends_with(".phar")
+        || (is_in_vendor && !contains_ignore_case(laravel::OCTANE_SERVER_SCRIPTS, command.name()))
 }
 
 /// Returns the known tools that an application has installed or configured, but that its link does not name.
@@ -106,22 +114,22 @@ pub fn unlisted(application: &Path, link: &Link) -> Vec<&'static str> {
 }
 
 /// Returns the path that an option such as wp's `--path` names.
-pub(crate) fn named_path(command: &Command) -> Option<PathBuf> {
+pub(crate) fn site_option_path(command: &Command) -> Option<PathBuf> {
     let values = known_tool(command)?
         .site_options
         .iter()
-        .flat_map(|option| command.values_of(option));
+        .flat_map(|option| command.option_values(option));
     Some(command.directory.join(values.last()?))
 }
 
-/// Returns the [`named_path`] if it lies in a site that does not have the environment of this link.
+/// Returns the [`site_option_path`] if it lies in a site that does not have the environment of this link.
 pub fn other_named_site(command: &Command, link: &Link, links: &Links) -> Option<PathBuf> {
-    let named = named_path(command)?;
-    let is_other = match links.covering(&named) {
-        Some(place) => !place.link.has_environment_of(link),
-        None => is_in_any_site(&named),
+    let option_path = site_option_path(command)?;
+    let is_other = match links.covering(&option_path) {
+        Some(linked_path) => !linked_path.link.has_environment_of(link),
+        None => is_in_any_site(&option_path),
     };
-    is_other.then_some(named)
+    is_other.then_some(option_path)
 }
 
 /// Returns whether an argument such as `@staging` chooses the site.
@@ -130,12 +138,12 @@ pub fn has_alias(command: &Command) -> bool {
 }
 
 /// Returns a path in the site on which a tool is going to work, or `None` if only the files that it loads can tell.
-pub(crate) fn path_in_site(command: &Command, process: &Process, links: &Links) -> Option<PathBuf> {
+pub(crate) fn find_working_site(command: &Command, process: &Process, links: &Links) -> Option<PathBuf> {
     let is_in_site = |path: &Path| {
         // A link of `/` covers every path, and so shows no site.
         let is_linked = links
             .around(path)
-            .is_some_and(|place| !place.link.is_of_everything());
+            .is_some_and(|linked_path| !linked_path.link.is_of_everything());
         is_linked || is_in_any_site(path)
     };
 
@@ -151,10 +159,10 @@ pub(crate) fn path_in_site(command: &Command, process: &Process, links: &Links) 
     if has_alias(command) {
         return None;
     }
-    if let Some(named) = named_path(command) {
+    if let Some(option_path) = site_option_path(command) {
         // A missing path shows no site. For example, the tool expands `--path=~/blog` itself, whereas here that path
         // would seem to lie in the working directory.
-        return named.exists().then_some(named);
+        return option_path.exists().then_some(option_path);
     }
 
     // A parent's site outranks the working directory: `wp @staging` starts itself again without the alias, possibly in

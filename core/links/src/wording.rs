@@ -5,16 +5,20 @@
 //! in the store. A *tool* is a program such as wp-cli, which gets them only if the link names it.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::path::Path;
 
 use cfgstore_client::container::ENVIRONMENT_VARIABLE;
 use cfgstore_client::shell_word;
 use cfgstore_common::{listed, printable};
 
+use crate::deployment::DirectoryError;
 use crate::loads::LoadProblem;
+use crate::site_users::{LimitExceeded, MAX_ENTRIES, MAX_ENVIRONMENTS_PER_USER, MAX_USERS};
+use crate::tools::ToolNameError;
 use crate::{
-    Decision, KEEP_CONFIG_CACHE, Link, LinkOutcome, NO_CHILDREN, NO_RESTART, Reason, SWITCH, TOOL_PREFIX,
-    tools,
+    Decision, KEEP_CONFIG_CACHE, Link, LinkOutcome, NO_CHILDREN, NO_RESTART, Reason, Role, SWITCH,
+    TOOL_PREFIX, tools,
 };
 
 /// The words after "because" for [`Reason::EnvRun`], in which "them" means the variables. They also hold for a program
@@ -62,7 +66,7 @@ pub fn describe_unlisted_tools(application: &Path, link: &Link) -> Option<String
 }
 
 /// Says that the link outranks these lines of a dotenv file.
-pub(crate) fn ignored_lines(file: &Path, environment: &str, names: &[String]) -> String {
+pub(crate) fn describe_ignored_lines(file: &Path, environment: &str, names: &[String]) -> String {
     format!(
         "these lines of {} are ignored, because {environment} has other values: {}",
         file.display(),
@@ -71,7 +75,7 @@ pub(crate) fn ignored_lines(file: &Path, environment: &str, names: &[String]) ->
 }
 
 /// Says that the code in a file lets the dotenv files outrank the link.
-pub(crate) fn overwriting_file(file: &Path) -> String {
+pub(crate) fn describe_overwriting_file(file: &Path) -> String {
     format!(
         "{} lets the dotenv files overwrite the linked variables; turn dotenv_overload off, or use load() and createImmutable()",
         file.display()
@@ -79,7 +83,7 @@ pub(crate) fn overwriting_file(file: &Path) -> String {
 }
 
 /// Says that Laravel would load another file than `.env` once the application is linked.
-pub(crate) fn displaced_dotenv(loaded_file: &Path, changed_names: BTreeSet<String>) -> String {
+pub(crate) fn describe_dotenv_switch(loaded_file: &Path, changed_names: BTreeSet<String>) -> String {
     format!(
         "Laravel would load {} instead of .env, which changes {}; rename the file that the application does not use",
         loaded_file.display(),
@@ -95,13 +99,13 @@ impl LoadProblem<'_> {
             || format!("run it with {SWITCH}=off to use the files, or with {SWITCH}=on to keep the link");
 
         match self {
-            LoadProblem::OwnAppEnv { app_env } => {
+            LoadProblem::AppEnvMismatch { app_env } => {
                 let cause = format!(
                     "this script has set APP_ENV={app_env}, but still has the variables of {environment}"
                 );
                 log_line(&cause, &use_switch())
             }
-            LoadProblem::OutrankedFile { file, names } => {
+            LoadProblem::OverriddenFile { file, names } => {
                 let names = listed(names);
                 let cause = format!(
                     "this script reads {}, but {environment} outranks it for {names}",
@@ -131,12 +135,15 @@ impl LoadProblem<'_> {
 impl Decision {
     /// Returns the link that concerns the program.
     pub fn link(&self) -> Option<&Link> {
-        self.place.as_ref().map(|place| &place.link)
+        self.place.as_ref().map(|linked_path| &linked_path.link)
     }
 
     /// Returns the folder of the nested application at which the link ends. It is empty if there is none.
     fn nested_folder(&self) -> String {
-        let folder = self.place.as_ref().and_then(|place| place.nested.as_ref());
+        let folder = self
+            .place
+            .as_ref()
+            .and_then(|linked_path| linked_path.nested.as_ref());
         folder
             .map(|folder| folder.display().to_string())
             .unwrap_or_default()
@@ -268,3 +275,106 @@ impl Decision {
         log_line(&cause, &self.remedy().unwrap_or_default())
     }
 }
+
+impl Role {
+    /// Names such a process if its script is unknown.
+    pub fn noun(self) -> &'static str {
+        match self {
+            Role::Command | Role::Launcher => "a command",
+            Role::Fork => "a forked process",
+            Role::Request => "a request",
+            Role::Worker | Role::ManualRestartQueue | Role::ManualRestartMessenger | Role::WithoutPcntl => {
+                "a queue worker"
+            }
+            Role::Horizon | Role::ManualRestartHorizon => "Horizon",
+            Role::Octane | Role::OctaneSwoole => "Octane",
+            Role::RoadRunner => "a worker of RoadRunner",
+            Role::FrankenPhp => "a worker of FrankenPHP",
+            Role::EnvRun => "a program of `cfgctl env run`",
+        }
+    }
+
+    /// Tells the user how such a process gets new values.
+    pub fn next_step(self) -> &'static str {
+        match self {
+            Role::Command | Role::EnvRun => "restart it, or wait until it ends",
+            Role::Launcher => "stop it, and start it again",
+            Role::Fork => {
+                "restart its whole server; a reload that forks new workers, as Swoole's does, keeps the old values"
+            }
+            Role::Request => "wait until it ends",
+            Role::Worker => "wait; it restarts after its job",
+            Role::Horizon => "wait; Horizon restarts once no long job runs and nothing is paused",
+            Role::ManualRestartQueue => "run `php artisan queue:restart` as its user",
+            Role::WithoutPcntl => {
+                "run `php artisan queue:restart` or `php bin/console messenger:stop-workers` as its user. It restarts by itself only with PHP's extension pcntl"
+            }
+            Role::ManualRestartMessenger => "run `php bin/console messenger:stop-workers` as its user",
+            Role::ManualRestartHorizon => {
+                "run `php artisan horizon:terminate` on that host, as its user; by default, it takes no job until the running ones end"
+            }
+            Role::Octane => "run `php artisan octane:reload` as its user",
+            Role::OctaneSwoole => {
+                "run `php artisan octane:stop` as its user, and start it again. That drops its requests, but a reload keeps the old values under Swoole"
+            }
+            Role::RoadRunner => "run `rr reset` as its user",
+            Role::FrankenPhp => {
+                "run `curl -X POST localhost:2019/frankenphp/workers/restart`, or restart FrankenPHP"
+            }
+        }
+    }
+}
+
+impl fmt::Display for DirectoryError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            DirectoryError::MalformedPattern => formatter.write_str(
+                "a link can have one *, which stands for the whole name of a folder, as in releases/*",
+            ),
+            DirectoryError::StarBelowCurrent => {
+                formatter.write_str("a * below current would cover only the present release")
+            }
+            DirectoryError::CurrentBelowStar => {
+                formatter.write_str("PHP follows no symbolic link after a *, so each current must be named")
+            }
+            DirectoryError::InvalidName => {
+                formatter.write_str("it is the root, or its name has a character that a link cannot hold")
+            }
+        }
+    }
+}
+
+impl std::error::Error for DirectoryError {}
+
+impl fmt::Display for ToolNameError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ToolNameError::Malformed => formatter.write_str("name one program, such as wp, with at most 64 letters, digits, dots, dashes and underscores"),
+            ToolNameError::Test => formatter.write_str("tests never get the linked variables, because they could empty the database"),
+            ToolNameError::NotATool => formatter.write_str("the application's own commands get the variables without this option, also when Composer starts them"),
+        }
+    }
+}
+
+impl std::error::Error for ToolNameError {}
+
+impl fmt::Display for LimitExceeded {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            LimitExceeded::Users => write!(
+                formatter,
+                "the links of a host have at most {MAX_USERS} unix users"
+            ),
+            LimitExceeded::EnvironmentsPerUser => write!(
+                formatter,
+                "a unix user has at most {MAX_ENVIRONMENTS_PER_USER} environments"
+            ),
+            LimitExceeded::Entries => write!(
+                formatter,
+                "a host has at most {MAX_ENTRIES} pairs of a unix user and an environment"
+            ),
+        }
+    }
+}
+
+impl std::error::Error for LimitExceeded {}

@@ -11,7 +11,7 @@ pub const LOADER: &str = "config/bootstrap.php";
 /// if any variable in the file is already set.
 pub const SKIPPING: &str = "APP_NAME";
 /// The folders into which the application's requests write.
-pub const WRITTEN: &[&str] = &["logs", "tmp/cache/persistent", "tmp/sessions"];
+pub const WRITABLE_FOLDERS: &[&str] = &["logs", "tmp/cache/persistent", "tmp/sessions"];
 
 /// Returns whether a directory holds a CakePHP application.
 pub fn is_in_use(application: &Path) -> bool {

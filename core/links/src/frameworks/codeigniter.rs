@@ -6,11 +6,11 @@ use std::path::Path;
 /// variable.
 pub const CONFIG_CACHE: &str = "writable/cache/FactoriesCache_config";
 /// The advice for turning [`CONFIG_CACHE`] off.
-pub const UNCACHING: &str = "set $configCacheEnabled to false in app/Config/Optimize.php, and delete writable/cache/FactoriesCache_config";
+pub const DISABLE_CACHE_ADVICE: &str = "set $configCacheEnabled to false in app/Config/Optimize.php, and delete writable/cache/FactoriesCache_config";
 /// CodeIgniter's name for `APP_ENV`.
 pub const APP_ENV: &str = "CI_ENVIRONMENT";
 /// The folders into which the application's requests write.
-pub const WRITTEN: &[&str] = &["writable/cache", "writable/logs", "writable/session"];
+pub const WRITABLE_FOLDERS: &[&str] = &["writable/cache", "writable/logs", "writable/session"];
 
 /// Returns whether a directory holds a CodeIgniter application.
 pub fn is_in_use(application: &Path) -> bool {

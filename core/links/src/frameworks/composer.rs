@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use crate::{Command, is_in};
+use crate::{Command, contains_ignore_case};
 
 /// The file at the root of a project.
 pub const MANIFEST: &str = "composer.json";
@@ -19,17 +19,17 @@ pub fn is_composer(command: &Command) -> bool {
 
 /// Returns the subcommand or script that Composer runs. That is `update` in `composer update phpunit/phpunit`, and
 /// `test` in `composer run test`. It is empty if the command is not Composer.
-pub(super) fn script(command: &Command) -> &str {
+pub(super) fn script_name(command: &Command) -> &str {
     if !is_composer(command) {
         return "";
     }
-    let is_script = |word: &&str| !is_in(&["exec", "run", "run-script"], word);
+    let is_script = |word: &&str| !contains_ignore_case(&["exec", "run", "run-script"], word);
     command.operands().find(is_script).unwrap_or_default()
 }
 
 /// Returns whether a file belongs to an installed package. A site's own path may have a folder named `vendor` too,
 /// so only one with Composer's autoloader counts.
-pub(crate) fn is_installed(file: &Path) -> bool {
+pub(crate) fn is_in_installed_package(file: &Path) -> bool {
     file.ancestors()
         .any(|folder| folder.ends_with(VENDOR) && folder.join("autoload.php").is_file())
 }

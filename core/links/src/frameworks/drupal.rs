@@ -17,7 +17,7 @@ pub(super) const DRUSH: Tool = Tool {
 
 /// Returns whether a file is a site's `settings.php`. Plugins and libraries use that name too, but neither in
 /// `sites/NAME/` nor beside a `.env`.
-pub(super) fn is_settings(file: &Path) -> bool {
+pub(super) fn is_settings_file(file: &Path) -> bool {
     let is_in_sites = || {
         file.ancestors()
             .nth(2)
@@ -27,7 +27,7 @@ pub(super) fn is_settings(file: &Path) -> bool {
 }
 
 /// The folders into which a site's requests write.
-pub const WRITTEN: &[&str] = &[
+pub const WRITABLE_FOLDERS: &[&str] = &[
     "docroot/sites/default/files",
     "sites/default/files",
     "web/sites/default/files",

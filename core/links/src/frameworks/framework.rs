@@ -63,7 +63,7 @@ impl Framework {
         }
     }
 
-    /// Returns the framework with this [`key`](Framework::key). A word of a later version gives [`Framework::Other`].
+    /// Returns the framework with this [`key`](Framework::key). A key of a later version gives [`Framework::Other`].
     pub fn with_key(key: &str) -> Framework {
         let known = Framework::ALL
             .into_iter()
@@ -74,23 +74,23 @@ impl Framework {
     /// Returns the folders into which the application's requests write.
     pub fn written_folders(self) -> &'static [&'static str] {
         match self {
-            Framework::Laravel => laravel::WRITTEN,
-            Framework::Symfony => symfony::WRITTEN,
-            Framework::Drupal => drupal::WRITTEN,
-            Framework::Codeigniter => codeigniter::WRITTEN,
-            Framework::Cakephp => cakephp::WRITTEN,
+            Framework::Laravel => laravel::WRITABLE_FOLDERS,
+            Framework::Symfony => symfony::WRITABLE_FOLDERS,
+            Framework::Drupal => drupal::WRITABLE_FOLDERS,
+            Framework::Codeigniter => codeigniter::WRITABLE_FOLDERS,
+            Framework::Cakephp => cakephp::WRITABLE_FOLDERS,
             // An unknown framework may be a plain WordPress.
-            Framework::Bedrock | Framework::Other => wordpress::WRITTEN,
+            Framework::Bedrock | Framework::Other => wordpress::WRITABLE_FOLDERS,
         }
     }
 
     /// Returns the syntax of the application's dotenv files, and the names of those that it looks for under an
-    /// `APP_ENV`. A later file wins. `text_of` reads a file of the application.
+    /// `APP_ENV`. A later file wins. `read_text` reads a file of the application.
     pub fn dotenv(
         self,
         application: &Path,
         app_env: Option<&str>,
-        text_of: &dyn Fn(&Path) -> String,
+        read_text: &dyn Fn(&Path) -> String,
     ) -> Dotenv {
         let exists = |name: &str| application.join(name).is_file();
         let with_files = |dialect: Dialect, names: &[&str]| Dotenv {
@@ -107,7 +107,7 @@ impl Framework {
             Framework::Cakephp if exists(cakephp::DOTENV) => with_files(Dialect::Cakephp, &[cakephp::DOTENV]),
             Framework::Bedrock => {
                 // Only some versions of Bedrock also load `.env.local`.
-                if text_of(&application.join(wordpress::BEDROCK_LOADER)).contains(".env.local") {
+                if read_text(&application.join(wordpress::BEDROCK_LOADER)).contains(".env.local") {
                     with_files(Dialect::Phpdotenv, &wordpress::BEDROCK_FILES)
                 } else {
                     with_files(Dialect::Phpdotenv, &[".env"])

@@ -26,7 +26,7 @@ pub const FOUNDATION_NAMESPACE: &[u8] = br"Illuminate\Foundation\";
 pub const DOTENV_NAMESPACE: &[u8] = br"Dotenv\";
 
 /// The folders into which the application's requests write.
-pub const WRITTEN: &[&str] = &[
+pub const WRITABLE_FOLDERS: &[&str] = &[
     "storage/framework/sessions",
     "storage/framework/views",
     "storage/logs",
@@ -44,29 +44,29 @@ pub const DERIVED_FROM_NAME: [&str; 3] = ["REDIS_PREFIX", "CACHE_PREFIX", "SESSI
 pub const TYPICAL_VARIABLES: [&str; 4] = [APP_KEY, "QUEUE_CONNECTION", "CACHE_STORE", "SESSION_DRIVER"];
 
 /// The classes with a worker's main loop. They sleep only between two jobs, and stop in good order on SIGTERM.
-pub const WORKER_LOOPS: [&[u8]; 2] = [QUEUE_LOOP, HORIZON_LOOP];
+pub const WORKER_LOOP_CLASSES: [&[u8]; 2] = [QUEUE_WORKER_CLASS, HORIZON_MASTER_CLASS];
 /// The loop of `queue:work` and `horizon:work`.
-pub const QUEUE_LOOP: &[u8] = br"Illuminate\Queue\Worker";
+pub const QUEUE_WORKER_CLASS: &[u8] = br"Illuminate\Queue\Worker";
 /// The loop of Horizon's master. On SIGTERM, it stops all workers, and waits for the last one.
-pub const HORIZON_LOOP: &[u8] = br"Laravel\Horizon\MasterSupervisor";
+pub const HORIZON_MASTER_CLASS: &[u8] = br"Laravel\Horizon\MasterSupervisor";
 /// The classes that keep their paused state only in memory. Each entry has the class, a public property, and the value
 /// of that property during a pause.
-pub const PAUSES: [(&[u8], &CStr, bool); 3] = [
-    (QUEUE_LOOP, c"paused", true),
-    (HORIZON_LOOP, c"working", false),
+pub const PAUSE_PROPERTIES: [(&[u8], &CStr, bool); 3] = [
+    (QUEUE_WORKER_CLASS, c"paused", true),
+    (HORIZON_MASTER_CLASS, c"working", false),
     (br"Laravel\Horizon\Supervisor", c"working", false),
 ];
-/// The properties that show that [`QUEUE_LOOP`] is about to give up. It sets one of them if its database refuses it,
-/// then sleeps once more, and exits with the status 0.
-pub const QUITTING: [&CStr; 2] = [c"shouldQuit", c"lostConnection"];
+/// The properties that show that [`QUEUE_WORKER_CLASS`] is about to give up. It sets one of them if its database
+/// refuses it, then sleeps once more, and exits with the status 0.
+pub const QUIT_PROPERTIES: [&CStr; 2] = [c"shouldQuit", c"lostConnection"];
 /// The method in which Horizon's classes wait for their children to end. Meanwhile their properties look like a pause.
-pub const HORIZON_ENDING: &CStr = c"terminate";
+pub const HORIZON_TERMINATE_METHOD: &CStr = c"terminate";
 /// Horizon's cooldown: after it has restarted a worker, it does not restart it again within this time. An earlier exit
 /// would leave the queue without a worker.
 pub const HORIZON_COOLDOWN_MS: u64 = 60_000;
-/// The method that [`QUEUE_LOOP`] calls before each job. It gets the job, or null if there is none, and calls
+/// The method that [`QUEUE_WORKER_CLASS`] calls before each job. It gets the job, or null if there is none, and calls
 /// `pcntl_alarm()`.
-pub const BEFORE_JOB: &CStr = c"registerTimeoutHandler";
+pub const BEFORE_JOB_METHOD: &CStr = c"registerTimeoutHandler";
 /// The command that takes jobs from a queue.
 pub const QUEUE_WORKER: &str = "queue:work";
 /// With this option, a worker takes one job, and handles no signal.
@@ -74,9 +74,9 @@ pub const ONE_JOB: &str = "--once";
 /// The command that starts a worker with [`ONE_JOB`] for each job. It handles no signal either.
 pub const QUEUE_LISTENER: &str = "queue:listen";
 /// The commands of Horizon's master, supervisors and workers.
-pub(crate) const HORIZON: &[&str] = &["horizon", "horizon:supervisor", "horizon:work"];
+pub(crate) const HORIZON_COMMANDS: &[&str] = &["horizon", "horizon:supervisor", "horizon:work"];
 /// These commands do their work in children, which read the variables themselves.
-pub(crate) const LAUNCHERS: &[&str] = &[
+pub(crate) const LAUNCHER_COMMANDS: &[&str] = &[
     "octane:frankenphp",
     "octane:roadrunner",
     "octane:start",
@@ -86,7 +86,7 @@ pub(crate) const LAUNCHERS: &[&str] = &[
     "serve",
 ];
 /// With one of these options, a worker is meant to end soon.
-pub const ENDING_OPTIONS: [&str; 2] = [ONE_JOB, "--stop-when-empty"];
+pub const SHORT_LIVED_OPTIONS: [&str; 2] = [ONE_JOB, "--stop-when-empty"];
 /// The command that runs the scheduled tasks which are due, and ends with them.
 pub const SCHEDULER: &str = "schedule:run";
 /// The command that starts [`SCHEDULER`] every minute.
@@ -94,20 +94,21 @@ pub const SCHEDULE_LOOP: &str = "schedule:work";
 /// The command that the scheduler appends to a background task, so that it runs when the task has ended.
 pub const TASK_END: &str = "schedule:finish";
 /// Without a link, an edit of `.env` takes effect after one of these commands.
-pub(super) const APPLYING: &[&str] = &["config:cache", "config:clear", "optimize", "optimize:clear"];
+pub(super) const APPLY_DOTENV_COMMANDS: &[&str] =
+    &["config:cache", "config:clear", "optimize", "optimize:clear"];
 /// The commands that run tests.
 pub(super) const TEST_COMMANDS: &[&str] = &["dusk", "dusk:fails", "pest", "pest:dusk", "test"];
 /// Octane runs the application itself through these scripts in `vendor`.
-pub(crate) const SERVER_SCRIPTS: &[&str] = &[ROADRUNNER_SCRIPT, SWOOLE_SCRIPT];
+pub(crate) const OCTANE_SERVER_SCRIPTS: &[&str] = &[ROADRUNNER_SCRIPT, SWOOLE_SCRIPT];
 pub(crate) const ROADRUNNER_SCRIPT: &str = "roadrunner-worker";
 pub(crate) const SWOOLE_SCRIPT: &str = "swoole-server";
 /// Octane's script for FrankenPHP's workers.
 pub const FRANKENPHP_SCRIPT: &str = "frankenphp-worker.php";
 
 /// The files in which an application may change how its dotenv file is loaded.
-pub(super) const LOADERS: &[&str] = &["bootstrap/app.php"];
+pub(super) const DOTENV_LOADERS: &[&str] = &["bootstrap/app.php"];
 /// The calls with which phpdotenv overwrites existing variables.
-pub(crate) const OVERWRITING: &[&str] = &["Dotenv::createMutable(", "Dotenv::createUnsafeMutable("];
+pub(crate) const OVERWRITE_CALLS: &[&str] = &["Dotenv::createMutable(", "Dotenv::createUnsafeMutable("];
 
 /// Returns whether a directory holds a Laravel application.
 pub fn is_in_use(application: &Path) -> bool {
@@ -125,7 +126,7 @@ pub fn is_named_like_cache(script: &[u8]) -> bool {
 /// outside.
 pub fn own_dotenv(app_env: Option<&str>, exists: impl Fn(&str) -> bool) -> Option<String> {
     // A value with `..` could name a file outside of the application.
-    let app_env = app_env.filter(|name| super::stays_in_folder(name))?;
+    let app_env = app_env.filter(|name| super::is_safe_in_file_name(name))?;
     let file = format!(".env.{app_env}");
     exists(&file).then_some(file)
 }

@@ -18,7 +18,7 @@ pub mod wordpress;
 
 use std::path::Path;
 
-use crate::{Command, app_env, is_in};
+use crate::{Command, app_env, contains_ignore_case};
 pub use framework::{Dotenv, Framework};
 
 /// A program that works on a site, and may be installed outside of it.
@@ -50,8 +50,8 @@ pub(crate) const TOOLS: [&Tool; 4] = [
 ];
 
 /// Where the frameworks, and applications without one, usually load their dotenv files.
-pub(crate) const LOADERS: [&[&str]; 4] = [
-    symfony::LOADERS,
+pub(crate) const DOTENV_LOADERS: [&[&str]; 4] = [
+    symfony::DOTENV_LOADERS,
     &[
         "index.php",
         "public/index.php",
@@ -59,21 +59,21 @@ pub(crate) const LOADERS: [&[&str]; 4] = [
         "web/index.php",
         "bootstrap.php",
     ],
-    laravel::LOADERS,
-    wordpress::LOADERS,
+    laravel::DOTENV_LOADERS,
+    wordpress::DOTENV_LOADERS,
 ];
 
 /// Returns whether a file has the name of one that configures a site's database, such as `wp-config.php`. Dotenv files
 /// do not count.
 pub(crate) fn is_site_file(file: &Path) -> bool {
-    let mut known = TOOLS.iter().flat_map(|tool| tool.site_files);
-    let has_known_name = known.any(|name| file.ends_with(name));
-    (has_known_name && !phinx::is_own_code(file)) || drupal::is_settings(file)
+    let mut known_names = TOOLS.iter().flat_map(|tool| tool.site_files);
+    let has_known_name = known_names.any(|name| file.ends_with(name));
+    (has_known_name && !phinx::is_phinx_source_file(file)) || drupal::is_settings_file(file)
 }
 
 /// Returns whether an `APP_ENV` is safe to put into a file name such as `.env.{APP_ENV}`. With a value like
 /// `x/../../other`, a site could name a file outside of its folder.
-fn stays_in_folder(app_env: &str) -> bool {
+fn is_safe_in_file_name(app_env: &str) -> bool {
     !app_env.split('/').any(|part| part == "..")
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn is_dotenv_library(class: &[u8]) -> bool {
 
 /// Returns whether the script is Laravel's or Symfony's console.
 pub fn is_console(command: &Command) -> bool {
-    is_in(&[laravel::CONSOLE, symfony::CONSOLE_NAME], command.name())
+    contains_ignore_case(&[laravel::CONSOLE, symfony::CONSOLE_NAME], command.name())
 }
 
 /// Returns the application's directory, if a path names its console.
@@ -98,21 +98,25 @@ pub fn application_of_console(script: &Path) -> Option<&Path> {
 /// Returns whether a command takes up changed variables by itself, so that nobody needs to restart it.
 pub fn follows_changes(command: &Command) -> bool {
     let lists = [
-        laravel::LAUNCHERS,
-        laravel::HORIZON,
+        laravel::LAUNCHER_COMMANDS,
+        laravel::HORIZON_COMMANDS,
         &[laravel::QUEUE_WORKER, laravel::SCHEDULER],
-        symfony::FOLLOWING,
+        symfony::WORKER_COMMANDS,
     ];
     let word = command.subcommand();
     // A launcher is a command whose children read the variables anew. Octane's launchers are the exception, because
     // their children live long, and keep the variables of their start.
-    lists.iter().any(|list| is_in(list, word)) && !word.starts_with("octane:")
+    lists.iter().any(|list| contains_ignore_case(list, word)) && !word.starts_with("octane:")
 }
 
 /// Returns whether a console's subcommand is a worker that exits after a change.
 pub fn restarts_after_change(subcommand: &str) -> bool {
-    let lists = [laravel::HORIZON, &[laravel::QUEUE_WORKER], symfony::FOLLOWING];
-    lists.iter().any(|list| is_in(list, subcommand))
+    let lists = [
+        laravel::HORIZON_COMMANDS,
+        &[laravel::QUEUE_WORKER],
+        symfony::WORKER_COMMANDS,
+    ];
+    lists.iter().any(|list| contains_ignore_case(list, subcommand))
 }
 
 /// Returns a name for a command that is safe to show to others, such as `artisan queue:work`. It consists of `script`,
@@ -128,8 +132,8 @@ pub fn public_name(command: &Command, script: &str) -> String {
 pub fn applies_dotenv(command: &Command) -> bool {
     let subcommand = command.subcommand();
     match command.name() {
-        laravel::CONSOLE => is_in(laravel::APPLYING, subcommand),
-        symfony::CONSOLE_NAME => is_in(symfony::APPLYING, subcommand),
+        laravel::CONSOLE => contains_ignore_case(laravel::APPLY_DOTENV_COMMANDS, subcommand),
+        symfony::CONSOLE_NAME => contains_ignore_case(symfony::APPLY_DOTENV_COMMANDS, subcommand),
         _ => false,
     }
 }
@@ -141,7 +145,7 @@ pub fn applies_dotenv(command: &Command) -> bool {
 pub fn app_env_options(command: &Command) -> impl Iterator<Item = &str> {
     let is_symfony = command.name().contains(symfony::CONSOLE_NAME);
     let short = command
-        .values_of("-e")
+        .option_values("-e")
         .filter(move |value| is_symfony || app_env::is_for_tests(value));
-    command.values_of("--env").chain(short)
+    command.option_values("--env").chain(short)
 }

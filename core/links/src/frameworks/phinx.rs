@@ -18,12 +18,12 @@ pub(super) const PHINX: Tool = Tool {
 };
 
 /// Returns whether a file is Phinx's own `app/phinx.php`, which has the same name as a project's configuration.
-pub(super) fn is_own_code(file: &Path) -> bool {
+pub(super) fn is_phinx_source_file(file: &Path) -> bool {
     file.ends_with("app/phinx.php") && file.with_file_name("../src/Phinx").is_dir()
 }
 
 /// Returns whether a command chooses the database for tests, as with `--environment testing`. The short form `-e` is
 /// handled by [`super::app_env_options`].
-pub(crate) fn asks_for_tests(command: &Command) -> bool {
-    command.values_of("--environment").any(app_env::is_for_tests)
+pub(crate) fn selects_test_database(command: &Command) -> bool {
+    command.option_values("--environment").any(app_env::is_for_tests)
 }

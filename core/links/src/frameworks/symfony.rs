@@ -17,27 +17,27 @@ pub const LOCAL: &str = ".env.local";
 /// The file that `composer dump-env` writes. While it exists, Symfony reads no other dotenv file.
 pub const DUMP: &str = ".env.local.php";
 /// The folders into which the application's requests write.
-pub const WRITTEN: &[&str] = &["var/cache/prod", "var/log"];
+pub const WRITABLE_FOLDERS: &[&str] = &["var/cache/prod", "var/log"];
 pub(super) const DOTENV_CLASS: &[u8] = br"Symfony\Component\Dotenv\Dotenv";
 /// The variable in which Symfony lists the names that it has loaded from files, and so may overwrite.
-pub(crate) const FROM_FILES: &str = "SYMFONY_DOTENV_VARS";
+pub(crate) const DOTENV_VARS_VARIABLE: &str = "SYMFONY_DOTENV_VARS";
 
 /// The classes with a worker's main loop. They sleep only between two messages, and stop in good order on SIGTERM.
-pub const WORKER_LOOPS: [&[u8]; 2] = [
+pub const WORKER_LOOP_CLASSES: [&[u8]; 2] = [
     br"Symfony\Component\Messenger\Worker",
     br"Symfony\Component\Messenger\EventListener\DispatchPcntlSignalListener",
 ];
 /// Those loops wait through the classes in this namespace.
 pub const CLOCK_NAMESPACE: &[u8] = br"Symfony\Component\Clock\";
 /// The workers that exit after a change of their variables, so that their supervisor restarts them with the new ones.
-pub(crate) const FOLLOWING: &[&str] = &["messenger:consume"];
+pub(crate) const WORKER_COMMANDS: &[&str] = &["messenger:consume"];
 /// The commands with which a deployment applies new dotenv files.
-pub(super) const APPLYING: &[&str] = &["cache:clear", "cache:warmup"];
+pub(super) const APPLY_DOTENV_COMMANDS: &[&str] = &["cache:clear", "cache:warmup"];
 
 /// The files in which an application may change how its dotenv files are loaded.
-pub(super) const LOADERS: &[&str] = &[composer::MANIFEST, CONSOLE, "config/bootstrap.php"];
+pub(super) const DOTENV_LOADERS: &[&str] = &[composer::MANIFEST, CONSOLE, "config/bootstrap.php"];
 /// The code, without spaces and quotes, with which Dotenv overwrites existing variables.
-pub(crate) const OVERWRITING: &[&str] = &[
+pub(crate) const OVERWRITE_CALLS: &[&str] = &[
     "dotenv_overload:true",
     "dotenv_overload=>true",
     "dotenv_overload]=true",
@@ -63,7 +63,7 @@ pub fn loads_local(app_env: Option<&str>) -> bool {
 /// Returns the files of one `APP_ENV`, which Symfony loads last.
 pub fn own_dotenv(app_env: &str) -> Vec<String> {
     // Symfony loads no further file for `local`. A value with `..` could name a file outside of the application.
-    if app_env == "local" || !super::stays_in_folder(app_env) {
+    if app_env == "local" || !super::is_safe_in_file_name(app_env) {
         return Vec::new();
     }
     vec![format!(".env.{app_env}"), format!(".env.{app_env}.local")]
@@ -92,6 +92,6 @@ pub fn dumps_variables(command: &Command) -> bool {
     if parts.is_some_and(|(group, verb)| group.starts_with("dot") && "dump".starts_with(verb)) {
         return true;
     }
-    let composer_script = composer::script(command).trim_start_matches("symfony:");
+    let composer_script = composer::script_name(command).trim_start_matches("symfony:");
     composer_script.starts_with("dump-e")
 }

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use super::{composer, is_console, laravel};
-use crate::{Command, is_in, words};
+use crate::{Command, contains_ignore_case, split_words};
 
 /// The names of the programs that run tests.
 const RUNNERS: &[&str] = &[
@@ -27,10 +27,10 @@ const RUNNERS: &[&str] = &[
     "tester",
 ];
 /// The words that suggest tests in the name of a script, a folder or a command.
-const TESTS: &[&str] = &["runtests", "test", "tests"];
+const TEST_WORDS: &[&str] = &["runtests", "test", "tests"];
 
-fn names_tests(word: &str) -> bool {
-    is_in(TESTS, word) || is_in(RUNNERS, word)
+fn is_test_or_runner_name(word: &str) -> bool {
+    contains_ignore_case(TEST_WORDS, word) || contains_ignore_case(RUNNERS, word)
 }
 
 /// Returns the part of a framework's command before its colon, such as `mailer` for `mailer:test`. It is empty for a
@@ -46,30 +46,32 @@ fn command_group(command: &Command) -> &str {
 /// whole names count.
 pub fn is_runner(command: &Command) -> bool {
     command.is_program(RUNNERS)
-        || (is_console(command) && is_in(laravel::TEST_COMMANDS, command.subcommand()))
-        || names_tests(composer::script(command))
+        || (is_console(command) && contains_ignore_case(laravel::TEST_COMMANDS, command.subcommand()))
+        || is_test_or_runner_name(composer::script_name(command))
 }
 
 /// Guesses from single words whether a command starts a test runner, as `run-behat.php` and `composer test:unit` do.
 pub(crate) fn may_start_runner(command: &Command) -> bool {
-    words(command.name()).any(|word| is_in(RUNNERS, word))
-        || is_in(RUNNERS, command_group(command))
-        || words(composer::script(command)).any(names_tests)
+    split_words(command.name()).any(|word| contains_ignore_case(RUNNERS, word))
+        || contains_ignore_case(RUNNERS, command_group(command))
+        || split_words(composer::script_name(command)).any(is_test_or_runner_name)
 }
 
 /// Guesses from names whether a command is a test. `path` is the part of the script's path below the linked directory.
 pub(crate) fn may_be_test(command: &Command, path: &Path) -> bool {
-    let is_test_word = |word: &str| is_in(TESTS, word) || word.ends_with("Test") || word.ends_with("Tests");
+    let is_test_word = |word: &str| {
+        contains_ignore_case(TEST_WORDS, word) || word.ends_with("Test") || word.ends_with("Tests")
+    };
     let mut path_parts = path.iter().filter_map(|part| part.to_str());
-    path_parts.any(|part| is_in(TESTS, part))
-        || words(command.name()).any(is_test_word)
-        || is_in(TESTS, command_group(command))
+    path_parts.any(|part| contains_ignore_case(TEST_WORDS, part))
+        || split_words(command.name()).any(is_test_word)
+        || contains_ignore_case(TEST_WORDS, command_group(command))
 }
 
 /// Returns whether a file is the main class of PHPUnit 9, or of a later one. Other tools use these names too,
 /// so the path must also contain `phpunit`.
 #[inline]
-pub fn starts_phpunit(file: &[u8]) -> bool {
+pub fn is_phpunit_main_file(file: &[u8]) -> bool {
     (file.ends_with(b"/TextUI/Command.php") || file.ends_with(b"/TextUI/Application.php"))
         && file
             .windows(b"phpunit".len())

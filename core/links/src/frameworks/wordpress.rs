@@ -16,7 +16,7 @@ pub(super) const WP: Tool = Tool {
 };
 
 /// The files in which a site may load its dotenv files.
-pub(super) const LOADERS: &[&str] = &[BEDROCK_LOADER, "wp-config.php"];
+pub(super) const DOTENV_LOADERS: &[&str] = &[BEDROCK_LOADER, "wp-config.php"];
 /// Bedrock's dotenv files. They also serve for applications whose framework we do not know.
 pub const BEDROCK_FILES: [&str; 2] = [".env", ".env.local"];
 /// The file that loads [`BEDROCK_FILES`].
@@ -24,7 +24,7 @@ pub const BEDROCK_LOADER: &str = "config/application.php";
 /// Bedrock's name for `APP_ENV`.
 pub const APP_ENV: &str = "WP_ENV";
 /// The folders into which requests write.
-pub const WRITTEN: &[&str] = &["web/app/uploads", "wp-content/uploads"];
+pub const WRITABLE_FOLDERS: &[&str] = &["web/app/uploads", "wp-content/uploads"];
 
 /// Returns whether a directory holds WordPress, with or without Bedrock.
 pub fn is_in_use(application: &Path) -> bool {
