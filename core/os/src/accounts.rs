@@ -19,7 +19,7 @@ pub struct User {
 impl User {
     /// Finds a user by its id.
     pub fn with_id(uid: u32) -> Option<User> {
-        look_up(uid, libc::getpwuid_r, User::of_entry)
+        look_up(uid, libc::getpwuid_r, User::from_passwd)
     }
 
     /// Finds a user by its name.
@@ -27,7 +27,7 @@ impl User {
         look_up(
             CString::new(name).ok()?.as_ptr(),
             libc::getpwnam_r,
-            User::of_entry,
+            User::from_passwd,
         )
     }
 
@@ -41,12 +41,12 @@ impl User {
         name.parse().ok().or_else(|| Some(User::named(name)?.uid))
     }
 
-    fn of_entry(entry: &libc::passwd) -> User {
+    fn from_passwd(entry: &libc::passwd) -> User {
         User {
             uid: entry.pw_uid,
             gid: entry.pw_gid,
-            name: text(entry.pw_name),
-            home: text(entry.pw_dir),
+            name: copy_c_string(entry.pw_name),
+            home: copy_c_string(entry.pw_dir),
         }
     }
 }
@@ -65,7 +65,7 @@ pub fn group_id(name: &str) -> Option<u32> {
 
 /// Returns the name of a group, or its id if it has none.
 pub fn group_name(gid: u32) -> String {
-    look_up(gid, libc::getgrgid_r, |group| text(group.gr_name)).unwrap_or_else(|| gid.to_string())
+    look_up(gid, libc::getgrgid_r, |group| copy_c_string(group.gr_name)).unwrap_or_else(|| gid.to_string())
 }
 
 /// Returns the users who have a group as a supplementary one.
@@ -76,13 +76,16 @@ pub fn group_members(gid: u32) -> Vec<String> {
         }
         // SAFETY: `look_up` has filled the entry, whose list ends with a null pointer.
         let names = (0..).map(|index| unsafe { group.gr_mem.add(index).read_unaligned() });
-        names.take_while(|name| !name.is_null()).map(text).collect()
+        names
+            .take_while(|name| !name.is_null())
+            .map(copy_c_string)
+            .collect()
     };
     look_up(gid, libc::getgrgid_r, members).unwrap_or_default()
 }
 
 /// Copies a C string from an entry. A null pointer gives an empty string.
-fn text(field: *mut c_char) -> String {
+fn copy_c_string(field: *mut c_char) -> String {
     if field.is_null() {
         return String::new();
     }
@@ -92,10 +95,11 @@ fn text(field: *mut c_char) -> String {
 
 /// The signature of `getpwuid_r` and its relatives: the key, the entry to fill, a buffer for its strings, the size of
 /// that buffer, and the place for a pointer to the result.
-type LookUp<K, T> = unsafe extern "C" fn(K, *mut T, *mut c_char, usize, *mut *mut T) -> c_int;
+type LookupFn<K, T> = unsafe extern "C" fn(K, *mut T, *mut c_char, usize, *mut *mut T) -> c_int;
 
-/// Calls a function of the family of `getpwuid_r`, and converts its entry with `read` while the entry's strings exist.
-fn look_up<K: Copy, T, R>(key: K, call: LookUp<K, T>, read: fn(&T) -> R) -> Option<R> {
+/// Calls a function of the family of `getpwuid_r`, and converts its entry with `convert` while the entry's strings
+/// exist.
+fn look_up<K: Copy, T, R>(key: K, call: LookupFn<K, T>, convert: fn(&T) -> R) -> Option<R> {
     // `ERANGE` means that the buffer is too small, so the call is retried once with a larger one. A group's entry may
     // need that, because it lists all members.
     for size in [64 << 10, 4 << 20] {
@@ -113,7 +117,7 @@ fn look_up<K: Copy, T, R>(key: K, call: LookUp<K, T>, read: fn(&T) -> R) -> Opti
                 &raw mut found,
             );
             if code != libc::ERANGE {
-                return found.as_ref().map(read);
+                return found.as_ref().map(convert);
             }
         }
     }

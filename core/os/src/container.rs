@@ -6,14 +6,14 @@ use std::path::Path;
 
 /// Returns whether this process runs in a container of Docker, Podman or Kubernetes.
 pub fn is_inside() -> bool {
-    is_of_podman_or_kubernetes() || Path::new("/.dockerenv").exists()
+    is_in_podman_or_kubernetes() || Path::new("/.dockerenv").exists()
 }
 
 /// Returns whether this process runs in a container of Podman or Kubernetes.
 ///
 /// php-fpm clears the environment, so a pod is also recognised by the header that the kubelet writes into its hosts
 /// file.
-pub(crate) fn is_of_podman_or_kubernetes() -> bool {
+pub(crate) fn is_in_podman_or_kubernetes() -> bool {
     std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
         || Path::new("/run/.containerenv").exists()
         || std::fs::read("/etc/hosts").is_ok_and(|hosts| hosts.starts_with(b"# Kubernetes-managed"))

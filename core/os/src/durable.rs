@@ -13,27 +13,27 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, getxattr, syncfs};
 
 /// The extended attribute in which Linux keeps a file's access control list.
-const ACL: &str = "system.posix_acl_access";
+const ACL_XATTR: &str = "system.posix_acl_access";
 const MAX_ACL_BYTES: usize = 64 << 10;
 /// The most files that [`write_files`] syncs one by one. Each sync waits for the disk, so for more files it syncs their
 /// whole file system once.
-const MAX_SINGLE_SYNCS: usize = 256;
+const MAX_INDIVIDUAL_SYNCS: usize = 256;
 
 /// A temporary file that gets its real name once it is complete. Dropping it removes it.
 pub struct StagedFile {
     /// Open for writing.
     pub file: File,
-    names: Names,
+    paths: TempPath,
 }
 
 /// The two paths of a staged file. Dropping it removes the temporary file, unless that has been renamed.
-struct Names {
+struct TempPath {
     temporary: PathBuf,
     target: PathBuf,
     is_renamed: bool,
 }
 
-impl Names {
+impl TempPath {
     fn rename(&mut self) -> io::Result<()> {
         fs::rename(&self.temporary, &self.target)?;
         self.is_renamed = true;
@@ -41,7 +41,7 @@ impl Names {
     }
 }
 
-impl Drop for Names {
+impl Drop for TempPath {
     fn drop(&mut self) {
         if !self.is_renamed {
             let _ = fs::remove_file(&self.temporary);
@@ -64,7 +64,7 @@ impl StagedFile {
     /// `mode` applies if there is no old file. A `mode` without rights for other users, such as 0600, also marks the
     /// content as secret. A secret that replaces a file which is open to other users, such as 0644, gets 0600.
     pub fn new(path: &Path, mode: u32) -> io::Result<StagedFile> {
-        let Some(old) = metadata_to_keep(path) else {
+        let Some(old) = metadata_to_preserve(path) else {
             return StagedFile::fresh(path, mode);
         };
         let staged = StagedFile::fresh(path, 0o600)?;
@@ -75,20 +75,20 @@ impl StagedFile {
         let keeps_group = staged.file.metadata()?.gid() == old.gid();
 
         let is_secret = mode & 0o007 == 0;
-        let admitted_others = old.mode() & 0o007 != 0;
-        if is_secret && admitted_others {
+        let was_open_to_others = old.mode() & 0o007 != 0;
+        if is_secret && was_open_to_others {
             return Ok(staged);
         }
 
         // Copy the ACL.
         let mut acl = vec![0; MAX_ACL_BYTES];
-        match getxattr(path, ACL, &mut acl[..]) {
+        match getxattr(path, ACL_XATTR, &mut acl[..]) {
             // The old file is not world-readable, and its group could not be kept. Its ACL would give the old group's
             // rights to the new group, so the file keeps the mode 0600.
             Ok(_) if !keeps_group && old.mode() & 0o004 == 0 => return Ok(staged),
-            Ok(length) => fsetxattr(&staged.file, ACL, &acl[..length], XattrFlags::empty())?,
+            Ok(length) => fsetxattr(&staged.file, ACL_XATTR, &acl[..length], XattrFlags::empty())?,
             // The old file has no ACL, but the directory may have given the new one its default.
-            Err(_) => _ = fremovexattr(&staged.file, ACL),
+            Err(_) => _ = fremovexattr(&staged.file, ACL_XATTR),
         }
 
         // Copy the mode.
@@ -111,7 +111,7 @@ impl StagedFile {
     pub fn fresh(path: &Path, mode: u32) -> io::Result<StagedFile> {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        let temporary = parent(path).join(format!(".cfgstore-{}-{number}.tmp", std::process::id()));
+        let temporary = parent_dir(path).join(format!(".cfgstore-{}-{number}.tmp", std::process::id()));
         StagedFile::create(temporary, path, mode)
     }
 
@@ -124,7 +124,7 @@ impl StagedFile {
                 .create_new(true)
                 .mode(mode)
                 .open(&temporary)?,
-            names: Names {
+            paths: TempPath {
                 temporary,
                 target: target.to_owned(),
                 is_renamed: false,
@@ -134,35 +134,35 @@ impl StagedFile {
 
     /// Returns where the content is until it is committed.
     pub fn temporary_path(&self) -> &Path {
-        &self.names.temporary
+        &self.paths.temporary
     }
 
     /// Durably creates or replaces the file.
     pub fn commit(mut self) -> io::Result<()> {
         self.file.sync_all()?;
-        self.names.rename()?;
-        sync_dir(parent(&self.names.target))
+        self.paths.rename()?;
+        sync_dir(parent_dir(&self.paths.target))
     }
 
     /// Like [`StagedFile::commit`], but fails with [`ErrorKind::AlreadyExists`] instead of replacing a file.
     pub fn commit_new(mut self) -> io::Result<()> {
         self.file.sync_all()?;
         // Unlike a rename, a hard link fails if the target exists.
-        match fs::hard_link(&self.names.temporary, &self.names.target) {
-            Ok(()) => fs::remove_file(&self.names.temporary)?,
+        match fs::hard_link(&self.paths.temporary, &self.paths.target) {
+            Ok(()) => fs::remove_file(&self.paths.temporary)?,
             Err(error) if error.kind() == ErrorKind::AlreadyExists => return Err(error),
             // Some file systems have no hard links. The fallback is a rename, which does not check for an existing
             // file.
-            Err(_) => self.names.rename()?,
+            Err(_) => self.paths.rename()?,
         }
-        sync_dir(parent(&self.names.target))
+        sync_dir(parent_dir(&self.paths.target))
     }
 }
 
 /// Returns the metadata of the file at `path`, if a replacement should keep its owner and permissions.
-fn metadata_to_keep(path: &Path) -> Option<Metadata> {
+fn metadata_to_preserve(path: &Path) -> Option<Metadata> {
     let owner = fs::symlink_metadata(path).ok()?.uid();
-    let dir = fs::metadata(parent(path)).ok()?;
+    let dir = fs::metadata(parent_dir(path)).ok()?;
     // In a world-writable directory such as /tmp, anybody could have planted the file in order to own its replacement.
     // There, only a file of this user or of the directory's owner is trusted.
     let is_trusted = dir.mode() & 0o002 == 0 || [dir.uid(), crate::effective_user_id()].contains(&owner);
@@ -176,7 +176,7 @@ pub fn write_files<'a>(
     files: impl IntoIterator<Item = (&'a Path, &'a [u8], u32)>,
 ) -> Result<(), (&'a Path, io::Error)> {
     let files = files.into_iter();
-    let is_bulk = files.size_hint().0 > MAX_SINGLE_SYNCS;
+    let is_bulk = files.size_hint().0 > MAX_INDIVIDUAL_SYNCS;
 
     // Write all temporary files, and flush them.
     let mut staged = Vec::new();
@@ -184,14 +184,14 @@ pub fn write_files<'a>(
     let mut file_systems = BTreeMap::new();
     for (path, content, mode) in files {
         let mut stage = || {
-            let StagedFile { mut file, names } = StagedFile::new(path, mode)?;
+            let StagedFile { mut file, paths } = StagedFile::new(path, mode)?;
             file.write_all(content)?;
             if is_bulk {
                 file_systems.entry(file.metadata()?.dev()).or_insert((path, file));
             } else {
                 file.sync_all()?;
             }
-            Ok(names)
+            Ok(paths)
         };
         staged.push((path, stage().map_err(|error| (path, error))?));
     }
@@ -200,12 +200,12 @@ pub fn write_files<'a>(
     }
 
     // Give them their names, and flush their folders.
-    for (path, names) in &mut staged {
-        names.rename().map_err(|error| (*path, error))?;
+    for (path, paths) in &mut staged {
+        paths.rename().map_err(|error| (*path, error))?;
     }
-    staged.dedup_by_key(|(path, _)| parent(path));
+    staged.dedup_by_key(|(path, _)| parent_dir(path));
     for (path, _) in staged {
-        sync_dir(parent(path)).map_err(|error| (path, error))?;
+        sync_dir(parent_dir(path)).map_err(|error| (path, error))?;
     }
     Ok(())
 }
@@ -221,11 +221,11 @@ pub fn replace_file(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
 pub fn create_dirs(dir: &Path, mode: u32) -> io::Result<()> {
     let missing = Vec::from_iter(dir.ancestors().take_while(|dir| !dir.exists()));
     DirBuilder::new().recursive(true).mode(mode).create(dir)?;
-    missing.into_iter().try_for_each(|dir| sync_dir(parent(dir)))
+    missing.into_iter().try_for_each(|dir| sync_dir(parent_dir(dir)))
 }
 
 /// Returns the folder of a path, which is `.` for a bare file name.
-fn parent(path: &Path) -> &Path {
+fn parent_dir(path: &Path) -> &Path {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     parent.unwrap_or(Path::new("."))
 }

@@ -51,13 +51,13 @@ pub enum ByteLock {
 
 /// Sets a lock without blocking. It lasts until the last descriptor and mapping of the description are closed.
 pub fn set_byte_lock(file: impl AsFd, kind: ByteLock, offset: u64) -> io::Result<()> {
-    byte_lock_call(file, libc::F_OFD_SETLK, kind, offset, 1).map(drop)
+    fcntl_lock(file, libc::F_OFD_SETLK, kind, offset, 1).map(drop)
 }
 
 /// Returns whether another open file description has locked the byte. Every kind of lock counts, because the call asks
 /// the kernel for a conflict with an exclusive one.
 pub fn is_byte_locked(file: &File, offset: u64) -> io::Result<bool> {
-    byte_lock_call(file, libc::F_OFD_GETLK, ByteLock::Exclusive, offset, 1)
+    fcntl_lock(file, libc::F_OFD_GETLK, ByteLock::Exclusive, offset, 1)
         .map(|lock| lock.l_type != libc::F_UNLCK as libc::c_short)
 }
 
@@ -72,7 +72,7 @@ pub fn locked_ranges(file: &File, range: Range<u64>, limit: usize) -> io::Result
         if part.is_empty() {
             continue;
         }
-        let lock = byte_lock_call(
+        let lock = fcntl_lock(
             file,
             libc::F_OFD_GETLK,
             ByteLock::Exclusive,
@@ -101,7 +101,7 @@ pub fn locked_ranges(file: &File, range: Range<u64>, limit: usize) -> io::Result
 
 /// Calls `fcntl` with a lock command for `length` bytes. After `F_OFD_GETLK`, the result describes a conflicting lock,
 /// or has the type `F_UNLCK` if there is none.
-fn byte_lock_call(
+fn fcntl_lock(
     file: impl AsFd,
     command: i32,
     kind: ByteLock,

@@ -21,16 +21,16 @@ impl Machine {
     pub fn this() -> Machine {
         // `is_inside` is not enough, because Docker's marker file `/.dockerenv` also remains in a whole system that was
         // made from an image. So that test counts only if process 1 is a program of cfgstore.
-        let first_command = std::fs::read_to_string("/proc/1/cmdline").unwrap_or_default();
+        let pid_1_command = std::fs::read_to_string("/proc/1/cmdline").unwrap_or_default();
         let is_our_program = |word: &str| {
             ["cfgctl", "cfgstored"]
                 .iter()
                 .any(|name| Path::new(word).ends_with(name))
         };
-        let first_is_ours = first_command.split(['\0', ' ']).any(is_our_program);
+        let is_pid_1_cfgstore = pid_1_command.split(['\0', ' ']).any(is_our_program);
 
         let is_container =
-            container::is_of_podman_or_kubernetes() || (first_is_ours && container::is_inside());
+            container::is_in_podman_or_kubernetes() || (is_pid_1_cfgstore && container::is_inside());
         if is_container && !container::runs_systemd() {
             Container
         } else {

@@ -68,10 +68,10 @@ pub fn is_readable(fd: BorrowedFd<'_>) -> bool {
 }
 
 /// Sleeps until a descriptor is readable, a signal handler has run on this thread, or the time is over.
-pub fn wait_readable(fd: BorrowedFd<'_>, limit: Duration) {
+pub fn wait_readable(fd: BorrowedFd<'_>, timeout: Duration) {
     // A limit that is too large for the kernel becomes `None`, which waits without a limit.
-    let limit = Timespec::try_from(limit).ok();
-    let _ = poll(&mut [PollFd::new(&fd, PollFlags::IN)], limit.as_ref());
+    let timeout = Timespec::try_from(timeout).ok();
+    let _ = poll(&mut [PollFd::new(&fd, PollFlags::IN)], timeout.as_ref());
 }
 
 #[cfg(test)]

@@ -14,12 +14,12 @@ pub fn on_fork_in_child(handler: extern "C" fn()) -> io::Result<()> {
 }
 
 /// A counter that each forked child increments in its own copy.
-static FORKS: AtomicU32 = AtomicU32::new(0);
+static FORK_COUNT: AtomicU32 = AtomicU32::new(0);
 
 /// Makes [`forks`] differ between this process and its future children.
 pub fn count_forks() {
     extern "C" fn in_child() {
-        FORKS.fetch_add(1, Ordering::Relaxed);
+        FORK_COUNT.fetch_add(1, Ordering::Relaxed);
     }
     // This is a plain flag and no `Once`, whose lock a forked child could inherit while it is held. Two threads may
     // therefore both register the handler, which does no harm.
@@ -33,7 +33,7 @@ pub fn count_forks() {
 /// costs no system call.
 #[inline]
 pub fn forks() -> u32 {
-    FORKS.load(Ordering::Relaxed)
+    FORK_COUNT.load(Ordering::Relaxed)
 }
 
 /// Closes a raw descriptor. Only for a forked child, in which the owner of the descriptor never uses it again.
@@ -63,7 +63,7 @@ pub fn clock_ticks_per_sec() -> u64 {
 /// Returns the parent of a process that has not ended, or 0 if that is outside this namespace.
 pub fn parent_process(id: u32) -> Option<u32> {
     const PARENT_FIELD: usize = 4;
-    field_of_living(id, PARENT_FIELD)
+    read_stat_field(id, PARENT_FIELD)
 }
 
 /// Returns a process and its ancestors, the nearest first. The last id is 0 if the walk reaches the top of this PID
@@ -86,11 +86,11 @@ pub fn has_signal(process: u32, mask: &str, signal: libc::c_int) -> bool {
 /// Returns when a process that has not ended was started, in [ticks](clock_ticks_per_sec) since the boot.
 pub fn process_start(id: u32) -> Option<u64> {
     const START_TIME_FIELD: usize = 22;
-    field_of_living(id, START_TIME_FIELD)
+    read_stat_field(id, START_TIME_FIELD)
 }
 
 /// Returns a field of a process's `stat` file, unless the process has ended. They are numbered as in proc_pid_stat(5).
-fn field_of_living<T: std::str::FromStr>(id: u32, number: usize) -> Option<T> {
+fn read_stat_field<T: std::str::FromStr>(id: u32, number: usize) -> Option<T> {
     let stat = std::fs::read(format!("/proc/{id}/stat")).ok()?;
     let stat = String::from_utf8_lossy(&stat);
     // The command's name may contain spaces, so counting starts behind it, at field 3.

@@ -11,33 +11,36 @@ pub fn is_set_by_service(name: &str) -> bool {
     is_service_variable(name, |name| std::env::var(name).ok())
 }
 
-/// Returns whether Kubernetes has set the variable `name` for a Service. `variable` looks up a variable of the process.
-fn is_service_variable(name: &str, variable: impl Fn(&str) -> Option<String>) -> bool {
-    let Some(value) = variable(name) else {
+/// Returns whether Kubernetes has set the variable `name` for a Service. `get_variable` looks up a variable of the
+/// process.
+fn is_service_variable(name: &str, get_variable: impl Fn(&str) -> Option<String>) -> bool {
+    let Some(value) = get_variable(name) else {
         return false;
     };
-    if variable("KUBERNETES_SERVICE_HOST").is_none() {
+    if get_variable("KUBERNETES_SERVICE_HOST").is_none() {
         return false;
     }
 
     // A Service's name may contain underscores, so each one may be the end of that name.
     name.match_indices('_').any(|(position, _)| {
         let (service, suffix) = name.split_at(position);
-        let has_form = match suffix {
+        let matches_pattern = match suffix {
             // A Service sets `NAME_PORT` to a URL. A plain number comes from the pod's manifest, whose variables
             // outrank those of a Service.
             "_PORT" => value.contains("://"),
             "_SERVICE_HOST" | "_SERVICE_PORT" => true,
-            _ => suffix.starts_with("_SERVICE_PORT_") || is_of_one_port(suffix),
+            _ => suffix.starts_with("_SERVICE_PORT_") || is_per_port_suffix(suffix),
         };
         // The Service `kubernetes` (the API server) does not count, because `ADVICE` would not remove its variables.
         // Any other Service shows that it exists by its `NAME_SERVICE_HOST`.
-        has_form && service != "KUBERNETES" && variable(&format!("{service}_SERVICE_HOST")).is_some()
+        matches_pattern
+            && service != "KUBERNETES"
+            && get_variable(&format!("{service}_SERVICE_HOST")).is_some()
     })
 }
 
 /// Recognises `_PORT_6379_TCP`, and the same with `_PROTO`, `_PORT` or `_ADDR`.
-fn is_of_one_port(suffix: &str) -> bool {
+fn is_per_port_suffix(suffix: &str) -> bool {
     let words = Vec::from_iter(suffix.split('_'));
     matches!(words[..], ["", "PORT", number, "TCP" | "UDP" | "SCTP", ..] if number.parse::<u16>().is_ok())
 }

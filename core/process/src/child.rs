@@ -24,14 +24,14 @@ pub struct Child {
     /// Whether `wait` has collected the exit status.
     is_reaped: bool,
     /// SIGCHLD, which arrives when any child of this process exits.
-    exits: Signal,
+    sigchld: Signal,
 }
 
 impl Child {
     /// Starts `command`. Call it inside a runtime.
     pub fn spawn(command: &mut Command) -> io::Result<Child> {
         // Listen before the child starts, so that its exit cannot be missed.
-        let exits = Signal::new(SIGCHLD)?;
+        let sigchld = Signal::new(SIGCHLD)?;
         let mut process = command.spawn()?;
         let stdin = process.stdin.take().map(OwnedFd::from);
         let stdout = process.stdout.take().map(OwnedFd::from);
@@ -43,7 +43,7 @@ impl Child {
             stderr: None,
             process: Some(process),
             is_reaped: false,
-            exits,
+            sigchld,
         };
         child.stdin = stdin.map(Sender::from_owned_fd).transpose()?;
         child.stdout = stdout.map(Receiver::from_owned_fd).transpose()?;
@@ -69,7 +69,7 @@ impl Child {
                 return Ok(status);
             }
             // The signal may be about another child, so the loop checks again.
-            self.exits.arrived().await;
+            self.sigchld.arrived().await;
         }
     }
 

@@ -8,7 +8,7 @@ use clap::{Command, ValueEnum};
 use clap_complete::Generator;
 use clap_complete::shells::{Bash, Fish, Zsh};
 
-const FLAG: &str = "--write-manuals";
+const WRITE_MANUALS_FLAG: &str = "--write-manuals";
 
 /// A shell for which completion is installed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -20,35 +20,42 @@ pub enum Shell {
 }
 
 /// Returns a program's own completion script.
-type Script = fn(Shell) -> &'static str;
+type CompletionScriptFn = fn(Shell) -> &'static str;
 
 /// If the program's arguments are `--write-manuals DIR`, writes its manual pages and completion scripts below that
-/// directory, which is laid out like `/usr/share`, and returns the exit code. Without `own_script`, the scripts are
+/// directory, which is laid out like `/usr/share`, and returns the exit code. Without `custom_script`, the scripts are
 /// generated and complete only commands and options.
 pub fn write_manuals_if_asked(
     command: impl FnOnce() -> Command,
-    own_script: Option<Script>,
+    custom_script: Option<CompletionScriptFn>,
 ) -> Option<ExitCode> {
     let arguments: Vec<_> = std::env::args_os().skip(1).collect();
     let share = match &arguments[..] {
-        [flag, share] if flag == FLAG => Path::new(share),
+        [flag, share] if flag == WRITE_MANUALS_FLAG => Path::new(share),
         _ => return None,
     };
-    Some(match write(command(), own_script, share) {
+    Some(match write_manuals(command(), custom_script, share) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("{FLAG}: cannot write below {}: {error}", share.display());
+            eprintln!(
+                "{WRITE_MANUALS_FLAG}: cannot write below {}: {error}",
+                share.display()
+            );
             ExitCode::FAILURE
         }
     })
 }
 
 /// Writes the manual pages and the completion scripts below `share`.
-fn write(command: Command, own_script: Option<Script>, share: &Path) -> io::Result<()> {
+fn write_manuals(
+    command: Command,
+    custom_script: Option<CompletionScriptFn>,
+    share: &Path,
+) -> io::Result<()> {
     let create = |folder: &str| std::fs::create_dir_all(share.join(folder)).map(|()| share.join(folder));
     // The header of a page has room for one short line.
-    let described = command.clone().version(env!("CARGO_PKG_VERSION"));
-    clap_mangen::generate_to(described, create("man/man1")?)?;
+    let with_version = command.clone().version(env!("CARGO_PKG_VERSION"));
+    clap_mangen::generate_to(with_version, create("man/man1")?)?;
 
     let name = command.get_name().to_owned();
     let mut command = command.bin_name(&name);
@@ -65,8 +72,8 @@ fn write(command: Command, own_script: Option<Script>, share: &Path) -> io::Resu
     ];
     for (shell, generator, folder, file) in shells {
         let mut script = Vec::new();
-        match own_script {
-            Some(own) => script.extend(own(shell).bytes()),
+        match custom_script {
+            Some(custom) => script.extend(custom(shell).bytes()),
             None => generator.generate(&command, &mut script),
         }
         std::fs::write(create(folder)?.join(file), script)?;

@@ -20,15 +20,15 @@ use tokio::net::UnixStream;
 pub struct Signal {
     id: SigId,
     /// The reading end of the socket pair.
-    arrivals: UnixStream,
+    receiver: UnixStream,
 }
 
 impl Signal {
     /// Installs the handler. Call it inside a runtime.
     pub fn new(number: c_int) -> io::Result<Signal> {
-        let (arrivals, writer) = UnixStream::pair()?;
+        let (receiver, writer) = UnixStream::pair()?;
         let id = pipe::register(number, writer.into_std()?)?;
-        Ok(Signal { id, arrivals })
+        Ok(Signal { id, receiver })
     }
 
     /// Waits for any of the signals, and returns its position. Canceling the call loses no signal.
@@ -47,7 +47,7 @@ impl Signal {
     pub async fn arrived(&mut self) {
         // Each arrival has written one byte, and one read takes many of them at once. A read fails only while the
         // runtime shuts down. The call then never returns, so that it reports no false signal.
-        if self.arrivals.read(&mut [0; 64]).await.is_err() {
+        if self.receiver.read(&mut [0; 64]).await.is_err() {
             std::future::pending().await
         }
     }

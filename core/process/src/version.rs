@@ -1,7 +1,7 @@
 //! The version that `--version` prints.
 
 /// `git archive` replaces this text with the commit; see `.gitattributes`.
-const ARCHIVED: &str = "$Format:%H$";
+const ARCHIVE_COMMIT: &str = "$Format:%H$";
 const COMMIT_DIGITS: usize = 8;
 
 /// Returns the version and the commit, as in `0.2.0 (df00768a)`.
@@ -17,14 +17,14 @@ macro_rules! version {
     };
 }
 
-/// Formats the version with the first known commit: the one `given` in `CFGSTORE_COMMIT`, that of the source archive,
-/// or that `of_git`.
+/// Formats the version with the first known commit: the one `env_commit` in `CFGSTORE_COMMIT`, that of the source
+/// archive, or that `git_commit`.
 ///
 /// An archive may be unpacked in the repository of another project, so its own commit comes before git's. Outside of an
-/// archive, `ARCHIVED` is still the placeholder, which begins with `$`.
+/// archive, `ARCHIVE_COMMIT` is still the placeholder, which begins with `$`.
 #[doc(hidden)]
-pub fn version_text(given: Option<&str>, of_git: &str) -> &'static str {
-    let commit = [given.unwrap_or_default(), ARCHIVED, of_git]
+pub fn version_text(env_commit: Option<&str>, git_commit: &str) -> &'static str {
+    let commit = [env_commit.unwrap_or_default(), ARCHIVE_COMMIT, git_commit]
         .into_iter()
         .find(|commit| !commit.is_empty() && !commit.starts_with('$'))
         .map_or("unknown commit", |commit| {

@@ -91,7 +91,7 @@ enum Owner {
 
 /// Returns the owner of a file in the data directory, or `None` for an unknown name. A temporary file that a crash has
 /// left, such as `identity.new`, has the owner of its target.
-fn owner(name: &str) -> Option<Owner> {
+fn file_owner(name: &str) -> Option<Owner> {
     let name = name.trim_end_matches(".tmp").trim_end_matches(".new");
     let matches = |known: &str| name == known || (known.ends_with('-') && name.starts_with(known));
     FILES
@@ -170,7 +170,7 @@ pub fn check_room(data_dir: &Path) -> Result<(), Error> {
 pub fn discard_store(data_dir: &Path) {
     for entry in data_dir.read_dir().into_iter().flatten().flatten() {
         let name = entry.file_name();
-        if name != MASTER_KEYS && name.to_str().and_then(owner) == Some(Owner::Store) {
+        if name != MASTER_KEYS && name.to_str().and_then(file_owner) == Some(Owner::Store) {
             let _ = fs::remove_file(entry.path()).or_else(|_| fs::remove_dir_all(entry.path()));
         }
     }

@@ -19,7 +19,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{Owner, SET_ASIDE, STAGED, owner};
+use super::{Owner, SET_ASIDE, STAGED, file_owner};
 use crate::create_dirs;
 
 const READY: &str = "ready";
@@ -65,9 +65,9 @@ pub enum Replace {
 pub fn stage(data_dir: &Path, purpose: Stage) -> Result<PathBuf, Error> {
     let staged = purpose.path(data_dir);
     if purpose != Stage::Join {
-        remove(&staged)?;
+        remove_dir(&staged)?;
     }
-    create_dirs(&staged, 0o700).map_err(failed(&staged))?;
+    create_dirs(&staged, 0o700).map_err(with_path(&staged))?;
     Ok(staged)
 }
 
@@ -76,9 +76,9 @@ pub fn stage(data_dir: &Path, purpose: Stage) -> Result<PathBuf, Error> {
 pub fn commit(staged: &Path, scope: Replace) -> Result<(), Error> {
     match scope {
         // `ready` may exist already, if an earlier restore still waits for the server. The newer switch wins.
-        Replace::Store => replace(staged, &staged.with_file_name(READY), staged),
+        Replace::Store => replace_path(staged, &staged.with_file_name(READY), staged),
         // Go straight to `moving`, so that `finish` does not set the old store aside.
-        Replace::Staged => rename(staged, &staged.with_file_name(MOVING)),
+        Replace::Staged => rename_durably(staged, &staged.with_file_name(MOVING)),
     }
 }
 
@@ -101,75 +101,75 @@ pub fn finish(data_dir: &Path) -> Result<Option<PathBuf>, Error> {
         // Collect the old store's files in `old`. Once `moving` exists, this step is over or not wanted: the store's
         // files in the data directory may then be the new ones.
         if !moving.exists() {
-            for name in names(data_dir)? {
-                if name.to_str().and_then(owner) == Some(Owner::Store) {
-                    rename(&data_dir.join(&name), &old.join(&name))?;
+            for name in list_names(data_dir)? {
+                if name.to_str().and_then(file_owner) == Some(Owner::Store) {
+                    rename_durably(&data_dir.join(&name), &old.join(&name))?;
                 }
             }
-            rename(&ready, &moving)?;
+            rename_durably(&ready, &moving)?;
         }
 
         // Set the old store aside, under the first free number.
         if old.exists() {
             let mut folders = (1..u32::MAX).map(|number| data_dir.join(format!("{SET_ASIDE}/{number}")));
             let unused = folders.find(|folder| !folder.exists()).unwrap_or_default();
-            rename(&old, &unused)?;
+            rename_durably(&old, &unused)?;
             set_aside_in = Some(unused);
         }
 
         // Move the new files into their places.
-        for name in names(&moving)? {
-            replace(&moving.join(&name), &data_dir.join(&name), &moving)?;
+        for name in list_names(&moving)? {
+            replace_path(&moving.join(&name), &data_dir.join(&name), &moving)?;
         }
-        remove(&moving)?;
+        remove_dir(&moving)?;
     }
     Ok(set_aside_in)
 }
 
 /// Lists the names of the entries of a folder.
-fn names(dir: &Path) -> Result<Vec<std::ffi::OsString>, Error> {
-    let entries = dir.read_dir().map_err(failed(dir))?;
+fn list_names(dir: &Path) -> Result<Vec<std::ffi::OsString>, Error> {
+    let entries = dir.read_dir().map_err(with_path(dir))?;
     let names: io::Result<_> = entries.map(|entry| Ok(entry?.file_name())).collect();
-    names.map_err(failed(dir))
+    names.map_err(with_path(dir))
 }
 
 /// Renames `from` to `to`, even if `to` is a folder with content.
 ///
 /// Such a folder is first renamed to `replaced`, beside the `staged` folder, and only deleted there. So a crash never
 /// leaves a half-deleted folder in use.
-fn replace(from: &Path, to: &Path, staged: &Path) -> Result<(), Error> {
+fn replace_path(from: &Path, to: &Path, staged: &Path) -> Result<(), Error> {
     let replaced = staged.with_file_name("replaced");
     if to.is_dir() {
-        remove(&replaced)?;
-        fs::rename(to, &replaced).map_err(failed(to))?;
+        remove_dir(&replaced)?;
+        fs::rename(to, &replaced).map_err(with_path(to))?;
     }
-    rename(from, to)?;
-    remove(&replaced)
+    rename_durably(from, to)?;
+    remove_dir(&replaced)
 }
 
 /// Deletes a folder with its content, if it exists.
-fn remove(dir: &Path) -> Result<(), Error> {
+fn remove_dir(dir: &Path) -> Result<(), Error> {
     if !dir.exists() {
         return Ok(());
     }
-    fs::remove_dir_all(dir).map_err(failed(dir))
+    fs::remove_dir_all(dir).map_err(with_path(dir))
 }
 
 /// Renames durably, and creates the target's folder if necessary.
-fn rename(from: &Path, to: &Path) -> Result<(), Error> {
+fn rename_durably(from: &Path, to: &Path) -> Result<(), Error> {
     let target_dir = to.with_file_name("");
     let source_dir = from.with_file_name("");
-    create_dirs(&target_dir, 0o700).map_err(failed(to))?;
-    fs::rename(from, to).map_err(failed(to))?;
+    create_dirs(&target_dir, 0o700).map_err(with_path(to))?;
+    fs::rename(from, to).map_err(with_path(to))?;
     for dir in [target_dir, source_dir] {
         File::open(dir)
             .and_then(|dir| dir.sync_all())
-            .map_err(failed(to))?;
+            .map_err(with_path(to))?;
     }
     Ok(())
 }
 
 /// Returns a function for `map_err` that attaches the path to an error.
-fn failed(path: &Path) -> impl Fn(io::Error) -> Error {
+fn with_path(path: &Path) -> impl Fn(io::Error) -> Error {
     move |error| Error(path.to_owned(), error)
 }
