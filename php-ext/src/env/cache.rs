@@ -29,12 +29,12 @@ const MAX_BYTES: usize = 4 << 20;
 /// The converted documents that one thread of PHP keeps between requests.
 #[derive(Default)]
 pub struct DocumentCache {
-    newest_first: RefCell<VecDeque<Rc<Converted>>>,
+    newest_first: RefCell<VecDeque<Rc<CachedVariables>>>,
     hasher: RandomState,
 }
 
 /// The variables of some documents, together with everything on which they depend.
-struct Converted {
+struct CachedVariables {
     /// The connection through which the documents were read. A virtual host with another keyring or login has another
     /// one, and must not get these values.
     store: Weak<Store>,
@@ -68,22 +68,22 @@ impl DocumentCache {
         }
 
         // Reuse a cached result if it was made from the same documents, settings and store.
-        let is_current = |known: &&Rc<Converted>| {
-            known.versions == versions
-                && known.keys == keys
-                && known.allowed == allowed
-                && known.store.as_ptr() == Rc::as_ptr(&reader.scope.store)
+        let is_current = |cached: &&Rc<CachedVariables>| {
+            cached.versions == versions
+                && cached.keys == keys
+                && cached.allowed == allowed
+                && cached.store.as_ptr() == Rc::as_ptr(&reader.scope.store)
         };
-        let known = self.newest_first.borrow().iter().find(is_current).cloned();
-        let converted = match known {
-            Some(known) => known,
-            None => self.keep(Converted::new(&reader, keys, allowed, versions)?),
+        let cached = self.newest_first.borrow().iter().find(is_current).cloned();
+        let converted = match cached {
+            Some(cached) => cached,
+            None => self.insert(CachedVariables::new(&reader, keys, allowed, versions)?),
         };
-        array_of(&converted.variables)
+        to_request_array(&converted.variables)
     }
 
     /// Adds a result, and drops the oldest ones that no longer fit into the limits.
-    fn keep(&self, converted: Converted) -> Rc<Converted> {
+    fn insert(&self, converted: CachedVariables) -> Rc<CachedVariables> {
         let mut entries = self.newest_first.borrow_mut();
         let mut size_bytes = converted.variables.size_bytes;
         entries.truncate(MAX_ENTRIES - 1);
@@ -104,34 +104,34 @@ fn with_document<T>(reader: &Reader, key: &str, body: impl FnOnce(&Entry) -> Res
     })
 }
 
-impl Converted {
+impl CachedVariables {
     /// Decrypts and merges the documents, logs the variables that are refused, and converts the others.
     #[cold]
-    fn new(reader: &Reader, keys: &str, allowed: &str, versions: Vec<(i64, u64)>) -> Result<Converted> {
+    fn new(reader: &Reader, keys: &str, allowed: &str, versions: Vec<(i64, u64)>) -> Result<CachedVariables> {
         let mut variables = Variables::default();
         for (position, key) in php::items(keys).enumerate() {
             let add = |text: &[u8]| Ok(variables.add_for_php(position, key, text)?);
             with_document(reader, key, |entry| reader.with_plaintext(entry, add))?;
         }
         let (variables, left_out) = variables.checked_for_php(allowed)?;
-        super::left_out::log_of_documents(&Problem::lines(&left_out))?;
+        super::left_out::log_skipped_document_variables(&Problem::lines(&left_out))?;
 
         let texts: BTreeMap<_, _> = variables
             .iter()
             .map(|(name, variable)| (name, String::from_utf8_lossy(&variable.value)))
             .collect();
-        Ok(Converted {
+        Ok(CachedVariables {
             store: Rc::downgrade(&reader.scope.store),
             keys: keys.to_owned(),
             allowed: allowed.to_owned(),
             versions,
-            variables: value_of(&texts)?,
+            variables: to_immutable_array(&texts)?,
         })
     }
 }
 
 /// Converts a map of texts into an immutable PHP array, which outlasts the request.
-pub fn value_of(texts: &impl serde::Serialize) -> Result<Value> {
+pub fn to_immutable_array(texts: &impl serde::Serialize) -> Result<Value> {
     let layout = serde_json::to_vec(texts)
         .ok()
         .and_then(|json| ValueLayout::of_json(&json))
@@ -139,8 +139,8 @@ pub fn value_of(texts: &impl serde::Serialize) -> Result<Value> {
     Ok(Value::of_plan(&layout))
 }
 
-/// Copies a result of [`value_of`] into a new array, which the request may change.
-pub fn array_of(variables: &Value) -> Result<*mut ZendHashTable> {
+/// Copies a result of [`to_immutable_array`] into a new array, which the request may change.
+pub fn to_request_array(variables: &Value) -> Result<*mut ZendHashTable> {
     // SAFETY: the value is an array.
     protect(|| unsafe { ffi::zend_array_dup(variables.zval.value.arr) })
 }

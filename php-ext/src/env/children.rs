@@ -16,21 +16,21 @@ use crate::engine::zval;
 
 /// Holds the replacement of `environ` while it is in use, and `None` at any other time.
 #[derive(Default)]
-pub struct Children(Cell<Option<Replacement>>);
+pub struct ChildEnviron(Cell<Option<EnvironOverride>>);
 
 /// Owns the list to which `environ` points, and the lines in it. They hold secrets, and are wiped when they are
 /// dropped.
-struct Replacement {
+struct EnvironOverride {
     /// The former value of `environ`.
     original: *mut *const c_char,
     _pointers: Vec<*const c_char>,
     _lines: Vec<Zeroizing<Vec<u8>>>,
 }
 
-impl Children {
-    /// Adds the variables to the process's environment until [`Children::restore`].
-    pub fn expose(&self, variables: &ZendHashTable) {
-        self.restore();
+impl ChildEnviron {
+    /// Adds the variables to the process's environment until [`ChildEnviron::restore_environ`].
+    pub fn override_environ(&self, variables: &ZendHashTable) {
+        self.restore_environ();
 
         // Format each variable as the C string `NAME=VALUE`.
         let lines: Vec<_> = zval::entries(variables)
@@ -56,15 +56,15 @@ impl Children {
             ptr::replace(&raw mut sys::environ, pointers.as_mut_ptr())
         };
 
-        self.0.set(Some(Replacement {
+        self.0.set(Some(EnvironOverride {
             original,
             _pointers: pointers,
             _lines: lines,
         }));
     }
 
-    /// Puts the process's own environment back. Returns whether the variables were exposed.
-    pub fn restore(&self) -> bool {
+    /// Puts the process's own environment back. Returns whether it was overridden.
+    pub fn restore_environ(&self) -> bool {
         let Some(replacement) = self.0.take() else {
             return false;
         };

@@ -8,23 +8,23 @@
 
 use std::fs;
 
-use cfgstore_link_usage::container::{Notes, announce_from_php};
+use cfgstore_link_usage::container::{Notes, write_php_facts};
 use cfgstore_link_usage::notes::ContainerFact;
 use cfgstore_os::lineage;
 
 use super::expanded;
-use super::facts::{AT_START, has_shell};
-use super::supervision::own_command;
+use super::facts::{STARTUP_ENV, is_cli_or_cli_server};
+use super::supervision::find_entrypoint_child;
 
 /// Each variable takes one note, and the container has room for 1,024 notes.
-const MAX_NAMES: usize = 256;
+const MAX_EXPANDED_NAMES: usize = 256;
 /// The names of web servers' processes begin with one of these.
 const WEB_SERVERS: [&str; 6] = ["apache2", "frankenphp", "httpd", "lsphp", "php-cgi", "php-fpm"];
 
 /// Runs at module startup. It does nothing unless this PHP descends from the entrypoint, and has its variables.
 pub fn startup() {
     // A job of cron has none of the entrypoint's variables, because cron passes none on.
-    if AT_START.inherited.is_empty() {
+    if STARTUP_ENV.inherited.is_empty() {
         return;
     }
     let notes = Notes::read();
@@ -32,7 +32,7 @@ pub fn startup() {
         return;
     };
     // This process does not descend from the entrypoint, as under `docker exec`.
-    if own_command(entrypoint).is_none() {
+    if find_entrypoint_child(entrypoint).is_none() {
         return;
     }
 
@@ -42,11 +42,11 @@ pub fn startup() {
             .take_while(|process| *process != entrypoint)
             .map(program_name),
     );
-    let is_below = |program: &str| ancestor_programs.iter().any(|name| name.starts_with(program));
+    let has_ancestor = |program: &str| ancestor_programs.iter().any(|name| name.starts_with(program));
 
     // A command below a web server was started by a request, which has passed the stored values on.
-    let is_server = !has_shell();
-    if !is_server && WEB_SERVERS.into_iter().any(is_below) {
+    let is_server = !is_cli_or_cli_server();
+    if !is_server && WEB_SERVERS.into_iter().any(has_ancestor) {
         return;
     }
 
@@ -57,10 +57,12 @@ pub fn startup() {
     }
 
     // Below `cfgctl env run --watch` nothing stays old, because that starts its program again with new values.
-    if !is_below("cfgctl") {
+    if !has_ancestor("cfgctl") {
         // A `.user.ini` is read only later, so a hook reports its variables then.
         super::user_ini::startup();
-        let names = expanded::names().into_iter().take(MAX_NAMES);
+        let names = expanded::find_expanded_variables()
+            .into_iter()
+            .take(MAX_EXPANDED_NAMES);
         for name in names.filter(|name| !notes.expanded().any(|known| known == name)) {
             new_facts.push(ContainerFact::Expanded { name });
         }
@@ -68,7 +70,7 @@ pub fn startup() {
 
     if !new_facts.is_empty() {
         // A failure must not keep PHP from starting.
-        let _ = announce_from_php(new_facts);
+        let _ = write_php_facts(new_facts);
     }
 }
 

@@ -6,7 +6,7 @@
 //! and the references resolved again.
 //!
 //! During a gradual *release*, some requests are its *canaries* and get new values. So one environment may have several
-//! [`Variant`]s at a time. The host may also have *overrides*, values in a local file that outrank the store.
+//! [`VariableSet`]s at a time. The host may also have *overrides*, values in a local file that outrank the store.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -20,7 +20,7 @@ use cfgstore_link_fallback::SavedEnvironment;
 use cfgstore_link_usage::{Tag, ValuesId};
 use cfgstore_links::app_env::APP_ENV;
 use cfgstore_links::frameworks::laravel::CONFIG_CACHE_VARIABLE;
-use cfgstore_links::process::{PARENT_LINK, TOOL_SITE};
+use cfgstore_links::process::{PARENT_LINK_VARIABLE, TOOL_SITE_VARIABLE};
 use cfgstore_links::{KEEP_CONFIG_CACHE, Link, dotenv, mark};
 use cfgstore_local::environment::{Resolved, Variables, digest};
 use foldhash::fast::RandomState;
@@ -36,7 +36,7 @@ use crate::read::{Reader, Scope, Store, Value};
 /// The limits of the cache. It needs several entries, because a worker serves several applications, and both canaries
 /// and other requests.
 const MAX_ENVIRONMENTS: usize = 256;
-const MAX_VARIANTS: usize = 8;
+const MAX_VARIABLE_SETS: usize = 8;
 
 /// The environments that one thread of PHP keeps between requests.
 #[derive(Default)]
@@ -61,11 +61,11 @@ struct CachedEnvironment {
     /// The host's saved copy and overrides.
     files: HostFiles,
     /// The newest comes first.
-    variants: RefCell<VecDeque<Rc<Variant>>>,
+    variable_sets: RefCell<VecDeque<Rc<VariableSet>>>,
 }
 
 /// The finished variables for the requests that are canaries of the same releases, or of none.
-pub struct Variant {
+pub struct VariableSet {
     /// The ids of those releases. It is empty for the published values.
     pub canaries: Vec<i64>,
     /// The number of the last *view* (the snapshot of the mirror that a request reads) in which the variables were
@@ -75,7 +75,7 @@ pub struct Variant {
     /// A number that changes with the stored values and with the host's overrides.
     pub digest: u64,
     /// The hash of these variables that a process publishes for `cfgctl env status`.
-    pub recorded: ValuesId,
+    pub values_id: ValuesId,
     /// Whether the variables come from the host's saved copy.
     pub is_saved: bool,
     /// The variables as an immutable PHP array.
@@ -89,7 +89,7 @@ pub struct Variant {
     pub origin: Option<Origin>,
 }
 
-impl Variant {
+impl VariableSet {
     /// Returns a copy of the variables as text.
     pub fn values(&self) -> dotenv::Values {
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
@@ -104,7 +104,7 @@ impl Variant {
 
 /// The adjustments that a special command needs in its variables. A command reads them only once, so this is no part of
 /// the cache's key.
-pub struct Purpose<'a> {
+pub struct CommandAdjustments<'a> {
     /// Whether each secret becomes an empty string. That is for the command with which Symfony dumps its variables to
     /// disk. Leaving the secrets out would not do, because Symfony would then copy them from its previous dump.
     pub empties_secrets: bool,
@@ -119,25 +119,25 @@ pub struct Purpose<'a> {
 struct StoredVersion {
     mirror_id: u64,
     /// This changes with the withdrawal of a permission or an encryption key.
-    withdrawal: u64,
+    revocation_counter: u64,
     digest: u64,
 }
 
 impl StoredVersion {
-    fn of_mirror(store: &Store, folder: &str, is_canary: bool) -> Result<StoredVersion> {
+    fn from_mirror(store: &Store, folder: &str, is_canary: bool) -> Result<StoredVersion> {
         let snapshot = store.snapshot()?;
-        let withdrawal = snapshot.withdrawn_before().load(Ordering::Acquire);
+        let revocation_counter = snapshot.withdrawn_before().load(Ordering::Acquire);
         Ok(StoredVersion {
             mirror_id: snapshot.mirror_id(),
-            withdrawal,
+            revocation_counter,
             digest: digest(&snapshot, folder, is_canary)?,
         })
     }
 
-    fn of_saved(saved: &SavedEnvironment) -> StoredVersion {
+    fn from_saved_copy(saved: &SavedEnvironment) -> StoredVersion {
         StoredVersion {
             mirror_id: 0,
-            withdrawal: 0,
+            revocation_counter: 0,
             digest: saved.digest,
         }
     }
@@ -145,38 +145,45 @@ impl StoredVersion {
 
 impl EnvironmentCache {
     /// Returns the current variables of a link. `allowed` is the value of `cfgstore.env_allow`.
-    pub fn read(&self, link: &Link, allowed: &str, purpose: &Purpose<'_>) -> Result<Rc<Variant>> {
+    pub fn read(
+        &self,
+        link: &Link,
+        allowed: &str,
+        adjustments: &CommandAdjustments<'_>,
+    ) -> Result<Rc<VariableSet>> {
         let scope = globals().registry.default_scope()?;
         let store = &scope.store;
         let environment = self.find_or_add(store, link, allowed)?;
 
-        // Other overrides, or a switch to or from the saved copy, outdate all variants.
-        if environment.files.is_due(store) {
+        // Other overrides, or a switch to or from the saved copy, outdate all variable sets.
+        if environment.files.needs_reload(store) {
             let has_changed = environment.files.reload(store, &environment.name)?;
             if has_changed {
-                environment.variants.take();
+                environment.variable_sets.take();
             }
         }
 
-        // The loop runs at most twice. It repeats if a read of the mirror fails, and `recover` switches to the saved
-        // copy.
+        // The loop runs at most twice. It repeats if a read of the mirror fails, and `fall_back_after` switches to the
+        // saved copy.
         loop {
             let saved = environment.files.saved.borrow().clone();
             if let Some(saved) = saved {
-                return environment.of_saved(&saved, link, purpose);
+                return environment.load_from_saved_copy(&saved, link, adjustments);
             }
 
-            let has_copy = match environment.of_mirror(scope.clone(), link, purpose) {
-                Err(failure) => environment.files.recover(failure, store, &environment.name)?,
-                variant => return variant,
+            let has_copy = match environment.load_from_mirror(scope.clone(), link, adjustments) {
+                Err(failure) => environment
+                    .files
+                    .fall_back_after(failure, store, &environment.name)?,
+                variable_set => return variable_set,
             };
             // No copy can help, but a newer mirror may have the environment. Retry once, and return any error.
             if !has_copy {
                 store.refresh_mirror()?;
-                return environment.of_mirror(scope.clone(), link, purpose);
+                return environment.load_from_mirror(scope.clone(), link, adjustments);
             }
-            // Drop the mirror's variants, so that the next round builds one from the copy.
-            environment.variants.take();
+            // Drop the mirror's variable sets, so that the next round builds one from the copy.
+            environment.variable_sets.take();
         }
     }
 
@@ -212,7 +219,7 @@ impl EnvironmentCache {
             folder: name.folder(),
             name,
             files: HostFiles::default(),
-            variants: RefCell::default(),
+            variable_sets: RefCell::default(),
         });
         by_target
             .entry(link.target.clone())
@@ -226,132 +233,139 @@ impl EnvironmentCache {
 impl CachedEnvironment {
     /// Returns the request's variables from the mirror.
     #[inline]
-    fn of_mirror(&self, scope: Rc<Scope>, link: &Link, purpose: &Purpose<'_>) -> Result<Rc<Variant>> {
+    fn load_from_mirror(
+        &self,
+        scope: Rc<Scope>,
+        link: &Link,
+        adjustments: &CommandAdjustments<'_>,
+    ) -> Result<Rc<VariableSet>> {
         let reader = Reader::of(scope)?;
         let store = &reader.scope.store;
 
-        // Find the releases whose canary this request is. Once none is running, their variants can go.
+        // Find the releases whose canary this request is. Once none is running, their variable sets can go.
         let canaries = reader.canaries(&self.folder)?;
         let has_release = canaries.is_some();
         if !has_release {
-            self.variants
+            self.variable_sets
                 .borrow_mut()
-                .retain(|variant| variant.canaries.is_empty());
+                .retain(|variable_set| variable_set.canaries.is_empty());
         }
         let canaries = canaries.unwrap_or_default();
 
-        // Use the last variant again if it is still current. The mirror's list of changes is the cheaper proof of that.
+        // Use the last variable set again if it is still current. The mirror's list of changes is the cheaper proof of
+        // that.
         let last = self
-            .variants
+            .variable_sets
             .borrow()
             .iter()
-            .find(|variant| variant.canaries == canaries)
+            .find(|variable_set| variable_set.canaries == canaries)
             .cloned();
-        let present_version = || StoredVersion::of_mirror(store, &self.folder, !canaries.is_empty());
-        let variant = if let Some(last) = last
+        let current_version = || StoredVersion::from_mirror(store, &self.folder, !canaries.is_empty());
+        let variable_set = if let Some(last) = last
             && (reader.is_folder_unchanged(last.view.get(), &self.folder)
-                || last.version == present_version()?)
+                || last.version == current_version()?)
         {
             last
         } else {
-            let version = present_version()?;
+            let version = current_version()?;
             let variables = reader.with_folder(&self.folder, |entries| {
                 Ok(store.source().variables(&self.name, entries)?)
             })?;
             let origin = if Origin::is_needed(link) {
-                Some(Origin::of_mirror(store, &self.name)?)
+                Some(Origin::from_mirror(store, &self.name)?)
             } else {
                 None
             };
-            self.add(variables, canaries, version, origin, link, purpose)?
+            self.add_variable_set(variables, canaries, version, origin, link, adjustments)?
         };
 
-        variant.view.set(store.view());
-        if let Some(origin) = &variant.origin {
-            origin.follow_releases(has_release);
+        variable_set.view.set(store.view());
+        if let Some(origin) = &variable_set.origin {
+            origin.remove_finished_canaries(has_release);
         }
         let exists = true;
         store.stats.count_read(exists);
-        Ok(variant)
+        Ok(variable_set)
     }
 
-    /// Returns the variables from the host's saved copy. That has no canaries, and so only one variant.
+    /// Returns the variables from the host's saved copy. That has no canaries, and so only one variable set.
     #[cold]
-    fn of_saved(
+    fn load_from_saved_copy(
         &self,
         saved: &Rc<SavedEnvironment>,
         link: &Link,
-        purpose: &Purpose<'_>,
-    ) -> Result<Rc<Variant>> {
-        if let Some(only) = self.variants.borrow().front() {
+        adjustments: &CommandAdjustments<'_>,
+    ) -> Result<Rc<VariableSet>> {
+        if let Some(only) = self.variable_sets.borrow().front() {
             return Ok(only.clone());
         }
-        let origin = Origin::is_needed(link).then(|| Origin::of_saved(saved, &self.name));
-        self.add(
+        let origin = Origin::is_needed(link).then(|| Origin::from_saved_copy(saved, &self.name));
+        self.add_variable_set(
             Variables::of_saved(&self.name, saved)?,
             Vec::new(),
-            StoredVersion::of_saved(saved),
+            StoredVersion::from_saved_copy(saved),
             origin,
             link,
-            purpose,
+            adjustments,
         )
     }
 
-    /// Applies the host's overrides to the stored variables, resolves them, and keeps the result as a new variant.
+    /// Applies the host's overrides to the stored variables, resolves them, and keeps the result as a new variable set.
     #[cold]
-    fn add(
+    fn add_variable_set(
         &self,
         variables: Variables,
         canaries: Vec<i64>,
         version: StoredVersion,
         origin: Option<Origin>,
         link: &Link,
-        purpose: &Purpose<'_>,
-    ) -> Result<Rc<Variant>> {
+        adjustments: &CommandAdjustments<'_>,
+    ) -> Result<Rc<VariableSet>> {
         // The values that this process uses in place of the stored ones.
-        let own_value = |name: &str, is_secret| {
-            inherited::of_shell(name).or_else(|| (is_secret && purpose.empties_secrets).then(String::new))
+        let local_value = |name: &str, is_secret| {
+            inherited::shell_override(name)
+                .or_else(|| (is_secret && adjustments.empties_secrets).then(String::new))
         };
         let overrides = self.files.overrides.borrow().clone();
         let variables = variables.overridden_by(&overrides)?;
         let stored_fingerprint = variables.fingerprint();
-        let mut resolved = variables.resolve(own_value)?;
-        left_out::log_of_link(link, &resolved.keep_allowed(&self.allowed))?;
+        let mut resolved = variables.resolve(local_value)?;
+        left_out::log_skipped_link_variables(link, &resolved.keep_allowed(&self.allowed))?;
 
         // Choose the hash that the status sees. `resolved.fingerprint` has a special value if the process replaces a
         // stored secret, which makes it count as outdated. Emptying the secrets must not have that effect.
-        let fingerprint = if purpose.empties_secrets {
+        let fingerprint = if adjustments.empties_secrets {
             stored_fingerprint
         } else {
             resolved.fingerprint
         };
-        let variant = Rc::new(Variant {
+        let variable_set = Rc::new(VariableSet {
             canaries,
             view: Cell::default(),
             version,
             digest: version.digest ^ overrides.digest(),
-            recorded: ValuesId {
+            values_id: ValuesId {
                 tag: Tag::of(&self.name),
                 fingerprint,
             },
             is_saved: self.files.saved.borrow().is_some(),
             app_env: resolved.values.get(APP_ENV).cloned(),
             secrets: std::mem::take(&mut resolved.secrets),
-            variables: to_php_array(resolved, link, purpose)?,
+            variables: to_php_array(resolved, link, adjustments)?,
             origin,
         });
 
-        let mut variants = self.variants.borrow_mut();
-        variants.retain(|older| older.canaries != variant.canaries);
-        variants.truncate(MAX_VARIANTS - 1);
-        variants.push_front(variant.clone());
-        Ok(variant)
+        let mut variable_sets = self.variable_sets.borrow_mut();
+        variable_sets.retain(|older| older.canaries != variable_set.canaries);
+        variable_sets.truncate(MAX_VARIABLE_SETS - 1);
+        variable_sets.push_front(variable_set.clone());
+        Ok(variable_set)
     }
 }
 
 /// Builds the array that requests get: the stored variables, and those with which the link steers Laravel and children.
 #[cold]
-fn to_php_array(resolved: Resolved, link: &Link, purpose: &Purpose<'_>) -> Result<Value> {
+fn to_php_array(resolved: Resolved, link: &Link, adjustments: &CommandAdjustments<'_>) -> Result<Value> {
     if resolved.values.is_empty() {
         return Err(invalid("cfgstore.env_allow allows none of its variables"));
     }
@@ -361,40 +375,43 @@ fn to_php_array(resolved: Resolved, link: &Link, purpose: &Purpose<'_>) -> Resul
         ..
     } = resolved;
     let problems = reserved_names.iter().map(|name| wording::reserved_name(name));
-    left_out::log_of_link(link, &Vec::from_iter(problems))?;
+    left_out::log_skipped_link_variables(link, &Vec::from_iter(problems))?;
 
     // The shell's variables outrank the stored ones, and are in the process already.
-    values.retain(|name, _| inherited::of_shell(name).is_none());
+    values.retain(|name, _| inherited::shell_override(name).is_none());
 
     // In a container, log each variable of the web server that a stored one overrides. On a host, `cfgctl env link` has
     // already warned of such conflicts, but it cannot see what a container's start script exports.
     if link.is_of_everything() {
         let problems = values
             .iter()
-            .filter(|(name, value)| inherited::server_has_other(name, value))
+            .filter(|(name, value)| inherited::server_value_differs(name, value))
             .map(|(name, _)| wording::differs_from_server(name));
-        left_out::log_of_link(link, &Vec::from_iter(problems))?;
+        left_out::log_skipped_link_variables(link, &Vec::from_iter(problems))?;
     }
 
     // Keep Laravel away from a cache on disk, which would freeze the values.
     if !link.has(KEEP_CONFIG_CACHE) {
-        values.insert(CONFIG_CACHE_VARIABLE.into(), config_cache::PATH.into());
+        values.insert(
+            CONFIG_CACHE_VARIABLE.into(),
+            config_cache::VIRTUAL_CACHE_PATH.into(),
+        );
     }
     if Origin::is_needed(link) {
-        values.insert(config_cache::VARIABLE.into(), "1".into());
+        values.insert(config_cache::CACHE_CONFIG_VARIABLE.into(), "1".into());
     }
 
     // Tell PHP children what they need to find their own link, and to recognise these variables as inherited.
     if globals().env.links.has_setting() {
-        values.insert(PARENT_LINK.into(), link.target.clone());
+        values.insert(PARENT_LINK_VARIABLE.into(), link.target.clone());
     }
-    if let Some(site) = purpose.tool_site {
-        values.insert(TOOL_SITE.into(), site.to_string_lossy().into());
+    if let Some(site) = adjustments.tool_site {
+        values.insert(TOOL_SITE_VARIABLE.into(), site.to_string_lossy().into());
     }
-    if facts::has_shell() {
+    if facts::is_cli_or_cli_server() {
         mark::protect_from_files(&mut values);
     }
     mark::add(&mut values);
 
-    cache::value_of(&values)
+    cache::to_immutable_array(&values)
 }

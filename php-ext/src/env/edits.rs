@@ -18,8 +18,8 @@ use cfgstore_links::dotenv::{self, AsSite};
 use ext_php_rs::types::Zval;
 use ext_php_rs::zend::ExecuteData;
 
-use super::declared::Variant;
-use super::hooks::Original;
+use super::declared::VariableSet;
+use super::hooks::OriginalFn;
 use super::sys::{self, Handler};
 use super::{left_out, notes, wording};
 use crate::engine::{arguments, zval};
@@ -27,27 +27,28 @@ use crate::failure::{Result, boundary, ignore_panic};
 use crate::module::globals;
 
 /// A script lies at most so many folders below its application.
-const MAX_DEPTH: usize = 5;
-const MAX_OPEN_FILES: usize = 8;
+const MAX_SCRIPT_DEPTH: usize = 5;
+const MAX_TRACKED_FILES: usize = 8;
 
-/// The functions that write a whole file, with their wrappers. In `write::<INDEX, POSITION>`, `INDEX` is the position
-/// in this list, and `POSITION` is that of the argument with the written path.
-const WRITERS: [(&CStr, Handler); 3] = [
-    (c"file_put_contents", write::<0, 0>),
-    (c"rename", write::<1, 1>),
-    (c"copy", write::<2, 1>),
+/// The functions that write a whole file, with their wrappers. In `write_hook::<INDEX, POSITION>`, `INDEX` is the
+/// position in this list, and `POSITION` is that of the argument with the written path.
+const WRITE_FUNCTIONS: [(&CStr, Handler); 3] = [
+    (c"file_put_contents", write_hook::<0, 0>),
+    (c"rename", write_hook::<1, 1>),
+    (c"copy", write_hook::<2, 1>),
 ];
-/// The index of `file_put_contents()` in [`WRITERS`]. Only a write with this function proves that Laravel's
+/// The index of `file_put_contents()` in [`WRITE_FUNCTIONS`]. Only a write with this function proves that Laravel's
 /// configuration cache has the present values. `rename()` and `copy()` may put an older cache in place.
-const PUT_CONTENTS: usize = 0;
-static ORIGINALS: [Original<Handler>; WRITERS.len()] = [const { Original::new() }; WRITERS.len()];
-static FOPEN: Original<Handler> = Original::new();
+const PUT_CONTENTS_INDEX: usize = 0;
+static ORIGINALS: [OriginalFn<Handler>; WRITE_FUNCTIONS.len()] =
+    [const { OriginalFn::new() }; WRITE_FUNCTIONS.len()];
+static ORIGINAL_FOPEN: OriginalFn<Handler> = OriginalFn::new();
 
 /// The files that are being written, each with its assignments from before the write.
 #[derive(Default)]
-pub struct Edits(RefCell<Vec<(PathBuf, Lines)>>);
+pub struct EditTracker(RefCell<Vec<(PathBuf, Assignments)>>);
 
-type Lines = std::collections::BTreeMap<String, dotenv::DotenvLine>;
+type Assignments = std::collections::BTreeMap<String, dotenv::DotenvLine>;
 
 /// Installs the wrappers.
 ///
@@ -56,10 +57,10 @@ type Lines = std::collections::BTreeMap<String, dotenv::DotenvLine>;
 pub unsafe fn wrap_functions() {
     // SAFETY: the names are C strings.
     unsafe {
-        for (original, (name, wrapper)) in ORIGINALS.iter().zip(WRITERS) {
+        for (original, (name, wrapper)) in ORIGINALS.iter().zip(WRITE_FUNCTIONS) {
             original.wrap(sys::cfg_function_handler(name.as_ptr()), wrapper);
         }
-        FOPEN.wrap(sys::cfg_function_handler(c"fopen".as_ptr()), fopen);
+        ORIGINAL_FOPEN.wrap(sys::cfg_function_handler(c"fopen".as_ptr()), fopen_hook);
     }
 }
 
@@ -91,9 +92,9 @@ fn may_be_dotenv(path: &[u8]) -> bool {
     name_backwards.any(|byte| *byte == b'.') && dotenv::is_dotenv(as_path(path))
 }
 
-/// Wraps one of [`WRITERS`]. It compares a dotenv file before and after the call. It also notices when Laravel writes
-/// the configuration cache that its link lets it keep.
-unsafe extern "C" fn write<const INDEX: usize, const POSITION: usize>(
+/// Wraps one of [`WRITE_FUNCTIONS`]. It compares a dotenv file before and after the call. It also notices when Laravel
+/// writes the configuration cache that its link lets it keep.
+unsafe extern "C" fn write_hook<const INDEX: usize, const POSITION: usize>(
     frame: *mut ExecuteData,
     result: *mut Zval,
 ) {
@@ -101,25 +102,25 @@ unsafe extern "C" fn write<const INDEX: usize, const POSITION: usize>(
     // SAFETY: the arguments are the engine's.
     unsafe {
         let is_dotenv = match text_argument(frame, POSITION) {
-            Some(path) => env.edits.begin(path),
+            Some(path) => env.edits.before_write(path),
             None => false,
         };
         ORIGINALS[INDEX].get()(frame, result);
 
         if is_dotenv {
-            boundary(|| env.edits.finish());
-        } else if INDEX == PUT_CONTENTS
+            boundary(|| env.edits.report_ignored_edits());
+        } else if INDEX == PUT_CONTENTS_INDEX
             && let Some(path) = text_argument(frame, POSITION)
             && path.ends_with(b".php")
             && zval::type_of(&*result) != ext_php_rs::ffi::IS_FALSE
         {
-            ignore_panic(|| env.note_if_kept_cache(as_path(path)));
+            ignore_panic(|| env.record_if_kept_cache(as_path(path)));
         }
     }
 }
 
 /// Wraps `fopen()`. The script writes only later, so the end of the request compares the file.
-unsafe extern "C" fn fopen(frame: *mut ExecuteData, result: *mut Zval) {
+unsafe extern "C" fn fopen_hook(frame: *mut ExecuteData, result: *mut Zval) {
     const PATH_ARGUMENT: usize = 0;
     const MODE_ARGUMENT: usize = 1;
     // SAFETY: the arguments are the engine's.
@@ -128,21 +129,21 @@ unsafe extern "C" fn fopen(frame: *mut ExecuteData, result: *mut Zval) {
         if text_argument(frame, MODE_ARGUMENT).is_some_and(is_for_writing)
             && let Some(path) = text_argument(frame, PATH_ARGUMENT)
         {
-            globals().env.edits.begin(path);
+            globals().env.edits.before_write(path);
         }
-        FOPEN.get()(frame, result);
+        ORIGINAL_FOPEN.get()(frame, result);
     }
 }
 
-impl Edits {
+impl EditTracker {
     /// Remembers the lines of a file that is about to be written. Returns whether it is named like a dotenv file.
     #[inline]
-    fn begin(&self, path: &[u8]) -> bool {
+    fn before_write(&self, path: &[u8]) -> bool {
         let mut is_dotenv = false;
         ignore_panic(|| {
             is_dotenv = may_be_dotenv(path);
             if is_dotenv {
-                self.remember(as_path(path));
+                self.snapshot_file(as_path(path));
             }
         });
         is_dotenv
@@ -150,27 +151,27 @@ impl Edits {
 
     /// Reads the present assignments of a file, unless it is remembered already or too many others are.
     #[cold]
-    fn remember(&self, path: &Path) {
-        let (Ok(file), Some(variant)) = (std::path::absolute(path), globals().env.variant()) else {
+    fn snapshot_file(&self, path: &Path) {
+        let (Ok(file), Some(variable_set)) = (std::path::absolute(path), globals().env.variable_set()) else {
             return;
         };
-        let mut open = self.0.borrow_mut();
-        if open.len() < MAX_OPEN_FILES && open.iter().all(|(known, _)| *known != file) {
-            let before = dotenv::lines(&AsSite, std::slice::from_ref(&file), &variant.values());
-            open.push((file, before));
+        let mut tracked = self.0.borrow_mut();
+        if tracked.len() < MAX_TRACKED_FILES && tracked.iter().all(|(known, _)| *known != file) {
+            let before = dotenv::lines(&AsSite, std::slice::from_ref(&file), &variable_set.values());
+            tracked.push((file, before));
         }
     }
 
     /// Compares the remembered files with what they have now, and reports the edits that have no effect.
     #[inline]
-    pub fn finish(&self) -> Result {
+    pub fn report_ignored_edits(&self) -> Result {
         if self.0.borrow().is_empty() {
             return Ok(());
         }
         let env = &globals().env;
         for (file, before) in self.0.take() {
-            if let Some((place, variant)) = env.granted().zip(env.variant()) {
-                report(&place, &variant, &file, &before)?;
+            if let Some((linked_path, variable_set)) = env.granted_path().zip(env.variable_set()) {
+                report_file_edits(&linked_path, &variable_set, &file, &before)?;
             }
         }
         Ok(())
@@ -179,40 +180,53 @@ impl Edits {
 
 /// Names the variables whose lines were edited in a file, if the link outranks them.
 #[cold]
-fn report(place: &Place, variant: &Variant, written: &Path, before: &Lines) -> Result {
-    let Some((files, file)) = site_files_with(place, variant, written) else {
+fn report_file_edits(
+    linked_path: &Place,
+    variable_set: &VariableSet,
+    written: &Path,
+    before: &Assignments,
+) -> Result {
+    let Some((files, file)) = find_written_dotenv(linked_path, variable_set, written) else {
         return Ok(());
     };
-    let stored = variant.values();
-    let names = dotenv::ignored(&AsSite, &files, &stored, &variant.secrets).remove(&file);
+    let stored = variable_set.values();
+    let names = dotenv::ignored(&AsSite, &files, &stored, &variable_set.secrets).remove(&file);
     let names = names.unwrap_or_default();
 
     // The status names all ignored lines of the file, but the log only those that this edit has changed.
     let after = dotenv::lines(&AsSite, std::slice::from_ref(&file), &stored);
-    let value_in = |lines: &Lines, name: &str| lines.get(name).map(|line| line.value.clone());
+    let value_in = |lines: &Assignments, name: &str| lines.get(name).map(|line| line.value.clone());
     let is_edited = |name: &&str| value_in(before, name) != value_in(&after, name);
     let edited = Vec::from_iter(names.iter().map(String::as_str).filter(is_edited));
     if edited.is_empty() {
         return Ok(());
     }
 
-    let line = wording::edit_outranked(&place.link, &file, &edited);
+    let line = wording::edit_overridden(&linked_path.link, &file, &edited);
     let event = Event::Edited {
         version: version_of(&file).unwrap_or_default(),
         revision: globals().registry.default_scope()?.store.revision(),
         file,
         names,
     };
-    notes::save(&place.link, event);
-    left_out::write(line)
+    notes::save_note(&linked_path.link, event);
+    left_out::log_error(line)
 }
 
 /// Returns the dotenv files of the script's application, and the one among them that was written. It tries each folder
 /// above the script as the application, and returns `None` if none loads that file.
-fn site_files_with(place: &Place, variant: &Variant, written: &Path) -> Option<(Vec<PathBuf>, PathBuf)> {
-    place.path.ancestors().take(MAX_DEPTH).find_map(|application| {
-        let files = dotenv::files(&AsSite, application, variant.app_env.as_deref());
-        let file = files.iter().find(|file| is_same(file, written))?.clone();
-        Some((files, file))
-    })
+fn find_written_dotenv(
+    linked_path: &Place,
+    variable_set: &VariableSet,
+    written: &Path,
+) -> Option<(Vec<PathBuf>, PathBuf)> {
+    linked_path
+        .path
+        .ancestors()
+        .take(MAX_SCRIPT_DEPTH)
+        .find_map(|application| {
+            let files = dotenv::files(&AsSite, application, variable_set.app_env.as_deref());
+            let file = files.iter().find(|file| is_same(file, written))?.clone();
+            Some((files, file))
+        })
 }

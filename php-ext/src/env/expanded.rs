@@ -20,21 +20,21 @@ const APACHE_FILES: [&str; 2] = ["apache2.conf", "*-enabled/*.conf"];
 
 /// Returns the names of those variables. It must run during PHP's startup, before php-fpm has replaced its command
 /// line.
-pub fn names() -> BTreeSet<String> {
+pub fn find_expanded_variables() -> BTreeSet<String> {
     // SAFETY: each result is null or a C string.
-    let [main_file, further_files, arguments] = [
+    let [main_file, scanned_files, arguments] = [
         sys::cfg_main_ini_file(),
         sys::cfg_further_ini_files(),
         sys::cfg_ini_arguments(),
     ]
-    .map(|pointer| unsafe { text_at(pointer) });
+    .map(|pointer| unsafe { copy_c_string(pointer) });
     // PHP lists the scanned ini files with a comma and a line break between them.
-    let files = further_files.split(",\n").chain([main_file.as_str()]);
+    let files = scanned_files.split(",\n").chain([main_file.as_str()]);
 
-    let mut texts = Vec::from_iter(files.map(|file| read(Path::new(file.trim_end()))));
+    let mut texts = Vec::from_iter(files.map(|file| read_regular_file(Path::new(file.trim_end()))));
     texts.push(arguments);
     if sapi_name() == "fpm-fcgi" {
-        texts.extend(pool_texts());
+        texts.extend(read_fpm_configs());
     }
 
     let mut found = BTreeSet::from_iter(
@@ -50,7 +50,7 @@ pub fn names() -> BTreeSet<String> {
             .iter()
             .flat_map(|pattern| glob(&folder.join(pattern)))
         {
-            found.extend(read(&file).lines().flat_map(names_in_apache_line));
+            found.extend(read_regular_file(&file).lines().flat_map(names_in_apache_line));
         }
     }
     found
@@ -58,7 +58,7 @@ pub fn names() -> BTreeSet<String> {
 
 /// Returns the variables that a line of an ini file or of a pool expands.
 fn names_in_ini_line(line: &str) -> Vec<String> {
-    let line = without_literals(line);
+    let line = strip_literals(line);
     let (key, value) = line.split_once('=').unwrap_or_default();
     let assigned_variable = key
         .trim()
@@ -66,7 +66,7 @@ fn names_in_ini_line(line: &str) -> Vec<String> {
         .and_then(|rest| rest.strip_suffix(']'));
     match assigned_variable {
         Some(name) => names_in_assignment(name, value.trim()),
-        None => references(&line),
+        None => referenced_names(&line),
     }
 }
 
@@ -78,7 +78,7 @@ fn names_in_apache_line(line: &str) -> Vec<String> {
             names_in_assignment(name, value)
         }
         [directive, ..] if directive.eq_ignore_ascii_case("SetEnv") || directive.starts_with("php_") => {
-            references(line)
+            referenced_names(line)
         }
         _ => Vec::new(),
     }
@@ -91,7 +91,7 @@ fn names_in_apache_line(line: &str) -> Vec<String> {
 fn names_in_assignment(name: &str, value: &str) -> Vec<String> {
     let mut found = match value.strip_prefix('$') {
         Some(other) if !other.starts_with('{') => vec![other.to_owned()],
-        _ => references(value),
+        _ => referenced_names(value),
     };
     found.retain(|other| other != name);
     found
@@ -99,26 +99,26 @@ fn names_in_assignment(name: &str, value: &str) -> Vec<String> {
 
 /// Reduces an ini line to the parts in which PHP expands variables. It drops a comment, the text in single quotes,
 /// escaped characters, and the double quotes.
-fn without_literals(line: &str) -> String {
+fn strip_literals(line: &str) -> String {
     let mut kept = String::new();
     let mut quote = None;
-    let mut letters = line.trim_start().chars();
-    while let Some(letter) = letters.next() {
-        match (quote, letter) {
+    let mut characters = line.trim_start().chars();
+    while let Some(character) = characters.next() {
+        match (quote, character) {
             (None, ';') => break,
             (None, '#') if kept.is_empty() => break,
-            (None, '"' | '\'') => quote = Some(letter),
-            (Some(open), _) if open == letter => quote = None,
-            (Some('"'), '\\') => _ = letters.next(),
+            (None, '"' | '\'') => quote = Some(character),
+            (Some(open), _) if open == character => quote = None,
+            (Some('"'), '\\') => _ = characters.next(),
             (Some('\''), _) => {}
-            _ => kept.push(letter),
+            _ => kept.push(character),
         }
     }
     kept
 }
 
 /// Returns the names in `${NAME}` and `${NAME:-default}`.
-fn references(text: &str) -> Vec<String> {
+fn referenced_names(text: &str) -> Vec<String> {
     let names = text
         .split("${")
         .skip(1)
@@ -127,26 +127,30 @@ fn references(text: &str) -> Vec<String> {
 }
 
 /// Returns the text of php-fpm's main file, and of all files that it includes.
-fn pool_texts() -> Vec<String> {
-    let line = read(Path::new("/proc/self/cmdline"));
+fn read_fpm_configs() -> Vec<String> {
+    let line = read_regular_file(Path::new("/proc/self/cmdline"));
     let words = Vec::from_iter(line.split('\0'));
-    let own_prefix = option(&words, 'p', "--prefix");
+    let own_prefix = option_value(&words, 'p', "--prefix");
 
-    let mut files = match (option(&words, 'y', "--fpm-config"), &own_prefix) {
+    let mut files = match (option_value(&words, 'y', "--fpm-config"), &own_prefix) {
         (Some(file), _) => vec![file],
         (None, Some(prefix)) => vec![prefix.join("etc/php-fpm.conf")],
         // The default is in the system's folder for configuration, but Debian has the file beside php.ini.
         (None, None) => Vec::from(
-            [c"PHP_SYSCONFDIR", c"PHP_CONFIG_FILE_PATH"].map(|name| folder_in(name).join("php-fpm.conf")),
+            [c"PHP_SYSCONFDIR", c"PHP_CONFIG_FILE_PATH"]
+                .map(|name| folder_from_constant(name).join("php-fpm.conf")),
         ),
     };
-    let prefix = own_prefix.unwrap_or_else(|| folder_in(c"PHP_PREFIX"));
+    let prefix = own_prefix.unwrap_or_else(|| folder_from_constant(c"PHP_PREFIX"));
 
     let mut texts = Vec::new();
     // Each round reads one level of files, and finds the files that those include.
     for _ in 0..=MAX_INCLUDE_DEPTH {
-        let level = Vec::from_iter(files.iter().map(|file| read(file)));
-        let patterns = level.iter().flat_map(|text| text.lines()).filter_map(included);
+        let level = Vec::from_iter(files.iter().map(|file| read_regular_file(file)));
+        let patterns = level
+            .iter()
+            .flat_map(|text| text.lines())
+            .filter_map(include_pattern);
         files = patterns.flat_map(|pattern| glob(&prefix.join(pattern))).collect();
         texts.extend(level);
     }
@@ -154,7 +158,7 @@ fn pool_texts() -> Vec<String> {
 }
 
 /// Returns the pattern of an `include` line.
-fn included(line: &str) -> Option<&str> {
+fn include_pattern(line: &str) -> Option<&str> {
     let (key, value) = line.split(';').next()?.split_once('=')?;
     if key.trim() != "include" {
         return None;
@@ -163,7 +167,7 @@ fn included(line: &str) -> Option<&str> {
 }
 
 /// Returns the value of an option, as in `--prefix DIR`, `--prefix=DIR`, `-pDIR` and `-Fp DIR`.
-fn option(words: &[&str], short: char, long: &str) -> Option<PathBuf> {
+fn option_value(words: &[&str], short: char, long: &str) -> Option<PathBuf> {
     words.iter().enumerate().find_map(|(position, word)| {
         // Skip the flags of php-fpm that take no value. They may precede the option behind one dash, as `F` does in
         // `-Fp`.
@@ -179,16 +183,16 @@ fn option(words: &[&str], short: char, long: &str) -> Option<PathBuf> {
 }
 
 /// Returns the folder that one of PHP's constants names.
-fn folder_in(constant: &CStr) -> PathBuf {
+fn folder_from_constant(constant: &CStr) -> PathBuf {
     // SAFETY: the name is a C string, and the result is null or another.
-    unsafe { text_at(sys::cfg_string_constant(constant.as_ptr())) }.into()
+    unsafe { copy_c_string(sys::cfg_string_constant(constant.as_ptr())) }.into()
 }
 
 /// Copies a C string. A null pointer gives an empty string.
 ///
 /// # Safety
 /// `pointer` must be null or a C string.
-unsafe fn text_at(pointer: *const c_char) -> String {
+unsafe fn copy_c_string(pointer: *const c_char) -> String {
     if pointer.is_null() {
         return String::new();
     }
@@ -198,7 +202,7 @@ unsafe fn text_at(pointer: *const c_char) -> String {
 
 /// Returns the text of a regular file, and an empty string for anything else. Reading a pipe would take its data from
 /// its real reader.
-fn read(file: &Path) -> String {
+fn read_regular_file(file: &Path) -> String {
     if !file.is_file() {
         return String::new();
     }

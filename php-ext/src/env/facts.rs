@@ -16,11 +16,11 @@ use super::sys;
 use crate::engine::sapi_name;
 
 /// The name that PHP gives as the script for `php -r` and for piped code.
-const WITHOUT_SCRIPT: &str = "Standard input code";
+const STDIN_SCRIPT_NAME: &str = "Standard input code";
 
 /// The environment variables with which PHP was started. php-fpm clears them in its workers, so its master must read
 /// them first.
-pub static AT_START: LazyLock<Process> = LazyLock::new(Process::current);
+pub static STARTUP_ENV: LazyLock<Process> = LazyLock::new(Process::current);
 
 /// The kind of program in which this PHP runs.
 pub static SAPI: LazyLock<Sapi> = LazyLock::new(|| match sapi_name() {
@@ -41,7 +41,7 @@ pub enum Sapi {
 
 /// Returns whether this is the command line or the built-in server. A shell starts those, and its variables outrank the
 /// stored ones. Such a PHP has one thread.
-pub fn has_shell() -> bool {
+pub fn is_cli_or_cli_server() -> bool {
     matches!(*SAPI, Sapi::CommandLine | Sapi::BuiltInServer)
 }
 
@@ -54,10 +54,10 @@ pub fn is_in_test_run() -> bool {
 
 /// Returns the facts about a program. `has_documents` is always false, because a request with `cfgstore.env` never asks
 /// for a decision.
-pub fn of<'a>(program: Program<'a>, links: &'a Links) -> ProgramFacts<'a> {
+pub fn program_facts<'a>(program: Program<'a>, links: &'a Links) -> ProgramFacts<'a> {
     ProgramFacts {
         program,
-        process: &AT_START,
+        process: &STARTUP_ENV,
         ancestors: &own_ancestors,
         links,
         has_documents: false,
@@ -65,7 +65,7 @@ pub fn of<'a>(program: Program<'a>, links: &'a Links) -> ProgramFacts<'a> {
 }
 
 /// Returns the entry point of the running request. The result lasts until that script runs.
-pub fn script<'a>() -> Option<&'a Path> {
+pub fn request_script<'a>() -> Option<&'a Path> {
     let path = match *SAPI {
         // FrankenPHP puts PATH_INFO into the field that usually has the script's path. The HTTP client chooses that
         // value, so it must not select the link.
@@ -92,7 +92,7 @@ pub fn decide_for_request(script: Option<&Path>, links: &Links) -> Decision {
         app_env: app_env.as_deref(),
         is_built_in_server: *SAPI == Sapi::BuiltInServer,
     };
-    decide(&of(Program::Request(request), links))
+    decide(&program_facts(Program::Request(request), links))
 }
 
 /// Returns a variable that the web server or the pool sets for this request. The result lasts until the script runs.
@@ -105,9 +105,9 @@ pub fn server_variable<'a>(name: &CStr) -> Option<&'a CStr> {
 }
 
 /// Returns the command line of this PHP.
-pub fn command() -> Command {
+pub fn current_command() -> Command {
     // SAFETY: each argument is a C string, and null follows the last.
-    let words = (0..).map_while(|at| unsafe { Some(CStr::from_ptr(sys::cfg_argument(at).as_ref()?)) });
+    let words = (0..).map_while(|index| unsafe { Some(CStr::from_ptr(sys::cfg_argument(index).as_ref()?)) });
     let mut words = words.map(|word| word.to_string_lossy().into_owned());
 
     // Prefer the script's path as it was typed, which is the first word. PHP's own path has its symbolic links
@@ -115,7 +115,7 @@ pub fn command() -> Command {
     let typed_script = match words.next() {
         // Code without a file must match no directory's link, so it gets a path in `/` that does not exist. A relative
         // path would not do, because another user can put a file of this name into the working directory.
-        Some(word) if word == WITHOUT_SCRIPT => Some(Path::new("/").join(word)),
+        Some(word) if word == STDIN_SCRIPT_NAME => Some(Path::new("/").join(word)),
         word => word
             .and_then(|word| std::path::absolute(word).ok())
             .filter(|path| path.is_file()),
@@ -123,7 +123,7 @@ pub fn command() -> Command {
 
     Command {
         script: typed_script
-            .or_else(|| script().map(Into::into))
+            .or_else(|| request_script().map(Into::into))
             .unwrap_or_default(),
         arguments: words.collect(),
         directory: std::env::current_dir().unwrap_or_default(),

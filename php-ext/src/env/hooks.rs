@@ -18,12 +18,12 @@ use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_links::frameworks::laravel::is_named_like_cache;
-use cfgstore_links::frameworks::test_runners::starts_phpunit;
+use cfgstore_links::frameworks::test_runners::is_phpunit_main_file;
 use ext_php_rs::ffi;
 use ext_php_rs::types::{ZendStr, Zval};
 use ext_php_rs::zend::ExecuteData;
 
-use super::facts::AT_START;
+use super::facts::STARTUP_ENV;
 use super::sys::{self, CompileFile, CompileString, CreateGlobal, Handler};
 use super::{config_cache, edits, inherited, opened, run};
 use crate::engine::sys::cfg_has_exception;
@@ -32,23 +32,23 @@ use crate::failure::{boundary, ignore_panic};
 use crate::module::globals;
 
 /// The function pointer of type `F` that a wrapper has replaced.
-pub struct Original<F>(AtomicPtr<F>);
+pub struct OriginalFn<F>(AtomicPtr<F>);
 
-impl<F: Copy> Original<F> {
-    pub const fn new() -> Original<F> {
-        Original(AtomicPtr::new(ptr::null_mut()))
+impl<F: Copy> OriginalFn<F> {
+    pub const fn new() -> OriginalFn<F> {
+        OriginalFn(AtomicPtr::new(ptr::null_mut()))
     }
 
-    /// Puts `wrapper` into `place`, and remembers the function that was there.
+    /// Puts `wrapper` into `slot`, and remembers the function that was there.
     ///
     /// # Safety
-    /// `place` must be null, or hold a function other than the wrapper.
-    pub unsafe fn wrap(&self, place: *mut F, wrapper: F) {
+    /// `slot` must be null, or hold a function other than the wrapper.
+    pub unsafe fn wrap(&self, slot: *mut F, wrapper: F) {
         // SAFETY: `F` is a pointer. Other threads may be calling it, so the original is saved first.
         unsafe {
-            if let Some(place) = place.cast::<AtomicPtr<F>>().as_ref() {
-                self.0.store(place.load(Ordering::SeqCst), Ordering::SeqCst);
-                place.store(std::mem::transmute_copy(&wrapper), Ordering::SeqCst);
+            if let Some(slot) = slot.cast::<AtomicPtr<F>>().as_ref() {
+                self.0.store(slot.load(Ordering::SeqCst), Ordering::SeqCst);
+                slot.store(std::mem::transmute_copy(&wrapper), Ordering::SeqCst);
             }
         }
     }
@@ -65,25 +65,26 @@ impl<F: Copy> Original<F> {
 }
 
 /// The functions of PHP that start another program.
-const SPAWNERS: [(&CStr, Handler); 8] = [
-    (c"exec", spawn::<0>),
-    (c"passthru", spawn::<1>),
-    (c"pcntl_exec", spawn::<2>),
-    (c"popen", spawn::<3>),
-    (c"proc_open", spawn::<4>),
-    (c"shell_exec", spawn::<5>),
-    (c"system", spawn::<6>),
-    (c"mail", spawn::<7>),
+const SPAWN_FUNCTIONS: [(&CStr, Handler); 8] = [
+    (c"exec", spawn_hook::<0>),
+    (c"passthru", spawn_hook::<1>),
+    (c"pcntl_exec", spawn_hook::<2>),
+    (c"popen", spawn_hook::<3>),
+    (c"proc_open", spawn_hook::<4>),
+    (c"shell_exec", spawn_hook::<5>),
+    (c"system", spawn_hook::<6>),
+    (c"mail", spawn_hook::<7>),
 ];
 
-static SPAWN: [Original<Handler>; SPAWNERS.len()] = [const { Original::new() }; SPAWNERS.len()];
-static GETENV: Original<Handler> = Original::new();
-static PUTENV: Original<Handler> = Original::new();
-static PHPINFO: Original<Handler> = Original::new();
+static ORIGINAL_SPAWN: [OriginalFn<Handler>; SPAWN_FUNCTIONS.len()] =
+    [const { OriginalFn::new() }; SPAWN_FUNCTIONS.len()];
+static ORIGINAL_GETENV: OriginalFn<Handler> = OriginalFn::new();
+static ORIGINAL_PUTENV: OriginalFn<Handler> = OriginalFn::new();
+static ORIGINAL_PHPINFO: OriginalFn<Handler> = OriginalFn::new();
 /// The callbacks that create `$_ENV` and `$_SERVER`, in this order.
-static CREATE: [Original<CreateGlobal>; 2] = [const { Original::new() }; 2];
-static COMPILE_FILE: Original<CompileFile> = Original::new();
-static COMPILE_STRING: Original<CompileString> = Original::new();
+static ORIGINAL_CREATE_GLOBAL: [OriginalFn<CreateGlobal>; 2] = [const { OriginalFn::new() }; 2];
+static ORIGINAL_COMPILE_FILE: OriginalFn<CompileFile> = OriginalFn::new();
+static ORIGINAL_COMPILE_STRING: OriginalFn<CompileString> = OriginalFn::new();
 
 /// Whether PHP's functions are wrapped. If the extension was loaded too late for that, no request gets variables.
 pub static ARE_FUNCTIONS_WRAPPED: AtomicBool = AtomicBool::new(false);
@@ -99,7 +100,7 @@ pub fn startup() {
     super::left_out::startup();
     inherited::startup();
     super::container::startup();
-    globals().env.links.read();
+    globals().env.links.reload();
 
     *IS_COMPILER_WRAPPED.lock().ignore_poison() = false;
     let is_early = !sys::php_get_module_initialized();
@@ -111,7 +112,7 @@ pub fn startup() {
 
 /// Wraps the compiler, unless that is done already. The first request with variables calls this. At startup it would be
 /// too early: opcache wraps the compiler later, and does not call the inner wrappers for a cached script.
-pub fn install() {
+pub fn install_compiler_hooks() {
     let mut is_wrapped = IS_COMPILER_WRAPPED.lock().ignore_poison();
     if *is_wrapped {
         return;
@@ -119,8 +120,8 @@ pub fn install() {
     *is_wrapped = true;
     // SAFETY: this happens once for an engine.
     unsafe {
-        COMPILE_FILE.wrap(&raw mut sys::zend_compile_file, compile_file);
-        COMPILE_STRING.wrap(&raw mut sys::zend_compile_string, compile_string);
+        ORIGINAL_COMPILE_FILE.wrap(&raw mut sys::zend_compile_file, compile_file);
+        ORIGINAL_COMPILE_STRING.wrap(&raw mut sys::zend_compile_string, compile_string);
     }
 }
 
@@ -129,12 +130,18 @@ fn wrap_functions() {
     unsafe {
         edits::wrap_functions();
         config_cache::wrap_functions();
-        GETENV.wrap(sys::cfg_function_handler(c"getenv".as_ptr()), getenv);
-        PUTENV.wrap(sys::cfg_function_handler(c"putenv".as_ptr()), putenv);
-        PHPINFO.wrap(sys::cfg_function_handler(c"phpinfo".as_ptr()), phpinfo);
-        CREATE[0].wrap(sys::cfg_superglobal_callback(c"_ENV".as_ptr()), create::<false>);
-        CREATE[1].wrap(sys::cfg_superglobal_callback(c"_SERVER".as_ptr()), create::<true>);
-        for (original, (name, wrapper)) in SPAWN.iter().zip(SPAWNERS) {
+        ORIGINAL_GETENV.wrap(sys::cfg_function_handler(c"getenv".as_ptr()), getenv_hook);
+        ORIGINAL_PUTENV.wrap(sys::cfg_function_handler(c"putenv".as_ptr()), putenv_hook);
+        ORIGINAL_PHPINFO.wrap(sys::cfg_function_handler(c"phpinfo".as_ptr()), phpinfo_hook);
+        ORIGINAL_CREATE_GLOBAL[0].wrap(
+            sys::cfg_superglobal_callback(c"_ENV".as_ptr()),
+            create_superglobal::<false>,
+        );
+        ORIGINAL_CREATE_GLOBAL[1].wrap(
+            sys::cfg_superglobal_callback(c"_SERVER".as_ptr()),
+            create_superglobal::<true>,
+        );
+        for (original, (name, wrapper)) in ORIGINAL_SPAWN.iter().zip(SPAWN_FUNCTIONS) {
             original.wrap(sys::cfg_function_handler(name.as_ptr()), wrapper);
         }
     }
@@ -142,12 +149,12 @@ fn wrap_functions() {
 
 /// Reads the request's variables if that is still pending, and then compiles. Returns null if the read has failed.
 #[inline(always)]
-fn with_variables(compile: impl FnOnce() -> *mut c_void) -> *mut c_void {
+fn load_variables_then(compile: impl FnOnce() -> *mut c_void) -> *mut c_void {
     // Another thread may just have installed this wrapper, and the engine reads the wrapper's address without any
     // ordering. The fence ensures that this thread also sees the saved original.
     std::sync::atomic::fence(Ordering::Acquire);
     let env = &globals().env;
-    if env.is_pending.get() && boundary(|| env.load_or_fail()).is_none() {
+    if env.is_load_pending.get() && boundary(|| env.load_or_fail()).is_none() {
         return ptr::null_mut();
     }
     compile()
@@ -159,26 +166,29 @@ fn with_variables(compile: impl FnOnce() -> *mut c_void) -> *mut c_void {
 /// and the file goes on to the next arm and finally to PHP's compiler.
 unsafe extern "C" fn compile_file(file: *mut c_void, kind: c_int) -> *mut c_void {
     // SAFETY: the arguments are the engine's.
-    with_variables(|| unsafe {
+    load_variables_then(|| unsafe {
         match sys::cfg_file_name(file).as_ref() {
             // Laravel requires its configuration cache, which exists only in memory.
-            Some(name) if config_cache::is_cache(name) => compile_config_cache(name),
+            Some(name) if config_cache::is_virtual_cache_path(name) => compile_config_cache(name),
             // A script that has the variables must not go on to run tests.
             Some(name)
-                if starts_phpunit(zval::bytes(name))
-                    && boundary(|| globals().env.refuse_tests()).is_none() =>
+                if is_phpunit_main_file(zval::bytes(name))
+                    && boundary(|| globals().env.abort_if_linked_test()).is_none() =>
             {
                 ptr::null_mut()
             }
             // Laravel may be loading a cache from disk, which no change of the variables reaches.
-            Some(name) if is_named_like_cache(zval::bytes(name)) && !check_for_own_cache(name) => {
+            Some(name) if is_named_like_cache(zval::bytes(name)) && !report_unexpected_cache(name) => {
                 ptr::null_mut()
             }
             // A command may be including the settings of another site.
-            Some(name) if globals().env.opened.is_watching.get() && !opened::may_read(name.val.as_ptr()) => {
+            Some(name)
+                if globals().env.file_watch.is_watching.get()
+                    && !opened::may_read_file(name.val.as_ptr()) =>
+            {
                 ptr::null_mut()
             }
-            _ => COMPILE_FILE.get()(file, kind),
+            _ => ORIGINAL_COMPILE_FILE.get()(file, kind),
         }
     })
 }
@@ -192,40 +202,40 @@ fn compile_config_cache(name: &ZendStr) -> *mut c_void {
 
 /// Reports it if Laravel is loading this file as a cache that its link does not know. Returns whether PHP may go on.
 #[inline(never)]
-fn check_for_own_cache(name: &ZendStr) -> bool {
-    boundary(|| globals().env.notes.check_for_own_cache(zval::bytes(name))).is_some()
+fn report_unexpected_cache(name: &ZendStr) -> bool {
+    boundary(|| globals().env.notes.report_unexpected_cache(zval::bytes(name))).is_some()
 }
 
 /// Wraps the compiler of strings, through which `php -r` starts.
 unsafe extern "C" fn compile_string(code: *mut ZendStr, name: *const c_char, position: c_int) -> *mut c_void {
     // SAFETY: the arguments are the engine's.
-    with_variables(|| unsafe { COMPILE_STRING.get()(code, name, position) })
+    load_variables_then(|| unsafe { ORIGINAL_COMPILE_STRING.get()(code, name, position) })
 }
 
 /// Wraps the callback with which the engine creates `$_SERVER` or `$_ENV`, and adds the variables to the new array.
-unsafe extern "C" fn create<const IS_SERVER: bool>(name: *mut ZendStr) -> bool {
+unsafe extern "C" fn create_superglobal<const IS_SERVER: bool>(name: *mut ZendStr) -> bool {
     let env = &globals().env;
     // SAFETY: the argument is the engine's, and the superglobal is writable.
     unsafe {
         // The result tells the engine whether to call again at the next use, and is only passed on.
-        let is_armed = CREATE[usize::from(IS_SERVER)].get()(name);
+        let is_armed = ORIGINAL_CREATE_GLOBAL[usize::from(IS_SERVER)].get()(name);
         // The variables of `cfgctl env run` are in the process's environment, which PHP may leave out of `$_ENV`.
-        if !IS_SERVER && let Some(run) = &AT_START.run {
-            boundary(|| run::add_to_env(&run.names));
+        if !IS_SERVER && let Some(run) = &STARTUP_ENV.run {
+            boundary(|| run::copy_to_env_superglobal(&run.names));
         }
         if !env.table.get().is_null() {
-            env.add_to(sys::cfg_superglobal(IS_SERVER));
+            env.add_variables_to(sys::cfg_superglobal(IS_SERVER));
         }
         is_armed
     }
 }
 
 /// Wraps `getenv()`. A request without stored variables goes straight to PHP's own function.
-unsafe extern "C" fn getenv(frame: *mut ExecuteData, result: *mut Zval) {
+unsafe extern "C" fn getenv_hook(frame: *mut ExecuteData, result: *mut Zval) {
     // SAFETY: the arguments are the engine's.
     unsafe {
         if globals().env.table.get().is_null() {
-            GETENV.get()(frame, result);
+            ORIGINAL_GETENV.get()(frame, result);
         } else {
             getenv_with_variables(frame, result);
         }
@@ -262,25 +272,25 @@ unsafe extern "C" fn getenv_with_variables(frame: *mut ExecuteData, result: *mut
 
         // PHP's own function checks the arguments, and converts the name to a string in place. Without a name, it
         // returns an array, to which the request's variables are added.
-        GETENV.get()(frame, result);
+        ORIGINAL_GETENV.get()(frame, result);
         if !cfg_has_exception() && answer_from_table().is_none() {
-            env.add_to(result);
+            env.add_variables_to(result);
         }
     }
 }
 
 /// Wraps `putenv()`, so that a script can also change or remove one of the request's variables.
-unsafe extern "C" fn putenv(frame: *mut ExecuteData, result: *mut Zval) {
+unsafe extern "C" fn putenv_hook(frame: *mut ExecuteData, result: *mut Zval) {
     let env = &globals().env;
     let table = env.table.get();
-    // While a child is being started, `environ` is replaced with a list that has the request's variables (they are
-    // *exposed*). An output handler may call putenv() during that time, as under system(). PHP must change the real
-    // `environ`, so the replacement is undone now, and made again at the end.
-    let was_exposed = env.children.restore();
+    // While a child is being started, `environ` is replaced with a list that has the request's variables. An output
+    // handler may call putenv() during that time, as under system(). PHP must change the real `environ`, so the
+    // replacement is undone now, and made again at the end.
+    let was_overridden = env.children.restore_environ();
 
-    // SAFETY: the arguments are the engine's. The table lasts for the request, and exists if it was exposed.
+    // SAFETY: the arguments are the engine's. The table lasts for the request, and exists if `environ` was overridden.
     unsafe {
-        PUTENV.get()(frame, result);
+        ORIGINAL_PUTENV.get()(frame, result);
         if !table.is_null()
             && zval::type_of(&*result) == ffi::IS_TRUE
             && let Some(line) = arguments::of_frame(&mut *frame).first().and_then(zval::as_string)
@@ -294,7 +304,7 @@ unsafe extern "C" fn putenv(frame: *mut ExecuteData, result: *mut Zval) {
                 // The name is none of the request's variables, but phpdotenv may be setting it from `.env`. A child
                 // must then not mistake it for a variable of the shell.
                 Some(value) if stored.is_null() && env.is_linked_command() => {
-                    boundary(|| inherited::mark_if_from_file(frame, table, name, value));
+                    boundary(|| inherited::mark_if_set_by_dotenv(frame, table, name, value));
                 }
                 _ if stored.is_null() => {}
                 // `NAME=VALUE` replaces one of the request's variables, and `NAME` removes it.
@@ -303,43 +313,43 @@ unsafe extern "C" fn putenv(frame: *mut ExecuteData, result: *mut Zval) {
             }
         }
 
-        if was_exposed {
-            ignore_panic(|| env.children.expose(&*table));
+        if was_overridden {
+            ignore_panic(|| env.children.override_environ(&*table));
         }
     }
 }
 
 /// Wraps `phpinfo()`, and leaves out its list of variables in a linked request. A forgotten `info.php` never loaded
 /// `.env`, so a link must not make it print the secrets.
-unsafe extern "C" fn phpinfo(frame: *mut ExecuteData, result: *mut Zval) {
+unsafe extern "C" fn phpinfo_hook(frame: *mut ExecuteData, result: *mut Zval) {
     // SAFETY: the arguments are the engine's.
     unsafe {
-        if globals().env.granted().is_some() {
+        if globals().env.granted_path().is_some() {
             sys::cfg_phpinfo_without_variables(frame, result);
         } else {
-            PHPINFO.get()(frame, result);
+            ORIGINAL_PHPINFO.get()(frame, result);
         }
     }
 }
 
-/// Wraps one of [`SPAWNERS`], so that the new program inherits the request's variables.
-unsafe extern "C" fn spawn<const INDEX: usize>(frame: *mut ExecuteData, result: *mut Zval) {
+/// Wraps one of [`SPAWN_FUNCTIONS`], so that the new program inherits the request's variables.
+unsafe extern "C" fn spawn_hook<const INDEX: usize>(frame: *mut ExecuteData, result: *mut Zval) {
     let env = &globals().env;
     // SAFETY: the arguments are the engine's.
-    let call = || unsafe { SPAWN[INDEX].get()(frame, result) };
+    let call = || unsafe { ORIGINAL_SPAWN[INDEX].get()(frame, result) };
     // Passing the variables on means replacing `environ` during the call. With threads, other requests would see that.
-    if ext_php_rs::PHP_ZTS || env.table.get().is_null() || !env.reaches_children() {
+    if ext_php_rs::PHP_ZTS || env.table.get().is_null() || !env.exports_to_children() {
         return call();
     }
 
     boundary(|| {
         // An output handler may start a program while another one runs. The outer call then restores `environ`.
-        let is_nested = env.children.restore();
+        let is_nested = env.children.restore_environ();
         // SAFETY: the table lasts for the request.
-        env.children.expose(unsafe { &*env.table.get() });
+        env.children.override_environ(unsafe { &*env.table.get() });
         let outcome = protect(call);
         if !is_nested {
-            env.children.restore();
+            env.children.restore_environ();
         }
         outcome
     });

@@ -31,7 +31,7 @@ impl HostFiles {
     /// Returns whether it is time for [`HostFiles::reload`]. That is once a second, and at once when the server has
     /// returned.
     #[inline]
-    pub fn is_due(&self, store: &Store) -> bool {
+    pub fn needs_reload(&self, store: &Store) -> bool {
         let uses_copy = self.saved.borrow().is_some();
         // If the server was away, look whether it publishes a mirror again. The call also switches the store to that
         // mirror.
@@ -45,18 +45,18 @@ impl HostFiles {
     /// Reads the files again. Returns whether anything has changed.
     #[cold]
     pub fn reload(&self, store: &Store, name: &Name) -> Result<bool> {
-        let saved = self.needed_copy(store, name)?;
+        let saved = self.load_copy_if_needed(store, name)?;
         let overrides = store.source().overrides(name)?;
-        let has_other_copy = self.switch_to(saved, store, name)?;
+        let copy_changed = self.set_saved_copy(saved, store, name)?;
         self.next_check_ms.set(now_ms() + CHECK_EVERY_MS);
 
-        let former_overrides = self.overrides.replace(overrides.clone());
-        let has_other_overrides = former_overrides != overrides;
-        Ok(has_other_overrides || has_other_copy)
+        let previous_overrides = self.overrides.replace(overrides.clone());
+        let overrides_changed = previous_overrides != overrides;
+        Ok(overrides_changed || copy_changed)
     }
 
     /// Returns the saved copy if requests must use it instead of the mirror.
-    fn needed_copy(&self, store: &Store, name: &Name) -> Result<Option<SavedEnvironment>> {
+    fn load_copy_if_needed(&self, store: &Store, name: &Name) -> Result<Option<SavedEnvironment>> {
         if refuses_stale() {
             return Ok(None);
         }
@@ -85,7 +85,7 @@ impl HostFiles {
     /// Handles a failed read of the mirror. Returns `true` after switching to the saved copy, and `false` if no copy
     /// applies, so that the caller should retry with a newer mirror. Returns an error if neither can help.
     #[cold]
-    pub fn recover(&self, failure: Failure, store: &Store, name: &Name) -> Result<bool> {
+    pub fn fall_back_after(&self, failure: Failure, store: &Store, name: &Name) -> Result<bool> {
         let error = match failure {
             Failure::Store(error) if !refuses_stale() => error,
             other => return Err(other),
@@ -102,12 +102,12 @@ impl HostFiles {
         };
         drop(source);
 
-        self.switch_to(Some(saved), store, name)?;
+        self.set_saved_copy(Some(saved), store, name)?;
         Ok(true)
     }
 
     /// Serves a saved copy from now on, or the mirror for `None`. Returns whether that is a change.
-    fn switch_to(&self, saved: Option<SavedEnvironment>, store: &Store, name: &Name) -> Result<bool> {
+    fn set_saved_copy(&self, saved: Option<SavedEnvironment>, store: &Store, name: &Name) -> Result<bool> {
         if let Some(copy) = &saved {
             let mut cause = format!(
                 "using this host's saved copy of {name}, of revision {}",
@@ -116,15 +116,15 @@ impl HostFiles {
             if let Some(distrust) = store.source().distrust() {
                 cause += &format!(", because {}", distrust.message);
             }
-            left_out::log_quietly(log_line(
+            left_out::log_hourly_or_syslog(log_line(
                 &cause,
                 &cfgstore_os::Machine::this()
                     .fit("`sudo cfgctl doctor` says why cfgstored does not serve it"),
             ))?;
         }
         let saved = saved.map(Rc::new);
-        let former = self.saved.replace(saved.clone());
-        Ok(former != saved)
+        let previous = self.saved.replace(saved.clone());
+        Ok(previous != saved)
     }
 }
 

@@ -11,42 +11,42 @@ use std::os::unix::ffi::OsStrExt;
 use std::sync::LazyLock;
 
 use cfgstore_links::frameworks::laravel::DOTENV_NAMESPACE;
-use cfgstore_links::mark::{MARK, hash};
-use cfgstore_links::process::{PARENT_LINK, TOOL_SITE};
+use cfgstore_links::mark::{MARK, hash_variable};
+use cfgstore_links::process::{PARENT_LINK_VARIABLE, TOOL_SITE_VARIABLE};
 use ext_php_rs::ffi;
 use ext_php_rs::types::ZendHashTable;
 use ext_php_rs::zend::ExecuteData;
 
-use super::facts::{AT_START, has_shell, server_variable};
+use super::facts::{STARTUP_ENV, is_cli_or_cli_server, server_variable};
 use super::sys;
 use crate::engine::{protect, zval};
 use crate::failure::Result;
 
-const MAX_MARK_BYTES: usize = 64 << 10;
+const MAX_MARKER_BYTES: usize = 64 << 10;
 
 /// Runs at module startup. A command loses the marked variables right away, because it may be a test.
 pub fn startup() {
-    LazyLock::force(&AT_START);
-    if !has_shell() {
+    LazyLock::force(&STARTUP_ENV);
+    if !is_cli_or_cli_server() {
         return;
     }
     super::supervision::startup();
     let has_own_source = false;
-    drop_marked(has_own_source);
+    remove_inherited(has_own_source);
 
     // A tool such as wp-cli names its site to its children in this variable. AT_START has read it.
     // SAFETY: only one thread runs. This command sets the name again if it is a tool itself.
-    unsafe { env::remove_var(TOOL_SITE) };
-    if let Some(link) = &AT_START.parent_link {
+    unsafe { env::remove_var(TOOL_SITE_VARIABLE) };
+    if let Some(link) = &STARTUP_ENV.parent_link {
         // SAFETY: only one thread runs. The name stays for the commands that a tool such as Composer starts.
-        unsafe { env::set_var(PARENT_LINK, &link.target) };
+        unsafe { env::set_var(PARENT_LINK_VARIABLE, &link.target) };
     }
 }
 
 /// Returns the shell's value of a variable, which outranks the stored one. A web server has none.
-pub fn of_shell(name: &str) -> Option<String> {
-    if has_shell() {
-        AT_START.of_shell(name)
+pub fn shell_override(name: &str) -> Option<String> {
+    if is_cli_or_cli_server() {
+        STARTUP_ENV.of_shell(name)
     } else {
         None
     }
@@ -54,16 +54,16 @@ pub fn of_shell(name: &str) -> Option<String> {
 
 /// Returns whether the web server's process has another value for a variable than the stored one. With threads it
 /// cannot drop the inherited values, and so cannot tell.
-pub fn server_has_other(name: &str, stored: &str) -> bool {
-    !ext_php_rs::PHP_ZTS && !has_shell() && env::var_os(name).is_some_and(|own| own != stored)
+pub fn server_value_differs(name: &str, stored: &str) -> bool {
+    !ext_php_rs::PHP_ZTS && !is_cli_or_cli_server() && env::var_os(name).is_some_and(|own| own != stored)
 }
 
-/// Adds a variable to the mark if phpdotenv has just set it from `.env`. Otherwise a child would take the value for the
-/// shell's, and would miss a variable of that name that is stored later.
+/// Adds a variable to the marker if phpdotenv has just set it from `.env`. Otherwise a child would take the value for
+/// the shell's, and would miss a variable of that name that is stored later.
 ///
 /// # Safety
 /// `frame` must be that of a running `putenv()`, and `table` the request's variables.
-pub unsafe fn mark_if_from_file(
+pub unsafe fn mark_if_set_by_dotenv(
     frame: *mut ExecuteData,
     table: *mut ZendHashTable,
     name: &[u8],
@@ -78,15 +78,15 @@ pub unsafe fn mark_if_from_file(
             return Ok(());
         }
 
-        let mark = zval::find(&*table, MARK.as_bytes())
+        let marker = zval::find(&*table, MARK.as_bytes())
             .and_then(zval::as_string)
             .map(zval::bytes);
-        let Some(mark) = mark.filter(|mark| mark.len() < MAX_MARK_BYTES) else {
+        let Some(marker) = marker.filter(|marker| marker.len() < MAX_MARKER_BYTES) else {
             return Ok(());
         };
-        let mark = [mark, b",", hash(name, value).as_bytes()].concat();
+        let marker = [marker, b",", hash_variable(name, value).as_bytes()].concat();
 
-        // A child may get its variables from `$_SERVER`, `$_ENV` or the table, so each needs the new mark.
+        // A child may get its variables from `$_SERVER`, `$_ENV` or the table, so each needs the new marker.
         protect(|| {
             // `cfg_reserve` makes the array writable, here without room for further entries.
             let superglobals = [sys::SERVER_GLOBAL, sys::ENV_GLOBAL]
@@ -96,7 +96,7 @@ pub unsafe fn mark_if_from_file(
                 .map(|global| sys::cfg_reserve(global, 0));
             for array in superglobals.chain([table]) {
                 if let Some(old) = ffi::zend_hash_str_find(array, MARK.as_ptr().cast(), MARK.len()).as_mut() {
-                    sys::cfg_replace_with_string(old, mark.as_ptr(), mark.len());
+                    sys::cfg_replace_with_string(old, marker.as_ptr(), marker.len());
                 }
             }
         })
@@ -106,16 +106,17 @@ pub unsafe fn mark_if_from_file(
 /// Removes the marked variables from the process, which must have one thread.
 ///
 /// `has_own_source` says whether the pool has `cfgstore.env` or `cfgstore.environment`.
-pub fn drop_marked(has_own_source: bool) {
-    // If the mark is gone, php-fpm has cleared the environment, and every remaining variable comes from an `env[NAME]`
-    // line of the pool. Such a line may copy the inherited value, or set the same value on purpose. In a pool with its
-    // own source of variables, the second is more likely, and nothing would bring a removed variable back. So all stay.
+pub fn remove_inherited(has_own_source: bool) {
+    // If the marker is gone, php-fpm has cleared the environment, and every remaining variable comes from an
+    // `env[NAME]` line of the pool. Such a line may copy the inherited value, or set the same value on purpose. In a
+    // pool with its own source of variables, the second is more likely, and nothing would bring a removed variable
+    // back. So all stay.
     if has_own_source && env::var_os(MARK).is_none() {
         return;
     }
-    for (name, value) in &AT_START.inherited {
+    for (name, value) in &STARTUP_ENV.inherited {
         // A variable that has been given another value since the start is no longer the inherited one.
-        if env::var_os(name).is_some_and(|present| present == *value) {
+        if env::var_os(name).is_some_and(|current| current == *value) {
             // SAFETY: only one thread runs.
             unsafe { env::remove_var(name) };
         }
@@ -124,8 +125,8 @@ pub fn drop_marked(has_own_source: bool) {
 
 /// Returns whether the process has marked variables that it cannot remove, because its threads share them.
 #[inline]
-pub fn must_hide() -> bool {
-    ext_php_rs::PHP_ZTS && !AT_START.inherited.is_empty() && !has_shell()
+pub fn must_hide_inherited() -> bool {
+    ext_php_rs::PHP_ZTS && !STARTUP_ENV.inherited.is_empty() && !is_cli_or_cli_server()
 }
 
 /// Hides inherited variables from a request in a PHP with threads, which cannot remove them from the process. For each
@@ -135,8 +136,8 @@ pub fn must_hide() -> bool {
 ///
 /// # Safety
 /// `table` must be the request's variables.
-pub unsafe fn hide_marked(table: *mut ZendHashTable) -> Result {
-    for (name, value) in &AT_START.inherited {
+pub unsafe fn hide_inherited(table: *mut ZendHashTable) -> Result {
+    for (name, value) in &STARTUP_ENV.inherited {
         let name = name.as_bytes();
         // SAFETY: the caller guarantees the table.
         if zval::find(unsafe { &*table }, name).is_some() {

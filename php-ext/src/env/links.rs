@@ -13,34 +13,34 @@ use crate::read::now_ms;
 
 /// The path of the file, which a variable may choose. php-fpm clears the variables of its workers, so its master must
 /// read the links first.
-static FILE: LazyLock<PathBuf> = LazyLock::new(file::path);
+static LINKS_PATH: LazyLock<PathBuf> = LazyLock::new(file::path);
 
 /// One thread's cache of the file of links.
 #[derive(Default)]
 pub struct HostLinks {
     /// The links from the last read, together with the setting `cfgstore.environment`.
-    pub known: RefCell<Links>,
+    pub cached: RefCell<Links>,
     next_check_ms: Cell<u64>,
 }
 
 impl HostLinks {
     /// Reads the file if that is due. It is not needed while `cfgstore.environment` outranks it.
     #[inline]
-    pub fn refresh(&self) {
+    pub fn reload_if_due(&self) {
         if !self.has_setting() && now_ms() >= self.next_check_ms.get() {
             self.next_check_ms.set(now_ms() + CHECK_EVERY_MS);
-            self.read();
+            self.reload();
         }
     }
 
     #[cold]
-    pub fn read(&self) {
-        self.known.borrow_mut().read(&FILE);
+    pub fn reload(&self) {
+        self.cached.borrow_mut().read(&LINKS_PATH);
     }
 
     /// Returns whether `cfgstore.environment` is set, which links every script.
     #[inline]
     pub fn has_setting(&self) -> bool {
-        self.known.borrow().has_setting()
+        self.cached.borrow().has_setting()
     }
 }

@@ -61,23 +61,23 @@ pub use hooks::startup;
 #[derive(Default)]
 pub struct Environment {
     /// The setting `cfgstore.env`: the keys of the documents that hold the variables.
-    keys: RefCell<String>,
+    document_keys: RefCell<String>,
     /// The setting `cfgstore.env_allow`: the names that a request may get.
     allowed: RefCell<String>,
     /// The setting `cfgstore.env_children`, or `None` if its value is invalid.
     passes_to_children: Cell<Option<bool>>,
     /// Whether this worker has removed the variables that a linked parent has passed on.
-    has_dropped_marked: Cell<bool>,
+    has_removed_inherited: Cell<bool>,
     /// Whether the request's FastCGI parameters have tried to change one of these settings.
     has_fastcgi_setting: Cell<bool>,
     /// Whether the request's `.user.ini`, `.htaccess` or FastCGI parameters have tried to choose the store. See
     /// [`Environment::refuses_store`].
-    has_own_store: Cell<bool>,
+    is_store_overridden: Cell<bool>,
     /// Whether any request has chosen the store with FastCGI parameters. It is never cleared, because php-fpm keeps
     /// such a setting for the requests of other sites.
-    has_kept_store: Cell<bool>,
+    is_store_overridden_for_good: Cell<bool>,
     /// Whether the request must still read its variables.
-    is_pending: Cell<bool>,
+    is_load_pending: Cell<bool>,
     /// The request's variables, or null. Nothing else refers to this array.
     table: Cell<*mut ZendHashTable>,
     /// `None` if no link can concern the request.
@@ -85,27 +85,27 @@ pub struct Environment {
     /// `None` in a web server.
     command: RefCell<Option<Rc<Command>>>,
     /// The linked variables as the request got them, whatever it has set since.
-    variant: RefCell<Option<Rc<declared::Variant>>>,
+    variable_set: RefCell<Option<Rc<declared::VariableSet>>>,
     /// The host's links.
     links: links::HostLinks,
     /// Checks the settings files that a command opens.
-    opened: opened::FileWatch,
+    file_watch: opened::FileWatch,
     /// The cache of the links' variables.
-    declared: declared::EnvironmentCache,
+    environment_cache: declared::EnvironmentCache,
     /// Replaces Laravel's configuration cache.
     config_cache: config_cache::ConfigCache,
     /// Publishes which values this process has.
-    usage: usage::Usage,
+    usage: usage::UsageReporter,
     /// Reports served requests to the host's status.
     notes: notes::Notes,
     /// Notices writes to dotenv files.
-    edits: edits::Edits,
+    edits: edits::EditTracker,
     /// Stops a queue worker after a change.
-    worker: worker::Worker,
+    worker: worker::WorkerMonitor,
     /// The cache of the variables of `cfgstore.env`.
-    documents: cache::DocumentCache,
+    document_cache: cache::DocumentCache,
     /// Passes the variables on to child processes.
-    children: children::Children,
+    children: children::ChildEnviron,
 }
 
 /// A mistake in PHP's configuration, because of which a request must not get its variables. `wording` has the messages.
@@ -129,12 +129,12 @@ impl Environment {
     pub fn begin_request(&self) {
         // A background build of Laravel's configuration gets its variables from its parent, and needs no decision.
         if self.config_cache.builder().is_some() {
-            self.is_pending.set(true);
-            return hooks::install();
+            self.is_load_pending.set(true);
+            return hooks::install_compiler_hooks();
         }
 
         // A refused FastCGI setting counts too, so that the request goes on to `load`, and fails there with a message.
-        let has_documents = !self.keys.borrow().is_empty() || self.has_fastcgi_setting.get();
+        let has_documents = !self.document_keys.borrow().is_empty() || self.has_fastcgi_setting.get();
         // Stop here if nothing can give variables. opcache's preload script gets none either, because all pools would
         // inherit them.
         if !(has_documents || self.may_be_linked()) || cfg_is_preload_request() {
@@ -143,20 +143,20 @@ impl Environment {
 
         // A container's entrypoint has passed the stored variables on to the web server. A worker drops them at its
         // first request, while the master keeps them for its own configuration.
-        if !ext_php_rs::PHP_ZTS && !self.has_dropped_marked.get() {
-            self.has_dropped_marked.set(true);
-            if !facts::has_shell() {
-                user_ini::remember_given();
+        if !ext_php_rs::PHP_ZTS && !self.has_removed_inherited.get() {
+            self.has_removed_inherited.set(true);
+            if !facts::is_cli_or_cli_server() {
+                user_ini::capture_startup_values();
                 let has_own_source = has_documents || self.links.has_setting();
-                inherited::drop_marked(has_own_source);
+                inherited::remove_inherited(has_own_source);
             }
         }
 
         if has_documents {
-            self.is_pending.set(true);
-            hooks::install();
+            self.is_load_pending.set(true);
+            hooks::install_compiler_hooks();
         } else {
-            self.begin_with_links();
+            self.decide_by_links();
         }
     }
 
@@ -164,21 +164,22 @@ impl Environment {
     /// `cfgstore.environment` of a command's parent.
     #[inline]
     fn may_be_linked(&self) -> bool {
-        self.links.refresh();
-        !self.links.known.borrow().is_empty() || (facts::AT_START.parent_link.is_some() && facts::has_shell())
+        self.links.reload_if_due();
+        !self.links.cached.borrow().is_empty()
+            || (facts::STARTUP_ENV.parent_link.is_some() && facts::is_cli_or_cli_server())
     }
 
     /// Runs after all PHP code.
     #[inline]
     pub fn end_request(&self) {
-        self.is_pending.set(false);
+        self.is_load_pending.set(false);
         self.has_fastcgi_setting.set(false);
-        self.has_own_store.set(false);
+        self.is_store_overridden.set(false);
 
         // No script is left that a failure to log could stop.
-        let _ = self.edits.finish();
+        let _ = self.edits.report_ignored_edits();
         if self.decision.take().is_some() {
-            self.variant.take();
+            self.variable_set.take();
             self.config_cache.end_request();
             self.usage.end_request();
         }
@@ -190,7 +191,7 @@ impl Environment {
     fn drop_table(&self) {
         let table = self.table.take();
         if !table.is_null() {
-            self.children.restore();
+            self.children.restore_environ();
             // SAFETY: this is the only reference, and request memory still exists.
             unsafe { ffi::zend_array_destroy(table) };
         }
@@ -206,13 +207,14 @@ impl Environment {
         // Forget the attempt when the setting is undone. Waiting for `end_request` would not do, because Apache also
         // applies and undoes a directory's settings for a static file, for which no PHP request runs.
         let is_undone = matches!(stage, INI_STAGE_DEACTIVATE | INI_STAGE_SHUTDOWN);
-        self.has_own_store
-            .set(is_by_request || (self.has_own_store.get() && !is_undone));
+        self.is_store_overridden
+            .set(is_by_request || (self.is_store_overridden.get() && !is_undone));
 
-        let is_refused = is_by_request && (!self.keys.borrow().is_empty() || self.links.has_setting());
+        let is_refused =
+            is_by_request && (!self.document_keys.borrow().is_empty() || self.links.has_setting());
         // php-fpm never undoes an accepted FastCGI setting.
         if !is_refused && sys::cfg_is_fastcgi_change(entry, stage) {
-            self.has_kept_store.set(true);
+            self.is_store_overridden_for_good.set(true);
         }
         is_refused
     }
@@ -220,22 +222,22 @@ impl Environment {
     /// Reads the variables. It ends the request on failure, because an application's defaults could select another
     /// database.
     fn load_or_fail(&self) -> Result {
-        // Clear `is_pending` first, because a tracing extension may compile code during the read, which must not start
-        // a second read. Set it again after a failure, because such an extension may swallow the error, and the next
-        // script must then fail too.
-        self.is_pending.set(false);
+        // Clear `is_load_pending` first, because a tracing extension may compile code during the read, which must not
+        // start a second read. Set it again after a failure, because such an extension may swallow the error, and the
+        // next script must then fail too.
+        self.is_load_pending.set(false);
         let result = self.load();
-        self.is_pending.set(result.is_err());
+        self.is_load_pending.set(result.is_err());
         let Err(Failure::Store(error)) = result else {
             return result;
         };
 
-        let message = if let Some(place) = self.granted() {
+        let message = if let Some(linked_path) = self.granted_path() {
             // Count the failure in the statistics. If only the users of one access rule lack an encryption key, the
             // host looks healthy, and this count is the cluster's only sign of the problem.
             crate::stats::count_exception(exceptions::class_name(error.kind));
             log_line(
-                &format!("link to {}: {}", place.link.environment(), error.message),
+                &format!("link to {}: {}", linked_path.link.environment(), error.message),
                 "",
             )
         } else if self.decision.borrow().is_some() {
@@ -243,7 +245,7 @@ impl Environment {
         } else {
             format!("cfgstore.env: {}", error.message)
         };
-        left_out::stop(message)
+        left_out::abort_request(message)
     }
 
     /// Returns the first mistake in PHP's configuration, if there is one.
@@ -252,7 +254,7 @@ impl Environment {
         if self.has_fastcgi_setting.get() {
             return Some(Misconfiguration::SetByFastcgi);
         }
-        if self.has_own_store.get() || self.has_kept_store.get() {
+        if self.is_store_overridden.get() || self.is_store_overridden_for_good.get() {
             return Some(Misconfiguration::StoreChosenByRequest);
         }
         if !hooks::ARE_FUNCTIONS_WRAPPED.load(Ordering::Relaxed) {
@@ -267,31 +269,31 @@ impl Environment {
 
     /// Reads the variables from their source, and adds them to `$_SERVER` and `$_ENV`.
     fn load(&self) -> Result {
-        if let Some(mistake) = self.misconfiguration() {
-            return Err(invalid(mistake.message()));
+        if let Some(problem) = self.misconfiguration() {
+            return Err(invalid(problem.message()));
         }
 
         if self.table.get().is_null() {
-            let keys = self.keys.borrow().clone();
+            let document_keys = self.document_keys.borrow().clone();
             let allowed = self.allowed.borrow().clone();
             let decision = self.decision.borrow().clone();
             let table = match (decision, self.config_cache.builder()) {
-                (Some(decision), _) => self.read_linked(&decision, &allowed)?,
+                (Some(decision), _) => self.load_linked_variables(&decision, &allowed)?,
                 (None, Some(builder)) => builder.variables()?,
-                (None, None) => self.documents.read(&keys, &allowed)?,
+                (None, None) => self.document_cache.read(&document_keys, &allowed)?,
             };
             self.table.set(table);
 
-            if inherited::must_hide() && !self.table.get().is_null() {
+            if inherited::must_hide_inherited() && !self.table.get().is_null() {
                 // SAFETY: these are the request's variables.
-                unsafe { inherited::hide_marked(self.table.get())? };
+                unsafe { inherited::hide_inherited(self.table.get())? };
             }
         }
 
         // SAFETY: each pointer is null or a variable of the request.
         protect(|| unsafe {
-            self.add_to(sys::cfg_superglobal(sys::SERVER_GLOBAL));
-            self.add_to(sys::cfg_superglobal(sys::ENV_GLOBAL));
+            self.add_variables_to(sys::cfg_superglobal(sys::SERVER_GLOBAL));
+            self.add_variables_to(sys::cfg_superglobal(sys::ENV_GLOBAL));
         })
     }
 
@@ -299,16 +301,16 @@ impl Environment {
     ///
     /// # Safety
     /// `value` must be null or writable. This function can bail out.
-    unsafe fn add_to(&self, value: *mut Zval) {
+    unsafe fn add_variables_to(&self, value: *mut Zval) {
         let table = self.table.get();
         // SAFETY: the caller guarantees `value`, and it holds an array once it was merged.
         unsafe {
             if table.is_null() {
                 return;
             }
-            let is_array = merge(value, table);
+            let is_array = merge_into_array(value, table);
             // With threads, the table has `false` for each inherited variable that the request must not see.
-            if is_array && inherited::must_hide() {
+            if is_array && inherited::must_hide_inherited() {
                 sys::cfg_remove_hidden(value, table);
             }
         }
@@ -320,7 +322,7 @@ impl Environment {
 /// # Safety
 /// `value` must be null or writable, and `table` an array. This function can bail out.
 #[inline]
-unsafe fn merge(value: *mut Zval, table: *mut ZendHashTable) -> bool {
+unsafe fn merge_into_array(value: *mut Zval, table: *mut ZendHashTable) -> bool {
     // SAFETY: the caller guarantees both pointers.
     unsafe {
         match value.as_ref().and_then(zval::as_array) {
@@ -362,10 +364,10 @@ pub unsafe extern "C" fn on_modify(
     }
 
     ignore_panic(|| match name {
-        b"cfgstore.env" => *env.keys.borrow_mut() = String::from_utf8_lossy(value).into(),
+        b"cfgstore.env" => *env.document_keys.borrow_mut() = String::from_utf8_lossy(value).into(),
         b"cfgstore.environment" => env
             .links
-            .known
+            .cached
             .borrow_mut()
             .set_setting(&String::from_utf8_lossy(value)),
         b"cfgstore.env_allow" => *env.allowed.borrow_mut() = String::from_utf8_lossy(value).into(),

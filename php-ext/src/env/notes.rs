@@ -25,11 +25,11 @@ use crate::module::globals;
 use crate::read::now_ms;
 
 /// A worker writes the same note again after this time. The note's age then shows whether requests still arrive.
-const REPEAT_MS: u64 = 10_000;
+const REPEAT_INTERVAL_MS: u64 = 10_000;
 const MAX_LINKS: usize = 1_024;
 
 /// The name of this server, as `cfgctl` spells it. php-fpm's workers have got their title before their first request.
-static SERVER: LazyLock<String> = LazyLock::new(|| {
+static SERVER_NAME: LazyLock<String> = LazyLock::new(|| {
     let program = std::fs::read_to_string("/proc/self/comm").unwrap_or_else(|_| "PHP".into());
     match Process::pool_of("self") {
         Some(pool) => format!("pool {pool} of {}", program.trim()),
@@ -55,7 +55,7 @@ pub fn mirror_dir() -> Option<PathBuf> {
 }
 
 /// Writes a note. A failure is no error, because without the note the status only says that it has seen nothing.
-pub fn save(link: &Link, event: Event) {
+pub fn save_note(link: &Link, event: Event) {
     if let Some(dir) = mirror_dir() {
         let _ = Note::new(link, event).save(&dir);
     }
@@ -71,24 +71,24 @@ impl Notes {
             .get(link.directory.as_os_str())
             .copied();
         if next_ms.is_none_or(|next_ms| now_ms() >= next_ms) {
-            self.note_request(link);
+            self.record_served_request(link);
         }
     }
 
     #[cold]
-    fn note_request(&self, link: &Link) {
+    fn record_served_request(&self, link: &Link) {
         let event = Event::Served {
-            server: SERVER.clone(),
+            server: SERVER_NAME.clone(),
             is_built_in: *SAPI == Sapi::BuiltInServer,
         };
-        save(link, event);
+        save_note(link, event);
 
         let mut next_request_ms = self.next_request_ms.borrow_mut();
         // This bounds the memory. It only makes the next request of each link write its note early.
         if next_request_ms.len() >= MAX_LINKS {
             next_request_ms.clear();
         }
-        next_request_ms.insert(link.directory.clone().into(), now_ms() + REPEAT_MS);
+        next_request_ms.insert(link.directory.clone().into(), now_ms() + REPEAT_INTERVAL_MS);
     }
 
     /// Reports it if Laravel is loading a configuration cache that its link does not know. `script` is about to be
@@ -97,21 +97,21 @@ impl Notes {
     /// Some applications load the cache from a fixed path, whatever the link has told them. No change of a variable
     /// reaches their requests.
     #[cold]
-    pub fn check_for_own_cache(&self, script: &[u8]) -> Result {
+    pub fn report_unexpected_cache(&self, script: &[u8]) -> Result {
         if *SAPI == Sapi::CommandLine || now_ms() < self.next_cache_ms.get() || !is_loading_cache() {
             return Ok(());
         }
-        let Some(place) = globals().env.granted() else {
+        let Some(linked_path) = globals().env.granted_path() else {
             return Ok(());
         };
         let file = Path::new(OsStr::from_bytes(script));
-        if place.link.keeps_cache_at(file) {
+        if linked_path.link.keeps_cache_at(file) {
             return Ok(());
         }
 
-        self.next_cache_ms.set(now_ms() + REPEAT_MS);
-        save(&place.link, Event::OwnCache { file: file.into() });
-        left_out::log_hourly(&[wording::own_cache_loaded(&place.link, file)])
+        self.next_cache_ms.set(now_ms() + REPEAT_INTERVAL_MS);
+        save_note(&linked_path.link, Event::OwnCache { file: file.into() });
+        left_out::log_hourly(&[wording::unexpected_cache_loaded(&linked_path.link, file)])
     }
 }
 

@@ -30,16 +30,16 @@ pub struct FileWatch {
 impl FileWatch {
     /// Starts the watch, unless no file can change what the command gets.
     pub fn watch(&self, command: &Command, decision: &Decision) {
-        let files = OpenedFiles::of(command, decision);
+        let files = OpenedFiles::for_command(command, decision);
         self.is_watching.set(files.is_some());
         self.files.replace(files);
 
         if self.is_watching.get() {
             // Two hooks are needed. opcache's file cache can include a script without opening it, and only the
             // compiler's hook sees that.
-            hooks::install();
+            hooks::install_compiler_hooks();
             // SAFETY: a command has one thread, and the extension is never unloaded.
-            unsafe { sys::cfg_watch_reads(may_read) };
+            unsafe { sys::cfg_watch_reads(may_read_file) };
         }
     }
 }
@@ -48,35 +48,35 @@ impl FileWatch {
 ///
 /// # Safety
 /// `path` must be a C string. This function can bail out.
-pub unsafe extern "C" fn may_read(path: *const c_char) -> bool {
+pub unsafe extern "C" fn may_read_file(path: *const c_char) -> bool {
     let env = &globals().env;
     // SAFETY: the caller guarantees this.
     let file = Path::new(OsStr::from_bytes(unsafe { CStr::from_ptr(path) }.to_bytes()));
 
-    let mut is_concerned = false;
+    let mut needs_check = false;
     ignore_panic(|| {
         if file.is_absolute()
-            && let Some(files) = env.opened.files.borrow().as_ref()
+            && let Some(files) = env.file_watch.files.borrow().as_ref()
         {
-            is_concerned = files.concerns(file);
+            needs_check = files.needs_check(file);
         }
     });
     // `boundary` returns `None` if the check has failed, and has raised that error in PHP.
-    !is_concerned || boundary(|| env.before_reading(file)).is_some()
+    !needs_check || boundary(|| env.apply_file_verdict(file)).is_some()
 }
 
 impl Environment {
     /// Obeys the verdict about a file that the command is about to read.
     #[cold]
-    fn before_reading(&self, file: &Path) -> Result {
+    fn apply_file_verdict(&self, file: &Path) -> Result {
         match self.check_file(file) {
             None | Some(FileVerdict::Proceed) => Ok(()),
-            Some(FileVerdict::Log(line)) => left_out::write(line),
-            Some(FileVerdict::Stop(line)) => left_out::stop(line),
+            Some(FileVerdict::Log(line)) => left_out::log_error(line),
+            Some(FileVerdict::Stop(line)) => left_out::abort_request(line),
             Some(FileVerdict::Decide(decision)) => {
                 // Replace the variables of the former decision at once, before the file is read.
                 self.drop_table();
-                self.follow(decision);
+                self.set_pending_decision(decision);
                 self.load_or_fail()
             }
         }
@@ -87,8 +87,8 @@ impl Environment {
     fn check_file(&self, file: &Path) -> Option<FileVerdict> {
         let command = self.command.borrow().clone()?;
         let decision = self.decision.borrow().clone()?;
-        let links = self.links.known.borrow();
-        let stored = self.variant().map(|variant| variant.values());
+        let links = self.links.cached.borrow();
+        let stored = self.variable_set().map(|variable_set| variable_set.values());
         // SAFETY: each name is null, or a string that outlasts the running call.
         let [function, class] = unsafe {
             [
@@ -98,22 +98,22 @@ impl Environment {
             .map(|name| name.as_ref().map(zval::bytes).unwrap_or_default())
         };
 
-        let running = CommandState {
+        let state = CommandState {
             command: &command,
-            facts: &facts::of(Program::Command(&command), &links),
+            facts: &facts::program_facts(Program::Command(&command), &links),
             decision: &decision,
             stored: &stored.unwrap_or_default(),
-            app_envs: &present_app_envs(),
+            app_envs: &current_app_envs(),
             function: &String::from_utf8_lossy(function),
             class,
         };
-        Some(self.opened.files.borrow_mut().as_mut()?.check(file, &running))
+        Some(self.file_watch.files.borrow_mut().as_mut()?.check(file, &state))
     }
 }
 
 /// Returns `APP_ENV` from `$_SERVER`, `$_ENV` and the process. A script may set it in any of them, and frameworks
 /// differ in the one that they prefer.
-fn present_app_envs() -> Vec<String> {
+fn current_app_envs() -> Vec<String> {
     let in_superglobal = |is_server| {
         // SAFETY: the result is null, or a variable of the request.
         let array = zval::as_array(unsafe { sys::cfg_superglobal(is_server).as_ref()? })?;

@@ -20,7 +20,7 @@ use libc::SIGQUIT;
 use super::{left_out, wording};
 
 /// Whether this process was started with SIGQUIT ignored, as a script does for the commands that it starts with `&`.
-static IGNORED_QUIT: LazyLock<bool> = LazyLock::new(|| {
+static IS_SIGQUIT_IGNORED: LazyLock<bool> = LazyLock::new(|| {
     // SAFETY: zeros are a valid action, and without a new one the call only reads.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
@@ -31,12 +31,12 @@ static IGNORED_QUIT: LazyLock<bool> = LazyLock::new(|| {
 
 /// Records the action of SIGQUIT at module startup, because PHP replaces it before it runs any code.
 pub fn startup() {
-    LazyLock::force(&IGNORED_QUIT);
+    LazyLock::force(&IS_SIGQUIT_IGNORED);
 }
 
 /// Where a worker is among the processes of a container.
 #[derive(Clone, Copy, Default)]
-pub struct Position {
+pub struct ProcessTreePosition {
     /// The entrypoint's child that the worker is or descends from. It is `None` on a host, and under `docker exec`.
     pub command: Option<u32>,
     /// Whether a script has started the worker with `&`.
@@ -46,17 +46,17 @@ pub struct Position {
 }
 
 /// Returns the child of the entrypoint that this process is, or descends from.
-pub fn own_command(entrypoint: u32) -> Option<u32> {
+pub fn find_entrypoint_child(entrypoint: u32) -> Option<u32> {
     lineage(std::process::id()).find(|process| parent_process(*process) == Some(entrypoint))
 }
 
 /// Returns the position of a worker, and warns it if it will not follow a change.
-pub fn examine(role: Role) -> Position {
+pub fn inspect_process_tree(role: Role) -> ProcessTreePosition {
     let Some(entrypoint) = Notes::read().entrypoint() else {
-        return Position::default();
+        return ProcessTreePosition::default();
     };
     if role == Role::WithoutPcntl {
-        tell_container(&wording::worker_without_pcntl());
+        warn_in_container_log(&wording::worker_without_pcntl());
     }
 
     // Nothing restarts a worker in two cases:
@@ -65,9 +65,9 @@ pub fn examine(role: Role) -> Position {
     // - It was started with `&` itself. If its parent ignores SIGQUIT too, the `&` was for that parent instead, which
     //   is probably a loop that restarts the worker.
     let parent = std::os::unix::process::parent_id();
-    let is_unsupervised = parent == 0 || (*IGNORED_QUIT && !has_signal(parent, "SigIgn:", SIGQUIT));
+    let is_unsupervised = parent == 0 || (*IS_SIGQUIT_IGNORED && !has_signal(parent, "SigIgn:", SIGQUIT));
     if is_unsupervised && role.follows_changes() {
-        tell_container(&wording::worker_without_supervisor());
+        warn_in_container_log(&wording::worker_without_supervisor());
     }
 
     // The entrypoint gives its command a process group, and a supervisor gives each child another. So no supervisor is
@@ -75,9 +75,9 @@ pub fn examine(role: Role) -> Position {
     // SAFETY: the call has no arguments.
     let leader = unsafe { libc::getpgrp() }.cast_unsigned();
     // If the entrypoint ignores SIGQUIT too, the worker has only inherited that.
-    let is_in_background = *IGNORED_QUIT && !has_signal(entrypoint, "SigIgn:", SIGQUIT);
-    Position {
-        command: own_command(entrypoint),
+    let is_in_background = *IS_SIGQUIT_IGNORED && !has_signal(entrypoint, "SigIgn:", SIGQUIT);
+    ProcessTreePosition {
+        command: find_entrypoint_child(entrypoint),
         is_in_background,
         is_main: !is_in_background && parent_process(leader) == Some(entrypoint),
     }
@@ -85,8 +85,8 @@ pub fn examine(role: Role) -> Position {
 
 /// Writes a warning to the standard error. If a start script discards that, as in `nohup … >/dev/null 2>&1 &`, the line
 /// also goes to the container's log, which is the standard error of process 1.
-fn tell_container(line: &str) {
-    left_out::tell_user(line);
+fn warn_in_container_log(line: &str) {
+    left_out::print_to_stderr(line);
     let is_discarded = std::fs::read_link("/proc/self/fd/2").is_ok_and(|file| file == Path::new("/dev/null"));
     if is_discarded
         && let Ok(mut log) = File::options()

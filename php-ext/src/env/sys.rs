@@ -52,7 +52,7 @@ unsafe extern "C" {
         value_length: usize,
     );
     pub fn cfg_remove_hidden(array: *mut Zval, table: *mut ZendHashTable);
-    pub fn cfg_watch_reads(may_read: unsafe extern "C" fn(*const c_char) -> bool);
+    pub fn cfg_watch_reads(may_read_file: unsafe extern "C" fn(*const c_char) -> bool);
     pub safe fn cfg_prints_fatal_errors() -> bool;
     pub fn cfg_file_name(file: *mut c_void) -> *const ZendStr;
     pub fn cfg_running_function() -> *const ZendStr;

@@ -1,8 +1,8 @@
 //! Records which values of an environment this process has, so that `cfgctl env status` can name those with old ones.
 //!
-//! A web request writes one *word*, a hash of the environment's name and values, into its worker's *slot* in shared
-//! memory, which costs no system call. A command, and a request without a slot, keeps a [`Record`]. That is a lock on a
-//! file, and so works without the shared memory.
+//! A web request writes one packed [`ValuesId`], a hash of the environment's name and values, into its worker's *slot*
+//! in shared memory, which costs no system call. A command, and a request without a slot, keeps a [`Record`]. That is a
+//! lock on a file, and so works without the shared memory.
 //!
 //! A *link* gives the PHP scripts in a directory the variables of an *environment*, an application's set of variables
 //! in the store. With the option `keep-config-cache`, Laravel runs on the values in its *kept cache* on disk instead.
@@ -17,15 +17,15 @@ use cfgstore_links::deployment::is_same;
 use cfgstore_links::frameworks::{self, laravel};
 use cfgstore_links::{Command, KEEP_CONFIG_CACHE, Place, Role};
 
-use super::declared::Variant;
-use super::facts::{AT_START, SAPI, Sapi};
+use super::declared::VariableSet;
+use super::facts::{SAPI, STARTUP_ENV, Sapi};
 use super::sys;
 use crate::engine::zval;
 use crate::failure::Result;
 use crate::module::globals;
 use crate::read::Store;
 
-/// The word in the slot of a worker that has no values.
+/// The id in the slot of a worker that has no values.
 const NO_VALUES: u64 = 0;
 
 thread_local! {
@@ -36,82 +36,91 @@ thread_local! {
 
 /// This thread's slot and record for the running request or command.
 #[derive(Default)]
-pub struct Usage {
-    /// The store whose slot shows the request's values, and the word to write there when the request ends.
+pub struct UsageReporter {
+    /// The store whose slot shows the request's values, and the id to write there when the request ends.
     slot: Cell<Option<(Weak<Store>, u64)>>,
     record: RefCell<Option<Record>>,
     /// Set while a command runs that may write the kept cache.
-    caching: Cell<Option<Box<CachingCommand>>>,
+    caching_command: Cell<Option<Box<CachingCommand>>>,
 }
 
 /// A command that may write Laravel's own configuration cache.
 struct CachingCommand {
     cache: PathBuf,
     /// The version of that file when the command started.
-    former_version: Option<String>,
+    previous_version: Option<String>,
     /// The values that a new cache will have.
     values: Fingerprint,
 }
 
-impl Usage {
+impl UsageReporter {
     /// Records the values of a web request. `has_setting` says whether its link is the pool's `cfgstore.environment`.
     #[inline]
-    pub fn begin_request(&self, place: &Place, variant: &Variant, has_setting: bool) -> Result {
+    pub fn begin_request(
+        &self,
+        linked_path: &Place,
+        variable_set: &VariableSet,
+        has_setting: bool,
+    ) -> Result {
         let store = &globals().registry.default_scope()?.store;
-        let values = variant.recorded;
+        let values = variable_set.values_id;
 
         // The script of a FrankenPHP worker is one endless request, which keeps its values like a command.
         if *SAPI == Sapi::FrankenPhp && is_frankenphp_worker() {
-            let role = if place.path.ends_with(laravel::FRANKENPHP_SCRIPT) {
+            let role = if linked_path.path.ends_with(laravel::FRANKENPHP_SCRIPT) {
                 Role::Octane
             } else {
                 Role::FrankenPhp
             };
-            self.keep_record(store, values_in_effect(place, values), role);
+            self.create_record(store, values_in_effect(linked_path, values), role);
             return Ok(());
         }
 
-        // Choose the word that the slot shows between requests. A pool with `cfgstore.environment` keeps naming its
+        // Choose the id that the slot shows between requests. A pool with `cfgstore.environment` keeps naming its
         // environment, because it is not in the file of links, and the server would not know of it otherwise.
-        let word_afterwards = if has_setting {
+        let idle_id = if has_setting {
             values.with(Fingerprint::NONE).word()
         } else {
             NO_VALUES
         };
-        self.slot.set(Some((Rc::downgrade(store), word_afterwards)));
+        self.slot.set(Some((Rc::downgrade(store), idle_id)));
         // A request that runs on the host's saved copy, as during an outage, uses a record instead of the slot.
-        let is_in_slot = !variant.is_saved && store.stats.report_variables(values.word());
+        let is_in_slot = !variable_set.is_saved && store.stats.report_variables(values.word());
         if !is_in_slot {
-            self.keep_record(store, values, Role::Request);
+            self.create_record(store, values, Role::Request);
         }
         Ok(())
     }
 
     /// Records the values of a command, and returns its role.
     #[cold]
-    pub fn begin_command(&self, place: &Place, command: &Command, values: ValuesId) -> Result<Role> {
-        let plain_role = Role::of(command, &AT_START);
-        let effective = values_in_effect(place, values);
+    pub fn begin_command(&self, linked_path: &Place, command: &Command, values: ValuesId) -> Result<Role> {
+        let base_role = Role::of(command, &STARTUP_ENV);
+        let effective = values_in_effect(linked_path, values);
 
         // A worker stops by itself only with pcntl, and only if no outdated cache would give its successor old values.
         // SAFETY: the name is a C string.
         let has_pcntl = unsafe { !sys::cfg_function_handler(c"pcntl_signal".as_ptr()).is_null() };
         let has_outdated_cache = effective != values;
         let role = if has_outdated_cache {
-            plain_role
+            base_role
         } else if has_pcntl {
-            plain_role.stopping_under(&place.link)
-        } else if plain_role.stopping_under(&place.link) == Role::Worker {
+            base_role.with_auto_restart(&linked_path.link)
+        } else if base_role.with_auto_restart(&linked_path.link) == Role::Worker {
             Role::WithoutPcntl
         } else {
-            plain_role
+            base_role
         };
 
         // Symfony's Messenger may lack the listeners through which it stops on SIGTERM. So it is recorded as a worker
         // that stays, until `worker.rs` has seen that it handles the signal.
-        let is_unproven = plain_role == Role::StayingMessenger && role == Role::Worker;
-        let recorded_role = if is_unproven { Role::StayingMessenger } else { role };
-        self.keep_record(
+        let is_sigterm_unverified = base_role == Role::ManualRestartMessenger && role == Role::Worker;
+        let recorded_role = if is_sigterm_unverified {
+            Role::ManualRestartMessenger
+        } else {
+            role
+        };
+        self.create_record(
             &globals().registry.default_scope()?.store,
             effective,
             recorded_role,
@@ -120,10 +129,10 @@ impl Usage {
         // If this command may build the kept cache, remember that file's version. `end_command` sees from it whether
         // the cache was rebuilt, and then records the values in it.
         if frameworks::applies_dotenv(command)
-            && let Some(cache) = kept_cache_of(place)
+            && let Some(cache) = kept_cache_path(linked_path)
         {
-            self.caching.set(Some(Box::new(CachingCommand {
-                former_version: kept_cache::version(&cache).unwrap_or_default(),
+            self.caching_command.set(Some(Box::new(CachingCommand {
+                previous_version: kept_cache::read_version(&cache).unwrap_or_default(),
                 cache,
                 values: values.fingerprint,
             })));
@@ -131,8 +140,8 @@ impl Usage {
 
         // A forked child needs a record of its own, or it would only appear under the id of its parent.
         IS_COMMAND.set(true);
-        static FOLLOW_FORKS: Once = Once::new();
-        FOLLOW_FORKS.call_once(|| _ = cfgstore_os::on_fork_in_child(record_fork));
+        static REGISTER_FORK_HANDLER: Once = Once::new();
+        REGISTER_FORK_HANDLER.call_once(|| _ = cfgstore_os::on_fork_in_child(renew_record_after_fork));
         Ok(role)
     }
 
@@ -140,8 +149,8 @@ impl Usage {
     /// like a command from before the link. It gets the role of a launcher, which the status does not count as a user
     /// of the values.
     #[cold]
-    pub fn decline(&self, values: ValuesId) -> Result {
-        self.keep_record(
+    pub fn record_without_values(&self, values: ValuesId) -> Result {
+        self.create_record(
             &globals().registry.default_scope()?.store,
             values.with(Fingerprint::NONE),
             Role::Launcher,
@@ -151,7 +160,7 @@ impl Usage {
 
     /// Keeps a record of these values until the request or command ends.
     #[cold]
-    fn keep_record(&self, store: &Rc<Store>, values: ValuesId, role: Role) {
+    fn create_record(&self, store: &Rc<Store>, values: ValuesId, role: Role) {
         let record = Record::new(&store.source().socket_dir(), values, role);
         // An older server has no file for records. The slot serves instead, which the server reads after its upgrade.
         if record.is_err() {
@@ -170,10 +179,10 @@ impl Usage {
 
     #[inline]
     pub fn end_request(&self) {
-        if let Some((store, word)) = self.slot.take()
+        if let Some((store, packed_id)) = self.slot.take()
             && let Some(store) = store.upgrade()
         {
-            store.stats.report_variables(word);
+            store.stats.report_variables(packed_id);
         }
         if *SAPI == Sapi::CommandLine {
             self.end_command();
@@ -185,23 +194,23 @@ impl Usage {
     fn end_command(&self) {
         IS_COMMAND.set(false);
         globals().env.worker.end_command();
-        if let Some(caching) = self.caching.take()
-            && let Ok(Some(version)) = kept_cache::version(&caching.cache)
-            && caching.former_version.as_ref() != Some(&version)
+        if let Some(caching_command) = self.caching_command.take()
+            && let Ok(Some(version)) = kept_cache::read_version(&caching_command.cache)
+            && caching_command.previous_version.as_ref() != Some(&version)
         {
             // Without the note, the cache counts as outdated.
-            let _ = kept_cache::note(&caching.cache, &version, caching.values);
+            let _ = kept_cache::write_fingerprint(&caching_command.cache, &version, caching_command.values);
         }
     }
 }
 
 /// Runs in the child after a fork.
-extern "C" fn record_fork() {
+extern "C" fn renew_record_after_fork() {
     if IS_COMMAND.get() {
         globals()
             .env
             .usage
-            .with_record(|record| record.renew(record.role().of_fork()));
+            .with_record(|record| record.relock_as(record.role().for_forked_child()));
     }
 }
 
@@ -213,28 +222,31 @@ fn is_frankenphp_worker() -> bool {
 }
 
 /// Returns the cache of the Laravel application around a script, if its link keeps that.
-fn kept_cache_of(place: &Place) -> Option<PathBuf> {
-    if !place.link.has(KEEP_CONFIG_CACHE) {
+fn kept_cache_path(linked_path: &Place) -> Option<PathBuf> {
+    if !linked_path.link.has(KEEP_CONFIG_CACHE) {
         return None;
     }
-    let application = place.path.ancestors().find(|folder| laravel::is_in_use(folder))?;
-    place.link.config_cache_in(application)
+    let application = linked_path
+        .path
+        .ancestors()
+        .find(|folder| laravel::is_in_use(folder))?;
+    linked_path.link.config_cache_in(application)
 }
 
 /// Records that the kept cache now has these values, if it is the file that this process has `written`.
-pub fn note_if_kept_cache(place: &Place, written: &Path, values: ValuesId) {
-    if let Some(cache) = kept_cache_of(place)
+pub fn record_if_kept_cache(linked_path: &Place, written: &Path, values: ValuesId) {
+    if let Some(cache) = kept_cache_path(linked_path)
         && is_same(&cache, written)
-        && let Ok(Some(version)) = kept_cache::version(&cache)
+        && let Ok(Some(version)) = kept_cache::read_version(&cache)
     {
         // Without the note, the cache counts as outdated.
-        let _ = kept_cache::note(&cache, &version, values.fingerprint);
+        let _ = kept_cache::write_fingerprint(&cache, &version, values.fingerprint);
     }
 }
 
 /// Returns the values with which the application really runs. A cache that its link keeps outranks the variables.
 #[cold]
-fn values_in_effect(place: &Place, values: ValuesId) -> ValuesId {
-    let cached = kept_cache_of(place).and_then(|cache| kept_cache::values(&cache).ok()?);
+fn values_in_effect(linked_path: &Place, values: ValuesId) -> ValuesId {
+    let cached = kept_cache_path(linked_path).and_then(|cache| kept_cache::read_fingerprint(&cache).ok()?);
     cached.map_or(values, |fingerprint| values.with(fingerprint))
 }

@@ -16,7 +16,7 @@ use super::Misconfiguration;
 use super::worker::Reaction;
 
 impl Misconfiguration {
-    /// Returns the cause and its cure. The line in the log names the link or the setting before them.
+    /// Returns the cause and its remedy. The line in the log names the link or the setting before them.
     pub(super) fn message(self) -> &'static str {
         match self {
             Misconfiguration::SetByFastcgi => {
@@ -66,7 +66,7 @@ pub fn differs_from_server(name: &str) -> String {
 }
 
 /// `artisan key:generate` writes a key into `.env`, where it has no effect.
-pub fn app_key_outranked(environment: &str) -> String {
+pub fn app_key_overridden(environment: &str) -> String {
     let remedy = format!(
         "to change it, keep the present key in APP_PREVIOUS_KEYS, run `php artisan key:generate --show`, and paste the key into `cfgctl env set {environment} APP_KEY`"
     );
@@ -74,7 +74,7 @@ pub fn app_key_outranked(environment: &str) -> String {
 }
 
 /// A script has edited these variables in a dotenv file, which its link outranks.
-pub fn edit_outranked(link: &Link, file: &Path, names: &[&str]) -> String {
+pub fn edit_overridden(link: &Link, file: &Path, names: &[&str]) -> String {
     let environment = link.environment();
     let cause = format!(
         "this edit of {} has no effect, because {environment} outranks it: {}",
@@ -85,7 +85,7 @@ pub fn edit_outranked(link: &Link, file: &Path, names: &[&str]) -> String {
 }
 
 /// Laravel loads a configuration cache that its link does not know.
-pub fn own_cache_loaded(link: &Link, file: &Path) -> String {
+pub fn unexpected_cache_loaded(link: &Link, file: &Path) -> String {
     let cause = format!(
         "Laravel loads {}, which no change of {} reaches",
         file.display(),
@@ -95,10 +95,10 @@ pub fn own_cache_loaded(link: &Link, file: &Path) -> String {
 }
 
 /// `config:cache` cannot write the file that asks for a new cache.
-pub fn stamp_not_written(stamp: &Path, error: &io::Error) -> String {
+pub fn marker_not_written(marker: &Path, error: &io::Error) -> String {
     let cause = format!(
         "Laravel's configuration is not cached anew, because {} cannot be written: {error}",
-        stamp.display()
+        marker.display()
     );
     log_line(&cause, "run this command as a user who may write there")
 }
@@ -124,9 +124,11 @@ pub fn older_cache_kept(dotenv: &Path, error: &CacheError) -> String {
 /// The variables of this long-running command have changed.
 pub fn variables_changed(link: &Link, reaction: Reaction) -> String {
     let outcome = match reaction {
-        Reaction::Stops => "stops, so that its supervisor starts it with the new ones",
-        Reaction::StaysWithoutPcntl => "keeps the old ones until you restart it, because its PHP lacks pcntl",
-        Reaction::Stays => "keeps the old ones until you restart it",
+        Reaction::Exit => "stops, so that its supervisor starts it with the new ones",
+        Reaction::ContinueWithoutPcntl => {
+            "keeps the old ones until you restart it, because its PHP lacks pcntl"
+        }
+        Reaction::Continue => "keeps the old ones until you restart it",
     };
     let name = link.environment();
     let id = std::process::id();

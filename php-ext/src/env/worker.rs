@@ -29,10 +29,10 @@ use cfgstore_mirror::boot_ms;
 use ext_php_rs::types::Zval;
 use ext_php_rs::zend::ExecuteData;
 
-use super::declared::Variant;
-use super::facts::AT_START;
-use super::hooks::Original;
-use super::succession::{self, PROOF_MS, Succession};
+use super::declared::VariableSet;
+use super::facts::STARTUP_ENV;
+use super::hooks::OriginalFn;
+use super::succession::{self, MIN_HEALTHY_UPTIME_MS, WorkerLifecycle};
 use super::sys::{self, Handler};
 use super::{left_out, wording};
 use crate::engine::sys::cfg_has_exception;
@@ -41,40 +41,41 @@ use crate::failure::{Result, boundary};
 use crate::module::globals;
 use crate::read::now_ms;
 
-/// Each worker waits for a random part of this time, so that they do not all boot at once.
-const STAGGER_MS: u64 = 3_000;
+/// Each worker waits for a random time up to this limit, so that they do not all boot at once.
+const MAX_JITTER_MS: u64 = 3_000;
 /// The bounds of the time after which a job counts as long. Horizon takes no new job while it stops, so its master does
 /// not begin to stop while a long job runs.
 const LONG_JOB_SECS: RangeInclusive<u32> = 2..=30;
 /// A busy Horizon may always have a long job. After this time, the status asks the user to restart it.
-const MAX_QUIET_WAIT_MS: u64 = 600_000;
+const MAX_IDLE_WAIT_MS: u64 = 600_000;
 /// The limit for a call to the store during a check.
-const TIMEOUT: Duration = Duration::from_secs(1);
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The classes that call [`FUNCTIONS`] only outside of a job, and stop in good order on SIGTERM.
-const LOOPS: [&[&[u8]]; 2] = [&laravel::WORKER_LOOPS, &symfony::WORKER_LOOPS];
+/// The classes that call [`HOOKED_FUNCTIONS`] only outside of a job, and stop in good order on SIGTERM.
+const LOOP_CLASSES: [&[&[u8]]; 2] = [&laravel::WORKER_LOOP_CLASSES, &symfony::WORKER_LOOP_CLASSES];
 /// The functions in which a command looks for a change. An idle loop calls one of the first two, and a busy one the
 /// others.
-const FUNCTIONS: [(&CStr, Handler); 4] = [
-    (c"sleep", check_after::<0>),
-    (c"usleep", check_after::<1>),
-    (c"pcntl_alarm", check_after::<2>),
-    (c"pcntl_signal_dispatch", check_after::<3>),
+const HOOKED_FUNCTIONS: [(&CStr, Handler); 4] = [
+    (c"sleep", call_and_check::<0>),
+    (c"usleep", call_and_check::<1>),
+    (c"pcntl_alarm", call_and_check::<2>),
+    (c"pcntl_signal_dispatch", call_and_check::<3>),
 ];
-static ORIGINALS: [Original<Handler>; FUNCTIONS.len()] = [const { Original::new() }; FUNCTIONS.len()];
+static ORIGINALS: [OriginalFn<Handler>; HOOKED_FUNCTIONS.len()] =
+    [const { OriginalFn::new() }; HOOKED_FUNCTIONS.len()];
 
 /// The watch of a linked command over its variables. It stays empty in a web server.
 #[derive(Default)]
-pub struct Worker {
+pub struct WorkerMonitor {
     /// `None` outside of commands, and once the change was handled.
-    watch: Cell<Option<Box<Watch>>>,
+    watch: Cell<Option<Box<ChangeWatch>>>,
     /// `None` if nobody expects a successor.
-    succession: RefCell<Option<Succession>>,
+    lifecycle: RefCell<Option<WorkerLifecycle>>,
 }
 
 /// The state with which a command notices a change, and chooses the moment for its exit.
-struct Watch {
-    place: Rc<Place>,
+struct ChangeWatch {
+    linked_path: Rc<Place>,
     /// A separate connection to the store. The script may have fixed its own one at a single revision, which would hide
     /// all changes.
     source: Source,
@@ -87,20 +88,20 @@ struct Watch {
     /// Whether the previous check has found a change. The worker exits only if the next one, after a random delay,
     /// agrees.
     was_outdated: bool,
-    /// Whether the command is known to run one of [`LOOPS`]. Calls from other code are ignored then.
+    /// Whether the command is known to run one of [`LOOP_CLASSES`]. Calls from other code are ignored then.
     has_known_loop: bool,
     /// The command's role if it does not stop by itself.
-    staying_role: Role,
+    manual_role: Role,
     started_ms: u64,
     /// Since when the command has been waiting for a good moment to exit.
-    due_since_ms: Option<u64>,
+    waiting_since_ms: Option<u64>,
     lacks_pcntl: bool,
     /// Whether this is a Messenger worker that has not yet been seen to handle SIGTERM. Until then, its record says
     /// that it does not stop by itself.
-    is_unproven: bool,
+    is_sigterm_unverified: bool,
 }
 
-/// The code that has called one of [`FUNCTIONS`].
+/// The code that has called one of [`HOOKED_FUNCTIONS`].
 struct Caller<'a> {
     /// The class of the calling method. It is empty for a caller outside of any class.
     class: &'a [u8],
@@ -114,41 +115,48 @@ struct Caller<'a> {
 #[derive(Clone, Copy, PartialEq)]
 pub enum Reaction {
     /// It exits in good order.
-    Stops,
+    Exit,
     /// It keeps running, although it would stop if its PHP had the extension pcntl.
-    StaysWithoutPcntl,
+    ContinueWithoutPcntl,
     /// It keeps running.
-    Stays,
+    Continue,
 }
 
-impl Worker {
+impl WorkerMonitor {
     /// Starts to watch the variables that a command has just got.
-    pub fn watch(&self, place: &Rc<Place>, command: &Command, variant: &Variant, role: Role) -> Result {
+    pub fn watch(
+        &self,
+        linked_path: &Rc<Place>,
+        command: &Command,
+        variable_set: &VariableSet,
+        role: Role,
+    ) -> Result {
         let store = &globals().registry.default_scope()?.store;
         let options = Options {
-            call_timeout: TIMEOUT,
+            call_timeout: CALL_TIMEOUT,
             ..store.source().options().clone()
         };
-        self.watch.set(Some(Box::new(Watch {
-            place: place.clone(),
+        self.watch.set(Some(Box::new(ChangeWatch {
+            linked_path: linked_path.clone(),
             source: Source::with_options(options, Mode::NoThread)?,
-            digest: variant.digest,
-            is_canary: !variant.canaries.is_empty(),
+            digest: variable_set.digest,
+            is_canary: !variable_set.canaries.is_empty(),
             next_check_ms: now_ms() + CHECK_EVERY_MS,
             was_outdated: false,
             has_known_loop: frameworks::follows_changes(command),
-            staying_role: Role::of(command, &AT_START),
+            manual_role: Role::of(command, &STARTUP_ENV),
             started_ms: now_ms(),
-            due_since_ms: None,
+            waiting_since_ms: None,
             lacks_pcntl: role == Role::WithoutPcntl,
-            is_unproven: role == Role::Worker && Role::of(command, &AT_START) == Role::StayingMessenger,
+            is_sigterm_unverified: role == Role::Worker
+                && Role::of(command, &STARTUP_ENV) == Role::ManualRestartMessenger,
         })));
-        self.succession
-            .replace(Succession::begin(&place.link, command, role));
+        self.lifecycle
+            .replace(WorkerLifecycle::report_start(&linked_path.link, command, role));
 
-        static WRAP: Once = Once::new();
-        WRAP.call_once(|| {
-            for (original, (name, wrapper)) in ORIGINALS.iter().zip(FUNCTIONS) {
+        static INSTALL_HOOKS: Once = Once::new();
+        INSTALL_HOOKS.call_once(|| {
+            for (original, (name, wrapper)) in ORIGINALS.iter().zip(HOOKED_FUNCTIONS) {
                 // SAFETY: this happens once, and the name is a C string.
                 unsafe { original.wrap(sys::cfg_function_handler(name.as_ptr()), wrapper) };
             }
@@ -159,29 +167,29 @@ impl Worker {
     /// Reports how the worker has ended. This must precede the end of the process's record.
     #[cold]
     pub fn end_command(&self) {
-        if let Some(succession) = self.succession.take() {
-            succession.end();
+        if let Some(lifecycle) = self.lifecycle.take() {
+            lifecycle.report_exit();
         }
     }
 
-    /// Runs after each call of one of [`FUNCTIONS`], and reacts to a change if this is a good moment.
-    fn check(&self, caller: &Caller<'_>) -> Result {
-        let is_in_loop = LOOPS.iter().any(|classes| classes.contains(&caller.class));
+    /// Runs after each call of one of [`HOOKED_FUNCTIONS`], and reacts to a change if this is a good moment.
+    fn on_hooked_call(&self, caller: &Caller<'_>) -> Result {
+        let is_in_loop = LOOP_CLASSES.iter().any(|classes| classes.contains(&caller.class));
         self.report_activity(caller, is_in_loop);
 
         // The watch is put back unless this call handles a change.
         let Some(mut watch) = self.watch.take() else {
             return Ok(());
         };
-        watch.vouch_for_horizon(caller);
+        watch.report_horizon_working(caller);
 
         // Symfony's Messenger has now shown that it can stop in good order.
-        if watch.is_unproven && is_in_loop && protect(|| sys::cfg_handles_sigterm())? {
-            watch.is_unproven = false;
+        if watch.is_sigterm_unverified && is_in_loop && protect(|| sys::cfg_handles_sigterm())? {
+            watch.is_sigterm_unverified = false;
             globals()
                 .env
                 .usage
-                .with_record(|record| record.renew(Role::Worker));
+                .with_record(|record| record.relock_as(Role::Worker));
         }
 
         // In a command with a known loop, a call from other code comes from a job, which must not be disturbed.
@@ -196,37 +204,40 @@ impl Worker {
 
     /// Tells the host's status whether the worker is paused or in a job, and that it is alive.
     fn report_activity(&self, caller: &Caller<'_>, is_in_loop: bool) {
-        if laravel::PAUSES.iter().any(|(class, ..)| *class == caller.class) {
+        if laravel::PAUSE_PROPERTIES
+            .iter()
+            .any(|(class, ..)| *class == caller.class)
+        {
             globals()
                 .env
                 .usage
                 .with_record(|record| record.set_activity(caller.activity));
         }
-        if let Some(succession) = self.succession.borrow_mut().as_mut() {
-            succession.observe(is_in_loop, caller.is_quitting);
+        if let Some(lifecycle) = self.lifecycle.borrow_mut().as_mut() {
+            lifecycle.on_heartbeat(is_in_loop, caller.is_quitting);
         }
     }
 
     /// Logs the change, and stops the worker if it can stop in good order.
-    fn react_to_change(&self, watch: &Watch, is_in_loop: bool) -> Result {
+    fn react_to_change(&self, watch: &ChangeWatch, is_in_loop: bool) -> Result {
         let can_stop =
-            is_in_loop && !watch.place.link.has(NO_RESTART) && protect(|| sys::cfg_handles_sigterm())?;
+            is_in_loop && !watch.linked_path.link.has(NO_RESTART) && protect(|| sys::cfg_handles_sigterm())?;
         let reaction = if can_stop {
-            Reaction::Stops
+            Reaction::Exit
         } else if watch.lacks_pcntl {
-            Reaction::StaysWithoutPcntl
+            Reaction::ContinueWithoutPcntl
         } else {
-            Reaction::Stays
+            Reaction::Continue
         };
-        left_out::write(wording::variables_changed(&watch.place.link, reaction))?;
+        left_out::log_error(wording::variables_changed(&watch.linked_path.link, reaction))?;
 
-        if reaction != Reaction::Stops {
-            watch.ask_for_restart();
+        if reaction != Reaction::Exit {
+            watch.mark_as_needing_restart();
             return Ok(());
         }
 
-        if let Some(succession) = self.succession.borrow_mut().as_mut() {
-            succession.leave(&watch.place);
+        if let Some(lifecycle) = self.lifecycle.borrow_mut().as_mut() {
+            lifecycle.report_exit_for_change(&watch.linked_path);
         }
         // SAFETY: pcntl's handler only queues the signal.
         unsafe { libc::raise(libc::SIGTERM) };
@@ -234,26 +245,27 @@ impl Worker {
     }
 }
 
-impl Watch {
+impl ChangeWatch {
     /// Lets a worker of Horizon confirm that the values work. The master cannot, because it needs no database.
-    fn vouch_for_horizon(&self, caller: &Caller<'_>) {
-        let is_worker_of_horizon = self.is_part_of_horizon() && caller.class == laravel::QUEUE_LOOP;
-        if is_worker_of_horizon && !caller.is_quitting && now_ms() >= self.started_ms + PROOF_MS {
-            static CONFIRMED: Once = Once::new();
-            CONFIRMED.call_once(succession::confirm_master);
+    fn report_horizon_working(&self, caller: &Caller<'_>) {
+        let is_worker_of_horizon = self.is_part_of_horizon() && caller.class == laravel::QUEUE_WORKER_CLASS;
+        if is_worker_of_horizon && !caller.is_quitting && now_ms() >= self.started_ms + MIN_HEALTHY_UPTIME_MS
+        {
+            static REPORTED: Once = Once::new();
+            REPORTED.call_once(succession::mark_horizon_master_working);
         }
     }
 
     fn is_part_of_horizon(&self) -> bool {
-        self.staying_role == Role::StayingHorizon
+        self.manual_role == Role::ManualRestartHorizon
     }
 
     /// Changes the record to a role that does not stop by itself, so that the status tells the user how to restart this
     /// process.
-    fn ask_for_restart(&self) {
+    fn mark_as_needing_restart(&self) {
         globals().env.usage.with_record(|record| {
             if record.role().follows_changes() {
-                record.renew(self.staying_role);
+                record.relock_as(self.manual_role);
             }
         });
     }
@@ -261,8 +273,8 @@ impl Watch {
     /// Returns whether a worker with changed variables waits for a better moment, and keeps track of that wait.
     fn postpones_exit(&mut self, caller: &Caller<'_>) -> bool {
         let checked_ms = now_ms();
-        let due_since_ms = *self.due_since_ms.get_or_insert(checked_ms);
-        let waited_ms = checked_ms - due_since_ms;
+        let waiting_since_ms = *self.waiting_since_ms.get_or_insert(checked_ms);
+        let waited_ms = checked_ms - waiting_since_ms;
         if !self.must_wait(caller, waited_ms) {
             return false;
         }
@@ -270,12 +282,14 @@ impl Watch {
         // A pause does not count as waiting, and the worker checks again as soon as it continues.
         if caller.activity == Some(Activity::Paused) {
             self.next_check_ms = 0;
-            self.due_since_ms = None;
+            self.waiting_since_ms = None;
         }
         // Horizon's master has waited too long for a quiet moment, so the status asks the user to restart it.
-        if caller.class == laravel::HORIZON_LOOP && caller.activity.is_none() && waited_ms > MAX_QUIET_WAIT_MS
+        if caller.class == laravel::HORIZON_MASTER_CLASS
+            && caller.activity.is_none()
+            && waited_ms > MAX_IDLE_WAIT_MS
         {
-            self.ask_for_restart();
+            self.mark_as_needing_restart();
         }
         true
     }
@@ -285,14 +299,15 @@ impl Watch {
         // The successor of a paused process would not be paused. Only a worker of Horizon may go, because its
         // supervisor keeps the pause, and then starts a successor with the new values.
         if caller.activity == Some(Activity::Paused) {
-            let is_worker_of_horizon = self.is_part_of_horizon() && caller.class == laravel::QUEUE_LOOP;
+            let is_worker_of_horizon =
+                self.is_part_of_horizon() && caller.class == laravel::QUEUE_WORKER_CLASS;
             return !is_worker_of_horizon;
         }
 
         // Horizon's master waits for all running jobs before it exits, and no new job is taken meanwhile. So it does
         // not begin to exit during a long job.
-        if caller.class == laravel::HORIZON_LOOP {
-            return self.has_occupied_descendant(waited_ms);
+        if caller.class == laravel::HORIZON_MASTER_CLASS {
+            return self.has_busy_descendant(waited_ms);
         }
 
         // Horizon does not restart a process again within its cooldown, so an early exit would leave the queue without
@@ -301,7 +316,7 @@ impl Watch {
     }
 
     /// Returns whether a process below this one is paused, or is in a long job.
-    fn has_occupied_descendant(&self, waited_ms: u64) -> bool {
+    fn has_busy_descendant(&self, waited_ms: u64) -> bool {
         // A job counts as long once it has run for half of the time that the master has waited, within `LONG_JOB_SECS`.
         // So a job from before the change always counts as long. But jobs of 5 seconds, for example, stop counting
         // after a wait of 10 seconds, and a steady flow of them cannot put the restart off for ever.
@@ -310,11 +325,11 @@ impl Watch {
         let records = Records::read(&self.source.socket_dir()).unwrap_or_default();
         records.activities.into_iter().any(|(id, activity)| {
             let mut ancestors = cfgstore_os::lineage(id);
-            let is_occupied = match activity {
+            let is_busy = match activity {
                 Activity::Paused => true,
                 Activity::JobSince(secs) => boot_secs().saturating_sub(secs) >= long_secs,
             };
-            is_occupied && ancestors.any(|ancestor| ancestor == std::process::id())
+            is_busy && ancestors.any(|ancestor| ancestor == std::process::id())
         })
     }
 
@@ -328,7 +343,7 @@ impl Watch {
         // An error counts as no change, because a worker with old values is better than a successor that cannot start.
         let is_outdated = self.is_outdated().unwrap_or(false);
         let delay_ms = if is_outdated {
-            RandomState::new().hash_one(std::process::id()) % STAGGER_MS
+            RandomState::new().hash_one(std::process::id()) % MAX_JITTER_MS
         } else {
             CHECK_EVERY_MS
         };
@@ -342,22 +357,22 @@ impl Watch {
     /// Returns whether a new process would get other variables. It fails if that process could not read them.
     fn is_outdated(&mut self) -> cfgstore_client::Result<bool> {
         let links = &globals().env.links;
-        links.refresh();
-        match links.known.borrow().covering(&self.place.path) {
-            Some(place) => self.place = place,
+        links.reload_if_due();
+        match links.cached.borrow().covering(&self.linked_path.path) {
+            Some(linked_path) => self.linked_path = linked_path,
             // The link is the parent's `cfgstore.environment`, which this command uses with CFGSTORE_LINK=on. It is not
             // in the file of links, and so has not been removed.
-            None if AT_START.parent_link.as_ref() == Some(&self.place.link) => {}
+            None if STARTUP_ENV.parent_link.as_ref() == Some(&self.linked_path.link) => {}
             // The link was removed, so a new process would get no variables.
             None => return Ok(true),
         }
 
-        let name: Name = self.place.link.environment().parse()?;
+        let name: Name = self.linked_path.link.environment().parse()?;
         // The basis is the host's live or saved copy of the store. The overrides are local values that outrank it.
         let basis = self.source.basis_of(&name)?;
         let overrides = self.source.overrides(&name)?;
-        let present_digest = basis.digest(&name, self.is_canary)? ^ overrides.digest();
-        if present_digest == self.digest {
+        let current_digest = basis.digest(&name, self.is_canary)? ^ overrides.digest();
+        if current_digest == self.digest {
             return Ok(false);
         }
 
@@ -374,8 +389,8 @@ fn boot_secs() -> u32 {
     (boot_ms() / 1_000) as u32
 }
 
-/// Wraps one of [`FUNCTIONS`]. After the original, it finds out from the call stack what the worker is doing.
-unsafe extern "C" fn check_after<const INDEX: usize>(frame: *mut ExecuteData, result: *mut Zval) {
+/// Wraps one of [`HOOKED_FUNCTIONS`]. After the original, it finds out from the call stack what the worker is doing.
+unsafe extern "C" fn call_and_check<const INDEX: usize>(frame: *mut ExecuteData, result: *mut Zval) {
     // SAFETY: the arguments are the engine's, and the name of a running class is null or a string.
     unsafe {
         ORIGINALS[INDEX].get()(frame, result);
@@ -387,12 +402,12 @@ unsafe extern "C" fn check_after<const INDEX: usize>(frame: *mut ExecuteData, re
             .find(|class| !class.starts_with(symfony::CLOCK_NAMESPACE))
             .unwrap_or_default();
 
-        let activity = match laravel::PAUSES
+        let activity = match laravel::PAUSE_PROPERTIES
             .iter()
             .find(|(pausing_class, ..)| *pausing_class == class)
         {
             // Horizon only looks paused while it waits for its children to end.
-            Some(_) if sys::cfg_caller_is(frame, laravel::HORIZON_ENDING.as_ptr()) => None,
+            Some(_) if sys::cfg_caller_is(frame, laravel::HORIZON_TERMINATE_METHOD.as_ptr()) => None,
             // The loop's property shows a pause.
             Some((_, property, when_paused))
                 if sys::cfg_caller_has(frame, property.as_ptr(), *when_paused) =>
@@ -401,21 +416,21 @@ unsafe extern "C" fn check_after<const INDEX: usize>(frame: *mut ExecuteData, re
             }
             // The loop is about to run a job: its method has got an object, and not null.
             Some(_)
-                if sys::cfg_caller_is(frame, laravel::BEFORE_JOB.as_ptr())
+                if sys::cfg_caller_is(frame, laravel::BEFORE_JOB_METHOD.as_ptr())
                     && sys::cfg_caller_got_object(frame) =>
             {
                 Some(Activity::JobSince(boot_secs()))
             }
             _ => None,
         };
-        let is_quitting = class == laravel::QUEUE_LOOP
-            && laravel::QUITTING
+        let is_quitting = class == laravel::QUEUE_WORKER_CLASS
+            && laravel::QUIT_PROPERTIES
                 .iter()
                 .any(|name| sys::cfg_caller_has(frame, name.as_ptr(), true));
 
         if !cfg_has_exception() {
             boundary(|| {
-                globals().env.worker.check(&Caller {
+                globals().env.worker.on_hooked_call(&Caller {
                     class,
                     activity,
                     is_quitting,

@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 use std::ffi::c_void;
 
-use cfgstore_config_cache::{BuildRole, BuilderInput, supervise};
+use cfgstore_config_cache::{BuildRole, BuilderInput, run_supervisor};
 use ext_php_rs::types::{ZendHashTable, Zval};
 
 use super::configuration::compile;
@@ -17,7 +17,7 @@ use crate::env::{cache, sys};
 use crate::failure::Result;
 
 /// The script that serializes the configuration, and writes it to the stream `CFGSTORE_RESULT`.
-const SERIALIZE: &str = include_str!("serialize.php");
+const SERIALIZE_SCRIPT: &str = include_str!("serialize.php");
 
 /// The state of a process that is a builder.
 pub struct Builder {
@@ -32,15 +32,15 @@ impl Builder {
     ///
     /// # Safety
     /// Only one thread may run.
-    pub unsafe fn of_process() -> Option<Builder> {
+    pub unsafe fn init_for_process() -> Option<Builder> {
         // SAFETY: the caller guarantees the same.
-        let role = unsafe { BuildRole::take() }?;
+        let role = unsafe { BuildRole::take_from_env() }?;
         if role == BuildRole::Supervisor {
-            let has_failed = supervise().is_err();
+            let has_failed = run_supervisor().is_err();
             std::process::exit(i32::from(has_failed));
         }
         // Without its variables, the application would write a real cache of its defaults.
-        let Ok(input) = BuilderInput::read() else {
+        let Ok(input) = BuilderInput::read_from_stdin() else {
             std::process::exit(1);
         };
         Some(Builder {
@@ -51,14 +51,14 @@ impl Builder {
 
     /// Returns a new array of the variables.
     pub fn variables(&self) -> Result<*mut ZendHashTable> {
-        cache::array_of(&cache::value_of(&self.input.variables)?)
+        cache::to_request_array(&cache::to_immutable_array(&self.input.variables)?)
     }
 
     /// Compiles the script that runs when `config:cache` requires the file that it believes to have written. The script
     /// gets [`Builder::text`] as its value, and sends the configuration to the supervisor.
     pub fn compile(&self) -> Result<*mut c_void> {
         let result = format!("php://fd/{}", self.input.result);
-        let script = SERIALIZE
+        let script = SERIALIZE_SCRIPT
             .trim_start_matches("<?php")
             .replace("CFGSTORE_RESULT", &result);
 

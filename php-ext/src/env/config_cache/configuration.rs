@@ -15,7 +15,7 @@ use crate::failure::Result;
 use crate::read::Value;
 
 /// The script for a configuration without objects. [`compile`] puts the array in the place of the literal.
-const RETURN_VALUE: &[u8] = b"return 'CFGSTORE_VALUE';";
+const RETURN_VALUE_SCRIPT: &[u8] = b"return 'CFGSTORE_VALUE';";
 
 /// One application's configuration, ready to be given to requests.
 pub struct Configuration {
@@ -28,7 +28,7 @@ pub struct Configuration {
 impl Configuration {
     /// Restores a configuration from the output of `serialize.php`. Returns `None` if this PHP cannot restore it. It
     /// may run an autoloader.
-    pub fn restore(mut serialized: Vec<u8>) -> Result<Option<Configuration>> {
+    pub fn deserialize(mut serialized: Vec<u8>) -> Result<Option<Configuration>> {
         let length = serialized.len();
         serialized.push(0);
         let mut parts = Zval::new();
@@ -42,8 +42,8 @@ impl Configuration {
             return Ok(None);
         };
         let script = match part(b"objects").and_then(zval::as_string).map(zval::bytes) {
-            None => RETURN_VALUE.into(),
-            Some(objects) if can_create(objects)? => [
+            None => RETURN_VALUE_SCRIPT.into(),
+            Some(objects) if can_create_objects(objects)? => [
                 b"return array_replace_recursive('CFGSTORE_VALUE', ",
                 objects,
                 b");",
@@ -73,15 +73,15 @@ impl Configuration {
 ///
 /// That fails if a file in `config/` declares their class, because a cached request does not load those files. The
 /// failure must be found now: once Laravel has been told that a cache exists, it would be a fatal error.
-fn can_create(objects: &[u8]) -> Result<bool> {
-    let trial = [
+fn can_create_objects(objects: &[u8]) -> Result<bool> {
+    let probe = [
         b"(static function () { try { return (bool) ",
         objects,
         b"; } catch (Throwable) { return false; } })()",
     ]
     .concat();
     // SAFETY: the text comes with its length.
-    protect(|| unsafe { sys::cfg_is_expression_true(trial.as_ptr(), trial.len()) })
+    protect(|| unsafe { sys::cfg_is_expression_true(probe.as_ptr(), probe.len()) })
 }
 
 /// Compiles a script in which the literal `'CFGSTORE_VALUE'` stands for a value.
@@ -93,5 +93,5 @@ pub fn compile(script: &[u8], value: &Zval) -> Result<*mut c_void> {
 /// Compiles a script that returns an empty array, for the `config:cache` that requires the file that it has just
 /// written.
 pub fn compile_empty() -> Result<*mut c_void> {
-    compile(RETURN_VALUE, &Shared::new(zval::empty_array()))
+    compile(RETURN_VALUE_SCRIPT, &Shared::new(zval::empty_array()))
 }

@@ -10,7 +10,7 @@ use std::rc::{Rc, Weak};
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
-use cfgstore_config_cache::remove_canaries;
+use cfgstore_config_cache::remove_canary_records;
 use cfgstore_link_fallback::SavedEnvironment;
 use cfgstore_links::Link;
 use cfgstore_local::environment::digest;
@@ -21,7 +21,7 @@ use crate::read::Store;
 
 /// The source of one set of variables.
 pub struct Origin {
-    holder: KeyHolder,
+    key_source: KeySource,
     /// The environment.
     pub name: Name,
     pub cluster_id: u64,
@@ -33,7 +33,7 @@ pub struct Origin {
 }
 
 /// The source of the environment's encryption keys.
-enum KeyHolder {
+enum KeySource {
     Mirror(Weak<Store>),
     Saved(Rc<SavedEnvironment>),
 }
@@ -42,16 +42,16 @@ impl Origin {
     /// Returns whether this PHP caches the configuration under a link. A command does not: its shell's variables
     /// outrank the stored ones, so each command could need another cache.
     pub fn is_needed(link: &Link) -> bool {
-        link.caches_config() && !facts::has_shell()
+        link.caches_config() && !facts::is_cli_or_cli_server()
     }
 
     #[cold]
-    pub fn of_mirror(store: &Rc<Store>, name: &Name) -> Result<Origin> {
+    pub fn from_mirror(store: &Rc<Store>, name: &Name) -> Result<Origin> {
         let snapshot = store.snapshot()?;
         // Only the published values count, and not those that a running release proposes.
         let with_candidates = false;
         Ok(Origin {
-            holder: KeyHolder::Mirror(Rc::downgrade(store)),
+            key_source: KeySource::Mirror(Rc::downgrade(store)),
             name: name.clone(),
             cluster_id: snapshot.cluster_id(),
             revision: snapshot.revision(),
@@ -61,9 +61,9 @@ impl Origin {
         })
     }
 
-    pub fn of_saved(saved: &Rc<SavedEnvironment>, name: &Name) -> Origin {
+    pub fn from_saved_copy(saved: &Rc<SavedEnvironment>, name: &Name) -> Origin {
         Origin {
-            holder: KeyHolder::Saved(saved.clone()),
+            key_source: KeySource::Saved(saved.clone()),
             name: name.clone(),
             cluster_id: saved.cluster_id,
             revision: saved.revision,
@@ -74,18 +74,18 @@ impl Origin {
 
     /// Returns the environment's encryption keys, or `None` if this process cannot get them.
     pub fn keys(&self) -> Option<Keyring> {
-        match &self.holder {
-            KeyHolder::Mirror(store) => store.upgrade()?.source().environment_keyring(&self.name).ok()?,
-            KeyHolder::Saved(saved) => saved.keyring(),
+        match &self.key_source {
+            KeySource::Mirror(store) => store.upgrade()?.source().environment_keyring(&self.name).ok()?,
+            KeySource::Saved(saved) => saved.keyring(),
         }
     }
 
     /// Deletes the caches of canaries when their release has ended. `has_release` says whether one is running now. A
     /// new build would delete them too, but a withdrawn release changes no published value, and so causes no build.
-    pub fn follow_releases(&self, has_release: bool) {
+    pub fn remove_finished_canaries(&self, has_release: bool) {
         let had_release = self.may_have_canaries.replace(has_release);
         if had_release && !has_release {
-            remove_canaries(self.cluster_id, self.name.as_str());
+            remove_canary_records(self.cluster_id, self.name.as_str());
         }
     }
 }

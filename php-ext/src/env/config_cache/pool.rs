@@ -16,7 +16,7 @@ use ext_php_rs::types::Zval;
 use super::sys::{self, Visitor};
 use crate::engine::sys::php_ini_get_configuration_hash;
 use crate::engine::zval;
-use crate::env::facts::AT_START;
+use crate::env::facts::STARTUP_ENV;
 use crate::env::sys::cfg_function_handler;
 use crate::failure::Result;
 use crate::module::globals;
@@ -28,8 +28,8 @@ const MASTER_VARIABLES: [&str; 3] = ["CFGSTORE_CONFIG", "CFGSTORE_LINKS", "LD_LI
 const COMMAND_LINE_FUNCTIONS: [&CStr; 2] = [c"pcntl_exec", c"pcntl_fork"];
 
 /// The variables of this process. They are read before any script runs, which could `putenv()` an `LD_PRELOAD`.
-pub static PROCESS: LazyLock<Vec<(OsString, OsString)>> = LazyLock::new(|| {
-    let mut variables = AT_START.own.clone();
+pub static PROCESS_VARIABLES: LazyLock<Vec<(OsString, OsString)>> = LazyLock::new(|| {
+    let mut variables = STARTUP_ENV.own.clone();
     // A thread-safe PHP keeps the variables of its start, because scripts in other threads may have changed the present
     // ones.
     if !ext_php_rs::PHP_ZTS {
@@ -37,20 +37,20 @@ pub static PROCESS: LazyLock<Vec<(OsString, OsString)>> = LazyLock::new(|| {
         variables.retain(|name, _| MASTER_VARIABLES.iter().any(|kept| name == kept));
         variables.extend(std::env::vars_os());
     }
-    // The builder gets the store's password as a setting instead; see `add_login`.
+    // The builder gets the store's password as a setting instead; see `add_login_settings`.
     variables.remove(OsStr::new(PASSWORD_VARIABLE));
     variables.into_iter().collect()
 });
 
 /// Describes this PHP as the running request finds it.
-pub fn current() -> Result<Pool> {
+pub fn describe_current() -> Result<Pool> {
     let path = |bytes: &[u8]| PathBuf::from(OsStr::from_bytes(bytes));
     let text = |name| {
-        constant(name)
+        php_constant(name)
             .and_then(zval::as_string)
             .map_or(&[][..], zval::bytes)
     };
-    let number = |name| constant(name).and_then(Zval::long).unwrap_or_default() as u32;
+    let number = |name| php_constant(name).and_then(Zval::long).unwrap_or_default() as u32;
 
     // Look for the `php` program beside the web server's program, and then in the installation's folder for programs.
     let server = path(text(c"PHP_BINARY"));
@@ -58,10 +58,10 @@ pub fn current() -> Result<Pool> {
     program_folders.push(path(text(c"PHP_BINDIR")));
     program_folders.retain(|folder| folder.is_absolute());
 
-    let modules = list(sys::cfg_each_module);
+    let modules = collect_pairs(sys::cfg_each_module);
     let own_module = modules.iter().find(|(name, _)| name == "cfgstore");
-    let own_extension = own_module.map(|(_, file)| path(file));
-    let zend_extensions = list(sys::cfg_each_zend_extension);
+    let cfgstore_extension = own_module.map(|(_, file)| path(file));
+    let zend_extensions = collect_pairs(sys::cfg_each_zend_extension);
     let mut extensions = Vec::from_iter(
         zend_extensions
             .iter()
@@ -72,32 +72,32 @@ pub fn current() -> Result<Pool> {
     Ok(Pool {
         version: [number(c"PHP_MAJOR_VERSION"), number(c"PHP_MINOR_VERSION")],
         program_folders,
-        process: PROCESS.clone(),
-        own_extension: own_extension.unwrap_or_default(),
+        env_vars: PROCESS_VARIABLES.clone(),
+        cfgstore_extension: cfgstore_extension.unwrap_or_default(),
         extensions,
-        settings: settings()?,
+        settings: effective_settings()?,
     })
 }
 
 /// Returns PHP's settings, corrected where their visible values do not tell all.
-fn settings() -> Result<BTreeMap<String, Vec<u8>>> {
-    let mut settings = BTreeMap::from_iter(list(sys::cfg_each_setting));
-    add_disabled(&mut settings);
+fn effective_settings() -> Result<BTreeMap<String, Vec<u8>>> {
+    let mut settings = BTreeMap::from_iter(collect_pairs(sys::cfg_each_setting));
+    add_disabled_lists(&mut settings);
 
     // A link's options decide whether child processes get the variables. A builder has no link, so the outcome for this
     // request is passed to it as a setting.
-    let reaches_children = !ext_php_rs::PHP_ZTS && globals().env.reaches_children();
+    let exports_to_children = !ext_php_rs::PHP_ZTS && globals().env.exports_to_children();
     settings.insert(
         "cfgstore.env_children".into(),
-        reaches_children.to_string().into(),
+        exports_to_children.to_string().into(),
     );
 
-    add_login(&mut settings)?;
+    add_login_settings(&mut settings)?;
     Ok(settings)
 }
 
 /// Completes the lists of disabled functions and classes, so that a builder can do no more than a request.
-fn add_disabled(settings: &mut BTreeMap<String, Vec<u8>>) {
+fn add_disabled_lists(settings: &mut BTreeMap<String, Vec<u8>>) {
     let mut disable = |name: &str, more: &[u8]| {
         settings
             .entry(name.into())
@@ -125,22 +125,22 @@ fn add_disabled(settings: &mut BTreeMap<String, Vec<u8>>) {
 
 /// Adds the settings with which a builder logs in to the store. PHP's visible settings are not enough: the login may
 /// come from variables that the pool has cleared, and the password's setting hides its value.
-fn add_login(settings: &mut BTreeMap<String, Vec<u8>>) -> Result {
+fn add_login_settings(settings: &mut BTreeMap<String, Vec<u8>>) -> Result {
     let login = globals()
         .settings
         .security
         .complete(SecuritySettings::default())?;
-    let of_file = |file: Option<PathBuf>| file.map(|path| path.into_os_string().into_vec());
+    let path_bytes = |file: Option<PathBuf>| file.map(|path| path.into_os_string().into_vec());
     for (name, value) in [
         ("user", login.user.map(Vec::from)),
         (
             "password",
             login.password.map(|password| password.expose().into()),
         ),
-        ("password_file", of_file(login.password_file)),
-        ("ca_file", of_file(login.ca_file)),
-        ("cert_file", of_file(login.cert_file)),
-        ("key_file", of_file(login.key_file)),
+        ("password_file", path_bytes(login.password_file)),
+        ("ca_file", path_bytes(login.ca_file)),
+        ("cert_file", path_bytes(login.cert_file)),
+        ("key_file", path_bytes(login.key_file)),
         ("server_name", login.server_name.map(Vec::from)),
     ] {
         settings.insert(format!("cfgstore.{name}"), value.unwrap_or_default());
@@ -149,7 +149,7 @@ fn add_login(settings: &mut BTreeMap<String, Vec<u8>>) -> Result {
 }
 
 /// Returns the value of one of PHP's constants.
-fn constant(name: &CStr) -> Option<&Zval> {
+fn php_constant(name: &CStr) -> Option<&Zval> {
     // SAFETY: the name is a C string, and PHP's own constants outlast every request.
     unsafe { sys::cfg_constant(name.as_ptr()).as_ref() }
 }
@@ -157,7 +157,7 @@ fn constant(name: &CStr) -> Option<&Zval> {
 type Pairs = Vec<(String, Vec<u8>)>;
 
 /// Collects the names and values that one of the `cfg_each_…` functions visits.
-fn list(each: unsafe extern "C" fn(Visitor, *mut c_void)) -> Pairs {
+fn collect_pairs(each: unsafe extern "C" fn(Visitor, *mut c_void)) -> Pairs {
     unsafe extern "C" fn add(pairs: *mut c_void, name: *const c_char, value: *const c_char) {
         // SAFETY: the context is the list below, and the others are C strings.
         let (pairs, name, value) = unsafe {
