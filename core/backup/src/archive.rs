@@ -13,8 +13,8 @@ use cfgstore_join::{Address, Keychain};
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use serde::{Deserialize, Serialize};
 
-const MANIFEST: &str = "backup.json";
-const SNAPSHOT: &str = "snapshot.db";
+const MANIFEST_FILE: &str = "backup.json";
+const SNAPSHOT_FILE: &str = "snapshot.db";
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 const TAR_BLOCK_BYTES: u64 = 512;
 const MAX_MANIFEST_BYTES: u64 = 1 << 20;
@@ -46,29 +46,29 @@ pub fn pack(to: &File, manifest: &Manifest, snapshot: &EtcdSnapshot) -> io::Resu
     header.set_mode(0o600);
     header.set_mtime(manifest.time_ms as u64 / 1_000);
     header.set_size(json.len() as u64);
-    archive.append_data(&mut header, MANIFEST, &json[..])?;
+    archive.append_data(&mut header, MANIFEST_FILE, &json[..])?;
 
     // The `tar` crate takes an entry's content from a reader, but a snapshot can only be sent to a writer. So the crate
     // gets empty content and writes only the header. The content and its padding are added here.
     let bytes = snapshot.database_bytes() + TRAILER_BYTES;
     header.set_size(bytes);
-    archive.append_data(&mut header, SNAPSHOT, io::empty())?;
+    archive.append_data(&mut header, SNAPSHOT_FILE, io::empty())?;
     snapshot.write_to(archive.get_mut())?;
     let padding = bytes.next_multiple_of(TAR_BLOCK_BYTES) - bytes;
     archive.get_mut().write_all(&vec![0; padding as usize])?;
     archive.into_inner()?.finish().map(drop)
 }
 
-/// Opens a backup or a plain snapshot. A backup is extracted into a nameless file in `scratch`. A plain snapshot gets a
-/// default manifest with the modification time of its file.
+/// Opens a backup or a plain snapshot. A backup is extracted into a nameless file in `scratch_dir`. A plain snapshot
+/// gets a default manifest with the modification time of its file.
 pub fn open_file(
     file: File,
     path: &Path,
-    scratch: &Path,
+    scratch_dir: &Path,
     skip_hash_check: bool,
 ) -> Result<(Manifest, SnapshotFile), SnapshotError> {
-    let failed = SnapshotError::io(path);
-    let metadata = file.metadata().map_err(failed)?;
+    let io_error = SnapshotError::io(path);
+    let metadata = file.metadata().map_err(io_error)?;
     // A plain snapshot must be a regular file. Anything else, such as a pipe, is assumed to carry an archive.
     if metadata.is_file() && !is_gzipped(&file) {
         let manifest = Manifest {
@@ -78,14 +78,14 @@ pub fn open_file(
         return Ok((manifest, SnapshotFile::of_file(file, path, skip_hash_check)?));
     }
 
-    let failed = |error| {
-        failed(io::Error::other(format!(
+    let io_error = |error| {
+        io_error(io::Error::other(format!(
             "{error} (while extracting it into {})",
-            scratch.display()
+            scratch_dir.display()
         )))
     };
-    let extracted = tempfile::tempfile_in(scratch).map_err(failed)?;
-    let manifest = unpack(file, Some(&extracted)).map_err(failed)?;
+    let extracted = tempfile::tempfile_in(scratch_dir).map_err(io_error)?;
+    let manifest = unpack(file, Some(&extracted)).map_err(io_error)?;
     Ok((manifest, SnapshotFile::of_file(extracted, path, skip_hash_check)?))
 }
 
@@ -111,9 +111,9 @@ pub fn unpack(from: File, snapshot: Option<&File>) -> io::Result<Manifest> {
         entry.ok_or_else(|| io::Error::other(format!("it lacks {name}")))
     };
 
-    let manifest = serde_json::from_reader(next_entry(MANIFEST)?.take(MAX_MANIFEST_BYTES))?;
+    let manifest = serde_json::from_reader(next_entry(MANIFEST_FILE)?.take(MAX_MANIFEST_BYTES))?;
     if let Some(mut snapshot) = snapshot {
-        io::copy(&mut next_entry(SNAPSHOT)?, &mut snapshot)?;
+        io::copy(&mut next_entry(SNAPSHOT_FILE)?, &mut snapshot)?;
         // Gzip's checksum is verified only when the stream is read to its end.
         io::copy(&mut archive.into_inner(), &mut io::sink())?;
     }

@@ -8,6 +8,7 @@
 mod archive;
 pub mod first_member;
 mod restore;
+mod wording;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,7 +19,7 @@ use chrono::{DateTime, NaiveDateTime};
 use serde::{Deserialize, Serialize};
 
 pub use archive::{Manifest, open, open_file, pack, unpack};
-pub use restore::{Restore, RevisionJump, own_master_keys, read_recovery_key};
+pub use restore::{Restore, RevisionJump, load_local_master_keys, read_recovery_key};
 
 /// Starts each warning about backups in a member's status. Clients of 0.3 depend on it.
 pub const WARNING_PREFIX: &str = "backups: ";
@@ -105,14 +106,17 @@ pub fn list(dir: &Path) -> io::Result<Vec<Backup>> {
     // Below /tmp, another unix user could have created the directory, and planted backups in it.
     cfgstore_client::trust::check(dir).map_err(io::Error::other)?;
 
-    let mut backups = Vec::from_iter(dir.read_dir()?.filter_map(|entry| backup_at(entry.ok()?.path())));
+    let mut backups = Vec::from_iter(
+        dir.read_dir()?
+            .filter_map(|entry| parse_backup_path(entry.ok()?.path())),
+    );
     let now_ms = cfgstore_os::now_unix_ms() as i64;
     backups.sort_by_key(|backup| (backup.time_ms > now_ms, -backup.time_ms));
     Ok(backups)
 }
 
 /// Parses a backup's file name. Returns `None` if it has another form, or if another user could have planted the file.
-fn backup_at(file: PathBuf) -> Option<Backup> {
+fn parse_backup_path(file: PathBuf) -> Option<Backup> {
     let name = file.file_name()?.to_str()?.strip_prefix("cfgstore-")?;
     let mut parts = name.strip_suffix(".tar.gz")?.splitn(3, '-');
     let time = NaiveDateTime::parse_from_str(parts.next()?, TIME_FORMAT).ok()?;

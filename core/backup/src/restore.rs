@@ -32,10 +32,12 @@ pub enum RevisionJump {
 impl RevisionJump {
     /// Returns how much to add to the snapshot's `revision`.
     fn amount(self, revision: i64) -> u64 {
-        let of_clock = (cfgstore_os::now_unix_ms() as i64 - START_OF_2025_UNIX_MS) * REVISIONS_PER_MS;
+        let clock_revision = (cfgstore_os::now_unix_ms() as i64 - START_OF_2025_UNIX_MS) * REVISIONS_PER_MS;
         match self {
             RevisionJump::By(amount) => amount,
-            RevisionJump::Beyond(known) if of_clock > known.max(revision) => of_clock.abs_diff(revision),
+            RevisionJump::Beyond(known) if clock_revision > known.max(revision) => {
+                clock_revision.abs_diff(revision)
+            }
             RevisionJump::Beyond(known) => known.max(revision).abs_diff(revision) + REVISION_BUMP,
         }
     }
@@ -53,9 +55,13 @@ pub struct Restore {
 }
 
 impl Restore {
-    /// Prepares the restore, and picks the store's master keys from the `recovery_key` and from the keys that are
-    /// `present` on this machine. Fails if the recovery key belongs to another store.
-    pub fn new(loaded: Loaded, recovery_key: Option<MasterKeys>, mut present: MasterKeys) -> Result<Restore> {
+    /// Prepares the restore, and picks the store's master keys from the `recovery_key` and from this machine's
+    /// `local_keys`. Fails if the recovery key belongs to another store.
+    pub fn new(
+        loaded: Loaded,
+        recovery_key: Option<MasterKeys>,
+        mut local_keys: MasterKeys,
+    ) -> Result<Restore> {
         let state = loaded.store.state();
         // The store has a check value for each of its master keys, by which they can be recognised.
         let checks = state
@@ -64,12 +70,14 @@ impl Restore {
         let is_foreign = |key: &MasterKeys| !checks.is_empty() && key.matching(checks).is_empty();
         if recovery_key.as_ref().is_some_and(is_foreign) {
             let message = cause!("the recovery key belongs to another store, and nothing was changed");
-            return Err(invalid(message.hint("name the right one, or restore without it")));
+            return Err(invalid_argument(
+                message.hint("name the right one, or restore without it"),
+            ));
         }
 
-        present.extend(recovery_key.unwrap_or_default());
-        let masters = present.matching(checks);
-        let lacks_master = !masters.is_empty() && !present.except(checks).is_empty();
+        local_keys.extend(recovery_key.unwrap_or_default());
+        let masters = local_keys.matching(checks);
+        let lacks_master = !masters.is_empty() && !local_keys.except(checks).is_empty();
         Ok(Restore {
             loaded,
             masters,
@@ -82,7 +90,7 @@ impl Restore {
         let store = &mut self.loaded.store;
         let bump = jump.amount(store.revision());
         let bumped = store.bump_revision(bump);
-        bumped.map_err(|error| invalid(format!("--bump-revision is too large: {error}")))?;
+        bumped.map_err(|error| invalid_argument(format!("--bump-revision is too large: {error}")))?;
 
         // Members that were restored with different bumps have different states, so they must get different cluster ids
         // and refuse each other. `succeed` derives the new cluster id from `source`, so the bump is mixed into
@@ -92,7 +100,8 @@ impl Restore {
         source.backup ^= bump.rotate_left(32);
         store.succeed(source);
 
-        let member = cfgstore_replica::restore(config, store).map_err(|error| invalid(cause!("{error}")))?;
+        let member =
+            cfgstore_replica::restore(config, store).map_err(|error| invalid_argument(cause!("{error}")))?;
         let saved = self.masters.save(&config.data_dir);
         saved.map_err(|error| data_dir::Error(config.data_dir.join(MASTER_KEYS), error))?;
         Ok(member)
@@ -127,12 +136,12 @@ pub fn read_recovery_key(file: &Path) -> Result<MasterKeys> {
         // Somebody may have passed the key itself instead of its file, and the message must not repeat that.
         let is_key = MasterKeys::parse(file.as_os_str().as_encoded_bytes()).is_ok();
         let shown = if is_key { "this text".as_ref() } else { file };
-        invalid(cause!("cannot use {} as the recovery key: {error}", shown.display()).hint(hint))
+        invalid_argument(cause!("cannot use {} as the recovery key: {error}", shown.display()).hint(hint))
     })
 }
 
 /// Returns a machine's master keys, including those of its earlier stores in the folder `set-aside`.
-pub fn own_master_keys(data_dir: &Path) -> MasterKeys {
+pub fn load_local_master_keys(data_dir: &Path) -> MasterKeys {
     let mut keys = MasterKeys::load(data_dir);
     if let Ok(earlier_stores) = data_dir.join(SET_ASIDE).read_dir() {
         for store in earlier_stores.flatten() {
@@ -142,6 +151,6 @@ pub fn own_master_keys(data_dir: &Path) -> MasterKeys {
     keys
 }
 
-pub(crate) fn invalid(message: impl Into<Message>) -> Error {
+pub(crate) fn invalid_argument(message: impl Into<Message>) -> Error {
     Error::new(ErrorKind::InvalidArgument, message)
 }

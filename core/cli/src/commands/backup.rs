@@ -17,7 +17,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use cfgstore_backup::{Backup, Overview, default_dir, list, open_file};
-use cfgstore_backup::{Restore, RevisionJump, first_member, own_master_keys, read_recovery_key};
+use cfgstore_backup::{Restore, RevisionJump, first_member, load_local_master_keys, read_recovery_key};
 use cfgstore_client::{Address, Client, cause, container, host::HostPaths};
 
 use cfgstore_join::HOST_USER_PREFIX;
@@ -45,11 +45,11 @@ pub async fn run(
     out: &mut Output,
 ) -> Result<ExitCode, Failure> {
     let connection = &with_shared_store(connection.clone());
-    let done = match command {
+    let result = match command {
         BackupCommand::Verify(arguments) => return verify::run(connection, arguments, out).await,
         BackupCommand::Restore(arguments) => match &arguments.prefix {
             Some(prefix) => return prefix::run(connection, &arguments, prefix, out).await,
-            None => restore(connection, arguments, out).await,
+            None => restore_whole_store(connection, arguments, out).await,
         },
         BackupCommand::Create => {
             clients::require_store(connection)?;
@@ -73,7 +73,7 @@ pub async fn run(
             Ok(out.table("", backups.iter().map(row))?)
         }
     };
-    done.map(|()| ExitCode::SUCCESS)
+    result.map(|()| ExitCode::SUCCESS)
 }
 
 /// Points the connection at the shared store, if several containers share one standalone store on a volume.
@@ -90,7 +90,7 @@ fn with_shared_store(mut connection: Connection) -> Connection {
 }
 
 /// Asks the user to confirm `effect`. Without a terminal, it fails and asks for --yes.
-fn confirm(effect: &str, output: &mut Output) -> Result<(), Failure> {
+fn confirm_restore(effect: &str, output: &mut Output) -> Result<(), Failure> {
     if !question::is_interactive() {
         return Err(Failure::invalid(cause!("{effect}").hint("add --yes to confirm")));
     }
@@ -100,7 +100,7 @@ fn confirm(effect: &str, output: &mut Output) -> Result<(), Failure> {
 
 /// Returns the overview of this host's store without starting its server. If none runs, the overview has only the
 /// default backup directory.
-async fn look_up(connection: &Connection) -> Result<Overview, Failure> {
+async fn fetch_overview(connection: &Connection) -> Result<Overview, Failure> {
     let autostart = false;
     let options = clients::options(connection, autostart)?;
     if !matches!(options.address, Address::Embedded | Address::Unix(_)) {
@@ -144,12 +144,12 @@ async fn connect_as_owner(connection: &Connection) -> Result<(Option<LocalServer
 
 /// Warns of the variables, environments and hosts that the restore loses. This is the last chance to name them, because
 /// the restored store has no trace of them.
-fn warn_of_missing(present: &Overview, backup: &State, output: &mut Output) {
-    let mut environments = present.environments.clone();
+fn warn_of_lost_data(current_store: &Overview, backup: &State, output: &mut Output) {
+    let mut environments = current_store.environments.clone();
     environments.retain(|name| backup.environments().all(|saved| saved.as_str() != name));
-    let mut hosts = present.hosts.clone();
+    let mut hosts = current_store.hosts.clone();
     hosts.retain(|name| backup.auth().user(&format!("{HOST_USER_PREFIX}{name}")).is_none());
-    let variables = reverted_variables(present, backup);
+    let variables = reverted_variables(current_store, backup);
 
     RestoreLosses {
         variables,
@@ -160,9 +160,9 @@ fn warn_of_missing(present: &Overview, backup: &State, output: &mut Output) {
 }
 
 /// Names the variables that the backup lacks or has with another value, in the environments that it does have.
-fn reverted_variables(present: &Overview, backup: &State) -> Vec<String> {
+fn reverted_variables(current_store: &Overview, backup: &State) -> Vec<String> {
     let mut reverted = Vec::new();
-    for (key, present_hash) in &present.variables {
+    for (key, present_hash) in &current_store.variables {
         let Some((environment, name)) = cfgstore_client::environment::Name::of_key(key.as_bytes()) else {
             continue;
         };
@@ -178,13 +178,13 @@ fn reverted_variables(present: &Overview, backup: &State) -> Vec<String> {
 
 /// Adds the environments that only this host's saved copies have. A saved copy is the file from which a site gets its
 /// variables during an outage. If the store is down or lost, only those files tell which values the sites use.
-fn add_saved_copies(present: &mut Overview) {
-    for folder in SavedFolder::all(&HostPaths::new(&present.data_dir)) {
+fn add_saved_copies(current_store: &mut Overview) {
+    for folder in SavedFolder::all(&HostPaths::new(&current_store.data_dir)) {
         for name in folder.environments() {
-            if !present.environments.contains(&name.to_string())
+            if !current_store.environments.contains(&name.to_string())
                 && let Ok(Some(copy)) = folder.read(&name)
             {
-                let hashed = |(key, value)| {
+                let hash_entry = |(key, value)| {
                     (
                         String::from_utf8_lossy(key).into_owned(),
                         cfgstore_common::fnv1a(value),
@@ -192,15 +192,17 @@ fn add_saved_copies(present: &mut Overview) {
                 };
 
                 // The first entry declares the environment, and is no variable.
-                present.variables.extend(copy.entries().skip(1).map(hashed));
-                present.environments.push(name.to_string());
+                current_store
+                    .variables
+                    .extend(copy.entries().skip(1).map(hash_entry));
+                current_store.environments.push(name.to_string());
             }
         }
     }
 }
 
 /// Replaces this host's whole store with a backup.
-async fn restore(
+async fn restore_whole_store(
     connection: &Connection,
     arguments: BackupRestore,
     output: &mut Output,
@@ -208,45 +210,49 @@ async fn restore(
     // The backup and the recovery key may be readable only by root, so both are opened before `connect_as_owner` drops
     // root's rights. If that fails for the backup, as it does for a symlink, the backup is opened again below with the
     // rights of the store's user.
-    let mut no_symlink = File::options();
-    no_symlink.read(true).custom_flags(libc::O_NOFOLLOW);
-    let opened = arguments
+    let mut open_options = File::options();
+    open_options.read(true).custom_flags(libc::O_NOFOLLOW);
+    let opened_file = arguments
         .file
         .as_ref()
-        .and_then(|path| no_symlink.open(path).ok());
+        .and_then(|path| open_options.open(path).ok());
     let recovery_key = arguments
         .recovery_key
         .as_deref()
         .map(read_recovery_key)
         .transpose()?;
 
-    let (server, mut present) = connect_as_owner(connection).await?;
-    add_saved_copies(&mut present);
+    let (server, mut current_store) = connect_as_owner(connection).await?;
+    add_saved_copies(&mut current_store);
     let path = match &arguments.file {
         Some(path) => path.clone(),
-        None => choice::for_whole_store(&present)?,
+        None => choice::choose_for_full_restore(&current_store)?,
     };
-    let file = match opened {
+    let file = match opened_file {
         Some(file) => file,
         None => open_backup(&path)?,
     };
 
     // Build the new store in a staging folder.
-    let parent = present.data_dir.join(data_dir::STAGED);
-    cfgstore_os::create_dirs(&parent, 0o700).map_err(failed(&parent))?;
-    let _restore_lock = lock(&parent, "another restore is in progress")?;
-    let staged = data_dir::stage(&present.data_dir, Stage::Restore).map_err(data_dir_failure)?;
-    let _cleanup = Cleanup(&staged);
+    let staging_root = current_store.data_dir.join(data_dir::STAGED);
+    cfgstore_os::create_dirs(&staging_root, 0o700).map_err(failed(&staging_root))?;
+    let _restore_lock = lock(&staging_root, "another restore is in progress")?;
+    let staged = data_dir::stage(&current_store.data_dir, Stage::Restore).map_err(data_dir_failure)?;
+    let _staging_guard = StagingGuard(&staged);
     let skip_hash_check = false;
-    let (manifest, snapshot) = open_file(file, &path, &parent, skip_hash_check)
+    let (manifest, snapshot) = open_file(file, &path, &staging_root, skip_hash_check)
         .map_err(|error| Failure::invalid(cause!("{error}")).with_hint("try another backup"))?;
     let loaded = snapshot.load()?;
     drop(snapshot);
     let auth = loaded.store.state().auth().clone();
     let cluster_id = loaded.source.cluster_id;
-    let mut restored = Restore::new(loaded, recovery_key, own_master_keys(&present.data_dir))?;
+    let mut restored = Restore::new(
+        loaded,
+        recovery_key,
+        load_local_master_keys(&current_store.data_dir),
+    )?;
     restored.write(
-        RevisionJump::Beyond(present.revision),
+        RevisionJump::Beyond(current_store.revision),
         &MemberConfig::new(&staged),
     )?;
     let revision = restored.loaded.store.revision();
@@ -257,7 +263,7 @@ async fn restore(
         ports: [arguments.placement.port, arguments.placement.peer_port],
         name: arguments.placement.name,
     };
-    let member = first_member::prepare(&manifest, cluster_id, &present, placement).await?;
+    let member = first_member::create_identity(&manifest, cluster_id, &current_store, placement).await?;
     // If a single host's backup is restored into a cluster, that host's users would gain access to the cluster. So they
     // are checked, unless the operator has passed --keep-users.
     if member.is_some() && manifest.keychain.is_none() && !arguments.keep_users {
@@ -274,9 +280,9 @@ async fn restore(
 
     // Warn and ask. Only a store that nobody has written to is at revision 1, and nothing is lost with that.
     let backup = format!("the backup of {}", time::utc(manifest.time_ms));
-    warn_of_effects(&restored, &present, &staged, member.is_some(), output);
-    if !arguments.yes && present.revision != 1 {
-        confirm(
+    print_restore_warnings(&restored, &current_store, &staged, member.is_some(), output);
+    if !arguments.yes && current_store.revision != 1 {
+        confirm_restore(
             &format!("this replaces all keys of this host with {backup}"),
             output,
         )?;
@@ -286,11 +292,11 @@ async fn restore(
     if let Some(server) = &server {
         server.switch("restore", &json!({})).await?;
     } else {
-        let _stopped = lock_stopped(&HostPaths::new(&present.data_dir))?;
+        let _stopped = lock_stopped(&HostPaths::new(&current_store.data_dir))?;
         data_dir::commit(&staged, Replace::Store).map_err(data_dir_failure)?;
     }
 
-    let text = wording::restored_store(&backup, &present.data_dir, server.is_some(), member);
+    let text = wording::restore_summary(&backup, &current_store.data_dir, server.is_some(), member);
     let json = json!({ "file": path.to_string_lossy(), "revision": revision, "serving": server.is_some() });
     output.print(text, json)
 }
@@ -308,20 +314,20 @@ fn open_backup(path: &Path) -> Result<File, Failure> {
     })
 }
 
-/// Prints all warnings about replacing the `present` store with the one in the folder `staged`.
-fn warn_of_effects(
+/// Prints all warnings about replacing the current store with the one in the folder `staged`.
+fn print_restore_warnings(
     restored: &Restore,
-    present: &Overview,
+    current_store: &Overview,
     staged: &Path,
     is_cluster: bool,
     output: &mut Output,
 ) {
     warn_of_keys(restored, output);
     warn_of_users(restored, output);
-    warn_of_missing(present, &restored.loaded.store.state(), output);
+    warn_of_lost_data(current_store, &restored.loaded.store.state(), output);
 
     // A machine without environments is probably a new one, and has nothing to compare the backup with.
-    if present.environments.is_empty() {
+    if current_store.environments.is_empty() {
         if is_cluster {
             warn_of_unseen_hosts(restored, output);
         }
@@ -333,9 +339,9 @@ fn warn_of_effects(
 }
 
 /// Removes the staged store unless it was committed.
-struct Cleanup<'a>(&'a Path);
+struct StagingGuard<'a>(&'a Path);
 
-impl Drop for Cleanup<'_> {
+impl Drop for StagingGuard<'_> {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(self.0);
     }

@@ -15,17 +15,17 @@ use crate::stderr;
 use crate::steps::local::failed;
 
 /// Returns the newest backup in the directory, whichever store it is of.
-pub fn newest(present: &Overview) -> Result<PathBuf, Failure> {
-    let dir = &present.backup_dir;
-    // `all[0]` is the newest backup with a plausible date. The list puts backups from the future last, so only those
-    // can have a later time than `all[0]`.
-    let all = list(dir).map_err(failed(dir))?;
-    if let Some(Backup { file, .. }) = all.iter().find(|backup| backup.time_ms > all[0].time_ms) {
+pub fn find_newest_backup(current_store: &Overview) -> Result<PathBuf, Failure> {
+    let dir = &current_store.backup_dir;
+    // `backups[0]` is the newest backup with a plausible date. The list puts backups from the future last, so only
+    // those can have a later time than `backups[0]`.
+    let backups = list(dir).map_err(failed(dir))?;
+    if let Some(Backup { file, .. }) = backups.iter().find(|backup| backup.time_ms > backups[0].time_ms) {
         stderr::say(&format!(
             "warning: {file:?} is skipped, because it is dated in the future"
         ));
     }
-    let Some(Backup { file: own, .. }) = all.into_iter().next() else {
+    let Some(Backup { file: newest, .. }) = backups.into_iter().next() else {
         return Err(Failure::invalid(
             cause!("{} has no backups", dir.display()).hint("name a file"),
         ));
@@ -33,40 +33,40 @@ pub fn newest(present: &Overview) -> Result<PathBuf, Failure> {
 
     // `orphan` is the newest backup of a store whose data is lost. The empty store that has started in its place soon
     // has a newer backup, which lacks the lost keys. Only the user can choose between the two.
-    if let Some(earlier) = &present.orphan
-        && *earlier != own
+    if let Some(orphan) = &current_store.orphan
+        && *orphan != newest
     {
         return Err(Failure::invalid(format!(
-            "name the backup to restore: {earlier:?} is from before this store started empty, and {own:?} from after"
+            "name the backup to restore: {orphan:?} is from before this store started empty, and {newest:?} from after"
         )));
     }
-    Ok(own)
+    Ok(newest)
 }
 
 /// Returns the backup that replaces the whole store.
-pub fn for_whole_store(present: &Overview) -> Result<PathBuf, Failure> {
-    let newest = newest(present)?;
-    let of_this_store = for_running_store(&present.backup_dir, present.cluster_id)?;
+pub fn choose_for_full_restore(current_store: &Overview) -> Result<PathBuf, Failure> {
+    let newest = find_newest_backup(current_store)?;
+    let store_backups = list_for_running_store(&current_store.backup_dir, current_store.cluster_id)?;
 
     // A store that is lost, down or without a majority needs the newest backup. A store that is down has the cluster id
     // 0, so no backup counts as its own.
-    let is_newest_own = of_this_store.iter().any(|backup| backup.file == newest);
-    if present.orphan.is_some() || present.is_cut_off || !is_newest_own {
+    let newest_is_of_this_store = store_backups.iter().any(|backup| backup.file == newest);
+    if current_store.orphan.is_some() || current_store.is_cut_off || !newest_is_of_this_store {
         return Ok(newest);
     }
 
     // Otherwise prefer a backup that is less likely to have the mistake, unless it would take a site down.
-    let preferred = &of_this_store[0].file;
-    if *preferred != newest && lacks_a_site(preferred, &present.data_dir) {
+    let preferred = &store_backups[0].file;
+    if *preferred != newest && lacks_linked_environment(preferred, &current_store.data_dir) {
         return Ok(newest);
     }
-    warn_of_skipped(&of_this_store, preferred);
+    warn_if_newer_backup_skipped(&store_backups, preferred);
     Ok(preferred.clone())
 }
 
 /// Returns whether the backup lacks an environment that a site of this host uses, so that restoring it would take that
 /// site down. An unreadable backup gives `false`.
-fn lacks_a_site(backup: &Path, data_dir: &Path) -> bool {
+fn lacks_linked_environment(backup: &Path, data_dir: &Path) -> bool {
     let linked = SavedFolder::all_environments(&HostPaths::new(data_dir));
     if linked.is_empty() {
         return false;
@@ -88,21 +88,21 @@ fn lacks_a_site(backup: &Path, data_dir: &Path) -> bool {
 ///
 /// Such a store is restored to undo a mistake. If the mistake has changed a variable, an automatic backup of the kind
 /// [`VARIABLES`] has captured it within seconds, so that kind comes last.
-pub fn for_running_store(dir: &Path, cluster_id: u64) -> Result<Vec<Backup>, Failure> {
-    let mut own = list(dir).map_err(failed(dir))?;
+pub fn list_for_running_store(dir: &Path, cluster_id: u64) -> Result<Vec<Backup>, Failure> {
+    let mut backups = list(dir).map_err(failed(dir))?;
     // The directory also has the backups of clusters to which this machine once belonged.
-    own.retain(|backup| backup.store == format!("{cluster_id:x}"));
+    backups.retain(|backup| backup.store == format!("{cluster_id:x}"));
     let now_ms = cfgstore_os::now_unix_ms() as i64;
-    own.sort_by_key(|backup| (backup.time_ms > now_ms, backup.kind == VARIABLES));
-    Ok(own)
+    backups.sort_by_key(|backup| (backup.time_ms > now_ms, backup.kind == VARIABLES));
+    Ok(backups)
 }
 
 /// Warns if a backup that followed a change of variables is newer than the chosen one.
-pub fn warn_of_skipped(own: &[Backup], chosen: &Path) {
-    if let Some(chosen) = own
+pub fn warn_if_newer_backup_skipped(backups: &[Backup], chosen: &Path) {
+    if let Some(chosen) = backups
         .iter()
         .find(|backup| backup.file == chosen && backup.kind != VARIABLES)
-        && let Some(newer) = own
+        && let Some(newer) = backups
             .iter()
             .find(|backup| backup.kind == VARIABLES && backup.time_ms > chosen.time_ms)
     {

@@ -4,8 +4,8 @@
 //! It deletes nothing. It also leaves out what would undo a protection: a value that has been redacted, and the
 //! plaintext of a key that has been encrypted since.
 //!
-//! An environment is a named set of variables, such as `shop/prod`. It is stored as one key that declares it, and one
-//! key for each variable. An envelope is the stored form of an encrypted value.
+//! An environment is stored as one key that declares it, and one key for each variable. An envelope is the stored form
+//! of an encrypted value.
 
 use std::collections::{BTreeMap, HashSet};
 use std::ops::ControlFlow;
@@ -28,7 +28,7 @@ use crate::value::to_line;
 
 /// Returns the keys in a prefix, without leased keys and cfgstore's internal keys. For example, the prefix `/shop`
 /// selects the key `/shop` and all keys in `/shop/`, but not `/shopping`.
-pub fn select<'a>(state: &'a State, prefix: &str) -> Vec<&'a Record> {
+pub fn permanent_keys_in<'a>(state: &'a State, prefix: &str) -> Vec<&'a Record> {
     let start = prefix.as_bytes();
     // `closed` adds the final slash: `/shop` becomes `/shop/`.
     let folder = closed(prefix);
@@ -44,7 +44,7 @@ pub fn select<'a>(state: &'a State, prefix: &str) -> Vec<&'a Record> {
 }
 
 /// Returns whether two keys are variables of one environment. These refer to each other, and so are written together.
-pub fn belong_together(first: &KeyDifference, second: &KeyDifference) -> bool {
+pub fn in_same_environment(first: &KeyDifference, second: &KeyDifference) -> bool {
     Name::of_key(&first.key)
         .is_some_and(|(environment, _)| second.key.starts_with(environment.folder().as_bytes()))
 }
@@ -55,7 +55,7 @@ pub struct PrefixRestore {
     /// The keys to write, each with its present and its restored value.
     pub changes: Vec<KeyDifference>,
     /// The environments that the store lacks.
-    pub missing: BTreeMap<Name, DeclareEnvironmentRequest>,
+    pub missing_environments: BTreeMap<Name, DeclareEnvironmentRequest>,
     /// The store's keys at `revision`.
     pub present: BTreeMap<Bytes, KeyValue>,
     /// The revision at which the store was read, or 0 before that.
@@ -76,8 +76,8 @@ pub struct PrefixRestore {
 struct KeyWarnings(BTreeMap<&'static str, Vec<String>>);
 
 impl KeyWarnings {
-    fn add(&mut self, what: &'static str, key: &[u8]) {
-        self.0.entry(what).or_default().push(to_line(key));
+    fn add(&mut self, warning: &'static str, key: &[u8]) {
+        self.0.entry(warning).or_default().push(to_line(key));
     }
 }
 
@@ -93,12 +93,13 @@ impl PrefixRestore {
         }
 
         let mut key_warnings = KeyWarnings::default();
-        for record in select(&state, prefix) {
+        for record in permanent_keys_in(&state, prefix) {
             plan.add_record(&state, record, &mut key_warnings);
         }
-        plan.adapt_variables(client, backup).await?;
+        plan.reencrypt_variables(client, backup).await?;
 
-        let is_restored = |change: &KeyDifference| plan.changes.iter().any(|own| own.key == change.key);
+        let is_restored =
+            |change: &KeyDifference| plan.changes.iter().any(|planned| planned.key == change.key);
         plan.temporary = temporary(client, &Range::prefix(prefix), state.revision(), is_restored).await;
 
         // Collect the remaining warnings. `HIDDEN` is the placeholder for a value that the store has yet to encrypt.
@@ -119,8 +120,8 @@ impl PrefixRestore {
                 key_warnings.add("keys that the backup lacks are kept", &present.key);
             }
         }
-        for (what, keys) in key_warnings.0 {
-            plan.warnings.push(format!("{what}: {}", listed(keys)));
+        for (warning, keys) in key_warnings.0 {
+            plan.warnings.push(format!("{warning}: {}", listed(keys)));
         }
         Ok(plan)
     }
@@ -129,15 +130,15 @@ impl PrefixRestore {
     async fn read_store(&mut self, client: &Client, backup: &State, prefix: &str) -> Result<u64, Failure> {
         let mut cluster_id = 0;
         // There are two ranges: the prefix as a key, if the backup has that, and the folder below it.
-        let own_key = backup.get(prefix.as_bytes()).map(|_| Range::key(prefix));
-        for range in own_key.into_iter().chain([Range::prefix(closed(prefix))]) {
-            let found = client.range(&range).await?;
+        let exact_key = backup.get(prefix.as_bytes()).map(|_| Range::key(prefix));
+        for range in exact_key.into_iter().chain([Range::prefix(closed(prefix))]) {
+            let response = client.range(&range).await?;
             if self.revision == 0 {
-                self.revision = found.revision;
-                cluster_id = found.cluster_id;
+                self.revision = response.revision;
+                cluster_id = response.cluster_id;
             }
             self.present
-                .extend(found.kvs.into_iter().map(|kv| (kv.key.clone(), kv)));
+                .extend(response.kvs.into_iter().map(|kv| (kv.key.clone(), kv)));
 
             // If the store refuses to show the history, the history counts as empty.
             let history = unless_refused(client.history(&HistoryQuery::of(range)).await)?;
@@ -167,7 +168,7 @@ impl PrefixRestore {
         // The key that declares an environment cannot be written like the others.
         if let Some((name, declared)) = environment.zip(Declaration::parse(record.value())) {
             if present.is_none() {
-                let request = self.missing.entry(name.clone()).or_default();
+                let request = self.missing_environments.entry(name.clone()).or_default();
                 request.environment = name.to_string();
                 request.allow = declared.allowed;
             }
@@ -198,27 +199,27 @@ impl PrefixRestore {
     }
 
     /// Returns whether the key is a variable of an environment that is still to be created.
-    pub fn lacks_environment_of(&self, key: &[u8]) -> bool {
-        Name::of_key(key).is_some_and(|(environment, _)| self.missing.contains_key(&environment))
+    pub fn is_in_missing_environment(&self, key: &[u8]) -> bool {
+        Name::of_key(key).is_some_and(|(environment, _)| self.missing_environments.contains_key(&environment))
     }
 
     /// Creates the missing environments, and then has their secrets encrypted. A declaration cannot be written like an
     /// ordinary key, so each environment takes a request and a revision of its own.
     pub async fn create_environments(&mut self, client: &Client, backup: &Restore) -> Result<(), Failure> {
-        while let Some((_, request)) = self.missing.pop_first() {
+        while let Some((_, request)) = self.missing_environments.pop_first() {
             client.declare_environment(request).await?;
         }
-        self.adapt_variables(client, backup).await
+        self.reencrypt_variables(client, backup).await
     }
 
     /// Gives the changed variables the form in which the store accepts them, and drops those that then do not differ.
-    async fn adapt_variables(&mut self, client: &Client, backup: &Restore) -> Result<(), Failure> {
+    async fn reencrypt_variables(&mut self, client: &Client, backup: &Restore) -> Result<(), Failure> {
         let state = backup.loaded.store.state();
-        for changes in self.changes.chunk_by_mut(belong_together) {
+        for changes in self.changes.chunk_by_mut(in_same_environment) {
             if let Some(name) = state.environment_of(KeyRange::Single(&changes[0].key)) {
-                let exists = !self.missing.contains_key(name);
+                let exists = !self.missing_environments.contains_key(name);
                 let was_secret = |key: &[u8]| self.secrets.contains(key);
-                variables::adapt(client, backup, name, exists, was_secret, changes).await?;
+                variables::reencrypt(client, backup, name, exists, was_secret, changes).await?;
             }
         }
         self.changes.retain(|change| change.before != change.after);

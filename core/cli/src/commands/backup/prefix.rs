@@ -2,19 +2,17 @@
 //!
 //! Unlike the restore of a whole store, this is an ordinary write to the running store. So it gets the usual checks,
 //! and can be a dry run or a proposed change set.
-//!
-//! A change set is a group of writes that is proposed now, and applied later.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use cfgstore_backup::{Restore, own_master_keys, read_recovery_key};
+use cfgstore_backup::{Restore, load_local_master_keys, read_recovery_key};
 use cfgstore_client::environment::Declaration;
 use cfgstore_client::{Apply, Client, Error, ErrorCode, ErrorKind, KeyDifference, Range, Txn, cause};
 use serde_json::json;
 
-use super::plan::{PrefixRestore, belong_together, select};
-use super::{choice, confirm, host_paths, look_up};
+use super::plan::{PrefixRestore, in_same_environment, permanent_keys_in};
+use super::{choice, confirm_restore, fetch_overview, host_paths};
 use crate::arguments::{BackupRestore, Connection};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -25,7 +23,7 @@ use crate::steps::check::{self, WriteCheck};
 use crate::steps::proposal::report_proposed;
 use crate::{clients, stderr, time};
 
-const TRY_OLDER: &str = "name an older file from `cfgctl backup list`";
+const OLDER_BACKUP_HINT: &str = "name an older file from `cfgctl backup list`";
 
 /// An opened backup that has keys in the prefix.
 struct ChosenBackup {
@@ -49,9 +47,8 @@ pub async fn run(
     let source = &backup.description;
     let mut plan = PrefixRestore::plan(client, &backup.content, prefix).await?;
 
-    // `shown` has the changes in the form in which they may be printed.
-    let shown = Vec::from_iter(plan.changes.iter().map(|change| for_log(client, b"", change)));
-    let created = Vec::from_iter(plan.missing.keys().map(ToString::to_string));
+    let masked_changes = Vec::from_iter(plan.changes.iter().map(|change| for_log(client, b"", change)));
+    let created = Vec::from_iter(plan.missing_environments.keys().map(ToString::to_string));
     if !out.is_json() {
         // Errors of printing are ignored. cfgctl treats a closed pipe as success, so `?` would exit with 0 before
         // anything is restored.
@@ -59,17 +56,17 @@ pub async fn run(
         let _ = created
             .iter()
             .try_for_each(|name| out.line(&format!("+ environment {name}")));
-        let _ = shown
+        let _ = masked_changes
             .iter()
             .try_for_each(|change| DifferenceStyle::of_stdout().change(out, change));
     }
-    review(client, &plan, arguments).await?;
+    check_restore(client, &plan, arguments).await?;
 
-    let differs = !shown.is_empty() || !created.is_empty();
+    let differs = !masked_changes.is_empty() || !created.is_empty();
     let mut revision = plan.revision;
     if differs && !arguments.dry_run {
         if !arguments.yes && !intent.proposes {
-            confirm(&format!("this restores {prefix} from {source}"), out)?;
+            confirm_restore(&format!("this restores {prefix} from {source}"), out)?;
         }
         plan.create_environments(client, &backup.content).await?;
         if intent.proposes {
@@ -82,22 +79,22 @@ pub async fn run(
         } else {
             intent.comment.clone()
         };
-        revision = write(client, &plan, &comment).await?;
+        revision = write_changes(client, &plan, &comment).await?;
     }
 
     let text = if !differs {
-        format!("nothing to restore from {source}; if it is too new, {TRY_OLDER}")
+        format!("nothing to restore from {source}; if it is too new, {OLDER_BACKUP_HINT}")
     } else if arguments.dry_run {
-        format!("dry run, nothing is written: {}", counts(&shown))
+        format!("dry run, nothing is written: {}", counts(&masked_changes))
     } else {
-        format!("revision {revision}: {}", counts(&shown))
+        format!("revision {revision}: {}", counts(&masked_changes))
     };
     let json = json!({
         "file": backup.file.to_string_lossy(),
         "revision": revision,
         "dry_run": arguments.dry_run,
         "created_environments": created,
-        "changes": serde_json::to_value(Vec::from_iter(shown.iter().map(JsonDifference::of))).ok(),
+        "changes": serde_json::to_value(Vec::from_iter(masked_changes.iter().map(JsonDifference::of))).ok(),
     });
     out.print(text, json)?;
 
@@ -119,13 +116,13 @@ fn as_transaction(plan: &PrefixRestore) -> Txn {
 }
 
 /// Writes the changes in as many requests as they need, and returns the last revision.
-async fn write(client: &Client, plan: &PrefixRestore, comment: &str) -> Result<i64, Error> {
+async fn write_changes(client: &Client, plan: &PrefixRestore, comment: &str) -> Result<i64, Error> {
     let mut revision = plan.revision;
-    for (parts_written, mut part) in split_into_requests(client, plan).await?.into_iter().enumerate() {
-        part.dry_run = false;
-        part.comment = comment.to_owned();
-        revision = match client.apply(&part).await {
-            Err(error) if parts_written > 0 => {
+    for (requests_written, mut request) in split_into_requests(client, plan).await?.into_iter().enumerate() {
+        request.dry_run = false;
+        request.comment = comment.to_owned();
+        revision = match client.apply(&request).await {
+            Err(error) if requests_written > 0 => {
                 return Err(error.explained("only a part is restored, so repeat the command"));
             }
             applied => applied?.revision,
@@ -150,9 +147,9 @@ async fn choose_backup(
     let mut files = Vec::from_iter(arguments.file.clone());
     let mut backups = Vec::new();
     if files.is_empty() {
-        let dir = look_up(connection).await?.backup_dir;
+        let dir = fetch_overview(connection).await?.backup_dir;
         let cluster_id = client.range(&Range::key(closed(prefix))).await?.cluster_id;
-        backups = choice::for_running_store(&dir, cluster_id)?;
+        backups = choice::list_for_running_store(&dir, cluster_id)?;
         files.extend(backups.iter().map(|backup| backup.file.clone()));
     }
 
@@ -164,7 +161,7 @@ async fn choose_backup(
 
         // The key that declares an environment does not count. If an environment was deleted and created again, a later
         // backup has that key, but none of the lost variables.
-        let has_keys = select(&loaded.store.state(), prefix)
+        let has_keys = permanent_keys_in(&loaded.store.state(), prefix)
             .iter()
             .any(|record| Declaration::parse(record.value()).is_none());
         if !has_keys {
@@ -174,9 +171,9 @@ async fn choose_backup(
             continue;
         }
 
-        choice::warn_of_skipped(&backups, &file);
+        choice::warn_if_newer_backup_skipped(&backups, &file);
         // A machine that has left its cluster still has that cluster's master keys.
-        let own_keys = own_master_keys(host_paths(connection)?.data_dir());
+        let own_keys = load_local_master_keys(host_paths(connection)?.data_dir());
         let content = Restore::new(loaded, recovery_key, own_keys)?;
         return Ok(ChosenBackup {
             file,
@@ -185,13 +182,18 @@ async fn choose_backup(
         });
     }
 
-    let message = cause!("found no backup of {prefix:?}").hint(format!("check the prefix, or {TRY_OLDER}"));
+    let message =
+        cause!("found no backup of {prefix:?}").hint(format!("check the prefix, or {OLDER_BACKUP_HINT}"));
     Err(Failure::invalid(message))
 }
 
 /// Prints the warnings, and fails if the store would refuse the restore. A restore may take several writes, so refusals
 /// must be found before the first one.
-async fn review(client: &Client, plan: &PrefixRestore, arguments: &BackupRestore) -> Result<(), Failure> {
+async fn check_restore(
+    client: &Client,
+    plan: &PrefixRestore,
+    arguments: &BackupRestore,
+) -> Result<(), Failure> {
     let intent = &arguments.intent;
     let mut warnings = plan.warnings.clone();
     if !intent.proposes {
@@ -210,7 +212,7 @@ async fn review(client: &Client, plan: &PrefixRestore, arguments: &BackupRestore
     let changes = plan
         .changes
         .iter()
-        .filter(|change| !plan.lacks_environment_of(&change.key));
+        .filter(|change| !plan.is_in_missing_environment(&change.key));
     let mut check = WriteCheck::of_stored(client, changes, intent.strict);
     check.is_change_set = intent.proposes;
     check.temporary = plan.temporary.clone();
@@ -237,10 +239,10 @@ async fn check_protection(client: &Client, plan: &PrefixRestore, is_dry_run: boo
 /// Splits the changes into requests, by halving them until the server accepts a dry run of each. The variables of one
 /// environment stay together.
 async fn split_into_requests(client: &Client, plan: &PrefixRestore) -> Result<Vec<Apply>, Error> {
-    let mut groups = Vec::from_iter(plan.changes.chunk_by(belong_together));
-    // The store would refuse the variables of an environment that does not exist yet. This only affects `review`,
-    // because `write` runs after the environments are created.
-    groups.retain(|group| !plan.lacks_environment_of(&group[0].key));
+    let mut groups = Vec::from_iter(plan.changes.chunk_by(in_same_environment));
+    // The store would refuse the variables of an environment that does not exist yet. This only affects
+    // `check_restore`, because `write_changes` runs after the environments are created.
+    groups.retain(|group| !plan.is_in_missing_environment(&group[0].key));
     if groups.is_empty() {
         return Ok(Vec::new());
     }
@@ -248,24 +250,24 @@ async fn split_into_requests(client: &Client, plan: &PrefixRestore) -> Result<Ve
     let is_too_large =
         |error: &Error| error.kind == ErrorKind::TooLarge || error.code == Some(ErrorCode::TooManyChanges);
 
-    // `untried` is a stack of runs of groups. A run that is too large for one request is replaced by its halves.
-    let mut untried = vec![&groups[..]];
-    let mut parts = Vec::new();
-    while let Some(groups) = untried.pop() {
-        let part = Apply {
+    // `pending` is a stack of runs of groups. A run that is too large for one request is replaced by its halves.
+    let mut pending = vec![&groups[..]];
+    let mut requests = Vec::new();
+    while let Some(groups) = pending.pop() {
+        let request = Apply {
             entries: groups.iter().copied().flatten().map(entry).collect(),
             dry_run: true,
             if_unchanged_since: plan.revision,
             ..Apply::default()
         };
-        match client.apply(&part).await {
-            Ok(_) => parts.push(part),
+        match client.apply(&request).await {
+            Ok(_) => requests.push(request),
             // The second half is pushed first, so that the first half is tried next.
             Err(error) if is_too_large(&error) && groups.len() > 1 => {
-                untried.extend(groups.rchunks(groups.len().div_ceil(2)))
+                pending.extend(groups.rchunks(groups.len().div_ceil(2)))
             }
             Err(error) => return Err(error),
         }
     }
-    Ok(parts)
+    Ok(requests)
 }

@@ -3,14 +3,12 @@
 //!
 //! Each variable is one of three cases:
 //!
-//! A secret that can be decrypted here, with the recovery key or this machine's master keys, is encrypted anew by the
-//! store.
-//!
-//! Any other secret is restored as ciphertext. That works in the store that took the backup, because a store keeps all
-//! encryption keys that it has ever had.
-//!
-//! A plain value is restored as it is. But the store encrypts it if the variable has become a secret since, or if it
-//! looks like a secret.
+//! - A secret that can be decrypted here, with the recovery key or this machine's master keys, is encrypted anew by
+//!   the store.
+//! - Any other secret is restored as ciphertext. That works in the store that took the backup, because a store keeps
+//!   all encryption keys that it has ever had.
+//! - A plain value is restored as it is. But the store encrypts it if the variable has become a secret since, or if it
+//!   looks like a secret.
 
 use cfgstore_backup::Restore;
 use cfgstore_client::environment::{Name, Stored};
@@ -26,14 +24,14 @@ use crate::steps::check::unless_refused;
 
 /// Has the running store encrypt the restored values that need it, and puts the ciphertext into their `changes`.
 ///
-/// All `changes` belong to `environment`. The store cannot encrypt for an environment until it `exists`, so until then
-/// these values become the placeholder [`HIDDEN`]. `was_secret` tells whether a key is encrypted in the store's
-/// history.
-pub async fn adapt(
+/// All `changes` belong to `environment`. The store cannot encrypt for an environment that does not exist yet, so
+/// without `environment_exists` these values become the placeholder [`HIDDEN`]. `was_secret` tells whether a key is
+/// encrypted in the store's history.
+pub async fn reencrypt(
     client: &Client,
     backup: &Restore,
     environment: &Name,
-    exists: bool,
+    environment_exists: bool,
     was_secret: impl Fn(&[u8]) -> bool,
     changes: &mut [KeyDifference],
 ) -> Result<(), Failure> {
@@ -84,7 +82,7 @@ pub async fn adapt(
             ..Default::default()
         });
     }
-    if !exists {
+    if !environment_exists {
         return Ok(());
     }
 

@@ -6,16 +6,16 @@
 use std::os::unix::fs::PermissionsExt;
 use std::process::ExitCode;
 
-use cfgstore_backup::{Manifest, Restore, RevisionJump, own_master_keys, read_recovery_key};
+use cfgstore_backup::{Manifest, Restore, RevisionJump, load_local_master_keys, read_recovery_key};
 use cfgstore_client::environment::Stored;
 use cfgstore_client::seal::{Keyring, is_envelope};
-use cfgstore_common::listed;
 use cfgstore_join::IdentityFolder;
 use cfgstore_replica::{MemberConfig, read_restored};
 use cfgstore_store::KeyRange;
 use serde_json::json;
 
-use super::{choice::newest, failed, host_paths, look_up, plan::select};
+use super::wording::{Verdict, VerifyWarning};
+use super::{choice::find_newest_backup, failed, fetch_overview, host_paths, plan::permanent_keys_in};
 use crate::arguments::{BackupVerify, Connection};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -32,7 +32,7 @@ pub async fn run(
     let keyring = clients::live_keyring(connection)?.and_then(|live| live.for_reading());
     let path = match arguments.file {
         Some(file) => file,
-        None => newest(&look_up(connection).await?)?,
+        None => find_newest_backup(&fetch_overview(connection).await?)?,
     };
     let skip_hash_check = false;
     let (manifest, snapshot) = cfgstore_backup::open(&path, skip_hash_check)?;
@@ -46,38 +46,38 @@ pub async fn run(
         .transpose()?;
     let own_keys = match recovery_key {
         Some(_) => Default::default(),
-        None => own_master_keys(host_paths(connection)?.data_dir()),
+        None => load_local_master_keys(host_paths(connection)?.data_dir()),
     };
     let mut restore = Restore::new(snapshot.load()?, recovery_key, own_keys)?;
-    rehearse(&mut restore, &manifest)?;
-    let Contents {
+    restore_into_temp_dir(&mut restore, &manifest)?;
+    let KeyCounts {
         keys,
         secrets,
         sealed,
-        locked,
-    } = Contents::decrypt(&restore, keyring.as_deref());
+        undecryptable,
+    } = KeyCounts::count_and_decrypt(&restore, keyring.as_deref());
 
     let mut warnings = Vec::new();
     if secrets > 0 && arguments.recovery_key.is_none() {
-        warnings.push("only this machine's keys were tried, which are lost with it; add --recovery-key FILE");
+        warnings.push(VerifyWarning::NoRecoveryKey);
     }
     if sealed > 0 && keyring.is_none() {
-        warnings.push("the sealed values were not decrypted; add --keyring FILE");
+        warnings.push(VerifyWarning::NoKeyring);
     }
     if keys == 0 {
-        warnings.push("the backup has no keys; check that it is of the right store");
+        warnings.push(VerifyWarning::EmptyBackup);
     }
 
     let verdict = if keys == 0 {
-        "It restores, but is empty.".into()
-    } else if !locked.is_empty() {
-        format!("Failed: cannot decrypt {}", listed(locked.clone()))
+        Verdict::Empty
+    } else if !undecryptable.is_empty() {
+        Verdict::Undecryptable { keys: &undecryptable }
     } else if !warnings.is_empty() {
-        "The data restores, but its secrets may not on a new machine.".into()
+        Verdict::SecretsUnproven
     } else {
-        "Verified: it restores, and every secret in it can be decrypted.".into()
+        Verdict::Verified
     };
-    let is_ok = locked.is_empty() && (warnings.is_empty() || !arguments.strict);
+    let is_ok = undecryptable.is_empty() && (warnings.is_empty() || !arguments.strict);
 
     let file = path.to_string_lossy();
     let taken = time::utc(manifest.time_ms);
@@ -86,7 +86,7 @@ pub async fn run(
     );
     let json = json!({
         "ok": is_ok, "file": file, "time_ms": manifest.time_ms, "keys": keys, "secrets": secrets, "sealed": sealed,
-        "locked": locked, "warnings": warnings,
+        "locked": undecryptable, "warnings": Vec::from_iter(warnings.iter().map(ToString::to_string)),
     });
     // An error of printing is ignored. cfgctl treats a closed pipe as success, which would hide a failed verification.
     let _ = out.print(text, json);
@@ -96,50 +96,50 @@ pub async fn run(
 
 /// The numbers of a backup's keys: all of them, the secrets, and the sealed values.
 #[derive(Default)]
-struct Contents {
+struct KeyCounts {
     keys: usize,
     secrets: usize,
     sealed: usize,
     /// The keys whose values could not be decrypted.
-    locked: Vec<String>,
+    undecryptable: Vec<String>,
 }
 
-impl Contents {
+impl KeyCounts {
     /// Counts the keys, and tries to decrypt each encrypted value. Without a `keyring`, sealed values are only counted.
-    fn decrypt(restore: &Restore, keyring: Option<&Keyring>) -> Contents {
+    fn count_and_decrypt(restore: &Restore, keyring: Option<&Keyring>) -> KeyCounts {
         let state = restore.loaded.store.state();
         // The empty prefix selects all permanent keys.
-        let records = select(&state, "");
-        let mut contents = Contents {
+        let records = permanent_keys_in(&state, "");
+        let mut counts = KeyCounts {
             keys: records.len(),
-            ..Contents::default()
+            ..KeyCounts::default()
         };
 
         for record in records.iter().filter(|record| is_envelope(record.value())) {
             let key = record.key();
             let value = record.value();
-            let opens = if let Some(environment) = state.environment_of(KeyRange::Single(key)) {
-                contents.secrets += 1;
+            let can_decrypt = if let Some(environment) = state.environment_of(KeyRange::Single(key)) {
+                counts.secrets += 1;
                 let data_keys = restore.data_keys(environment);
                 Stored::parse(value).is_ok_and(|stored| stored.open(key, data_keys.as_ref()).is_ok())
             } else {
-                contents.sealed += 1;
+                counts.sealed += 1;
                 keyring.is_none_or(|keyring| keyring.open(key, value).is_ok())
             };
-            if !opens {
-                contents.locked.push(to_line(key));
+            if !can_decrypt {
+                counts.undecryptable.push(to_line(key));
             }
         }
-        contents
+        counts
     }
 }
 
 /// Restores into a temporary directory, and replaces the loaded store with what a member would find there.
-fn rehearse(restore: &mut Restore, manifest: &Manifest) -> Result<(), Failure> {
+fn restore_into_temp_dir(restore: &mut Restore, manifest: &Manifest) -> Result<(), Failure> {
     // The master keys must not be written to the temporary directory.
     let masters = std::mem::take(&mut restore.masters);
     // Signals are caught and ignored, because an interruption would leave the directory behind.
-    let _ignored = Signals::new()?;
+    let _signal_guard = Signals::new()?;
     let private = PermissionsExt::from_mode(0o700);
     let dir = tempfile::Builder::new()
         .permissions(private)

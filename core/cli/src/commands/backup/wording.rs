@@ -1,6 +1,6 @@
-//! The sentences about the restore of a whole store.
+//! The messages of `cfgctl backup restore` and `verify`.
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::path::Path;
 
 use cfgstore_common::listed;
@@ -23,7 +23,8 @@ impl RestoreLosses {
 
         for (what, names) in [
             (
-                "variables' present values, so export them first (with --host-copy if the store is down), and set them again afterwards",
+                "variables' present values, so export them first (with --host-copy if the store is \
+                 down), and set them again afterwards",
                 self.variables,
             ),
             (
@@ -49,7 +50,7 @@ impl RestoreLosses {
 }
 
 /// Reports a finished restore. `member` is set if this host has become the first member of a cluster.
-pub fn restored_store(
+pub fn restore_summary(
     backup: &str,
     data_dir: &Path,
     is_serving: bool,
@@ -69,4 +70,50 @@ pub fn restored_store(
              new token."));
     }
     text
+}
+
+/// A reason why `backup verify` proves less than it could.
+pub enum VerifyWarning {
+    NoRecoveryKey,
+    NoKeyring,
+    EmptyBackup,
+}
+
+impl fmt::Display for VerifyWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            VerifyWarning::NoRecoveryKey => f.write_str(
+                "only this machine's keys were tried, which are lost with it; add --recovery-key FILE",
+            ),
+            VerifyWarning::NoKeyring => {
+                f.write_str("the sealed values were not decrypted; add --keyring FILE")
+            }
+            VerifyWarning::EmptyBackup => {
+                f.write_str("the backup has no keys; check that it is of the right store")
+            }
+        }
+    }
+}
+
+/// The result of `backup verify`.
+pub enum Verdict<'a> {
+    Empty,
+    Undecryptable { keys: &'a [String] },
+    SecretsUnproven,
+    Verified,
+}
+
+impl fmt::Display for Verdict<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Verdict::Empty => f.write_str("It restores, but is empty."),
+            Verdict::Undecryptable { keys } => write!(f, "Failed: cannot decrypt {}", listed(keys.to_vec())),
+            Verdict::SecretsUnproven => {
+                f.write_str("The data restores, but its secrets may not on a new machine.")
+            }
+            Verdict::Verified => {
+                f.write_str("Verified: it restores, and every secret in it can be decrypted.")
+            }
+        }
+    }
 }

@@ -1,0 +1,61 @@
+//! The messages of a refused restore.
+
+use cfgstore_client::Error;
+use cfgstore_join::Address;
+
+use crate::Manifest;
+use crate::restore::invalid_argument;
+
+/// Why this machine cannot restore a backup.
+pub(crate) enum RestoreError<'a> {
+    /// The backup is of a cluster that was set up with the server's flags.
+    ManualCluster,
+    AddressForSingleHost,
+    /// The backup is of a single host, and this machine belongs to a cluster.
+    WouldLeaveCluster,
+    /// No old member ran here, and the operator has not given both a name and an address.
+    UnknownAddress {
+        backup: &'a Manifest,
+    },
+    WouldSplitCluster {
+        working_members: &'a [Address],
+    },
+}
+
+impl From<RestoreError<'_>> for Error {
+    fn from(error: RestoreError<'_>) -> Error {
+        match error {
+            RestoreError::ManualCluster => {
+                let text =
+                    "this cluster was set up with flags; run `cfgctl snapshot restore` for each member";
+                invalid_argument(text)
+            }
+            RestoreError::AddressForSingleHost => {
+                let text = "a single host's backup takes no address; run `cfgctl cluster create` afterwards";
+                invalid_argument(text)
+            }
+            RestoreError::WouldLeaveCluster => {
+                let text = "this backup of a single host would take this host out of its cluster; restore one \
+                    of the cluster";
+                invalid_argument(text)
+            }
+            RestoreError::UnknownAddress { backup } => {
+                let known =
+                    Vec::from_iter(backup.members.iter().map(|(_, address)| &*address.host)).join(", ");
+                invalid_argument(format!(
+                    "hosts look for the cluster at {known}; give this machine one of these addresses, or \
+                     behind NAT pass it as --address. Any other --address needs --name, and hosts will \
+                     not find it until they run `cfgctl join` again"
+                ))
+            }
+            RestoreError::WouldSplitCluster { working_members } => invalid_argument(format!(
+                "the cluster still has a majority at {}, so a restore would split it. To repair a \
+                 member's data, follow \
+                 docs/troubleshooting/recovery.md#the-write-ahead-log-is-damaged. To replace its \
+                 machine, use `cfgctl cluster remove` and `cfgctl join`. To return to the backup, \
+                 stop the other members first. For a drill, use `cfgctl backup verify`",
+                Vec::from_iter(working_members.iter().map(Address::endpoint)).join(", ")
+            )),
+        }
+    }
+}
