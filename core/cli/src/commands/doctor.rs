@@ -15,6 +15,7 @@ mod service;
 mod sites;
 mod start;
 mod versions;
+mod wording;
 
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
@@ -50,42 +51,47 @@ pub async fn run(
     // `None`, and the probe finds them within its time limit.
     let options = io::stdin()
         .is_terminal()
-        .then(|| probe::options_of_cfgctl(connection));
+        .then(|| probe::cfgctl_options(connection));
     let progress = Progress::spinner(output, "Examining this host");
-    let report = examine(connection, options);
+    let report = examine_host(connection, options);
     drop(progress);
     report.print(output)
 }
 
 /// Runs all checks. `options` is `Some(Ok(_))` with cfgctl's connection options, `Some(Err(_))` with the reason why
 /// they are invalid, or `None` if the probe must still find them.
-fn examine(connection: &Connection, options: Option<Result<Options, String>>) -> Report {
+fn examine_host(connection: &Connection, options: Option<Result<Options, String>>) -> Report {
     let timeout = seconds(connection.timeout);
     let mut report = Report::default();
     let php = find_programs(timeout, &mut report);
 
     // The probe for cfgctl runs in a thread while the others run as processes, and all share one time limit.
-    let began = Instant::now();
-    let (own_options, own_report) = start_own_probe(connection.clone(), options);
-    let others = run_probes(&php.programs, timeout);
-    let time_left = launcher(timeout).limit().saturating_sub(began.elapsed());
-    let answer = own_report.recv_timeout(time_left);
+    let started_at = Instant::now();
+    let (cfgctl_options_rx, cfgctl_report_rx) = spawn_cfgctl_probe(connection.clone(), options);
+    let program_reports = run_probes(&php.programs, timeout);
+    let time_left = launcher(timeout).limit().saturating_sub(started_at.elapsed());
+    let answer = cfgctl_report_rx.recv_timeout(time_left);
     let answer = answer.unwrap_or_else(|_| Err("did not finish in time".to_owned()));
-    let mut own = answer.unwrap_or_else(|why| failed_probe("cfgctl", &why));
+    let mut cfgctl_report = answer.unwrap_or_else(|reason| probe_failure_report("cfgctl", &reason));
 
-    if let Some(server) = &own.local_server.take() {
-        sites::examine_privacy(server, &php, &mut own);
+    if let Some(server) = &cfgctl_report.local_server.take() {
+        sites::examine_secret_exposure(server, &php, &mut cfgctl_report);
     }
-    report.extend(own);
-    for other in others {
+    report.extend(cfgctl_report);
+    for other in program_reports {
         report.extend(other);
     }
 
     // The remaining checks concern the host as a whole.
-    sites::examine_links(&php, own_options.try_recv().ok().as_ref(), timeout, &mut report);
-    sites::examine_caches(&php, &mut report);
+    sites::examine_links(
+        &php,
+        cfgctl_options_rx.try_recv().ok().as_ref(),
+        timeout,
+        &mut report,
+    );
+    sites::examine_config_caches(&php, &mut report);
     compare_stores(&mut report);
-    versions::compare(&mut report);
+    versions::compare_versions(&mut report);
     report
 }
 
@@ -99,38 +105,39 @@ fn find_programs(timeout: Duration, report: &mut Report) -> HostPhp {
     let mut php = HostPhp::examine(everything, &launcher);
 
     for finding in &php.findings {
-        report.advise(finding.advice());
+        report.add_site_finding(finding.advice());
     }
-    let of_command_line = php.version.iter().map(|version| ("php", version));
-    let of_servers = php
+    let cli_versions = php.version.iter().map(|version| ("php", version));
+    let server_versions = php
         .server_versions
         .iter()
         .map(|(name, version)| (name.as_str(), version));
-    for (program, version) in of_command_line.chain(of_servers) {
-        report.version(&format!("the extension of {program}"), version);
+    for (program, version) in cli_versions.chain(server_versions) {
+        report.record_version(&format!("the extension of {program}"), version);
     }
 
-    php.programs.extend(python::module(&launcher, report));
+    php.programs
+        .extend(python::find_python_with_module(&launcher, report));
     mark_other_pools(&mut php.programs);
-    versions::examine_installed(&php.programs, &launcher, report);
+    versions::examine_installed_servers(&php.programs, &launcher, report);
     php
 }
 
 /// Starts the probe for cfgctl. Returns receivers for its options, if they are valid, and for its report.
-fn start_own_probe(
+fn spawn_cfgctl_probe(
     connection: Connection,
     options: Option<Result<Options, String>>,
 ) -> (Receiver<Options>, Receiver<Result<Report, String>>) {
     let (sender, receiver) = mpsc::channel();
     let report = thread_with_result(move || {
-        let options = options.unwrap_or_else(|| probe::options_of_cfgctl(&connection));
+        let options = options.unwrap_or_else(|| probe::cfgctl_options(&connection));
         if let Ok(options) = &options {
             let _ = sender.send(options.clone());
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| format!("cannot be started: {error}"))?;
         let is_its_user = true;
-        Ok(runtime.block_on(probe::examine(
+        Ok(runtime.block_on(probe::examine_program(
             StoreProgram::cfgctl(),
             &connection,
             options,
@@ -144,22 +151,22 @@ fn start_own_probe(
 fn run_probes(programs: &[StoreProgram], timeout: Duration) -> Vec<Report> {
     let mut reports = Vec::new();
     for (program, answer) in programs.iter().zip(ask_all(programs, timeout)) {
-        let mut report = answer.unwrap_or_else(|why| failed_probe(&program.name, &why.to_string()));
+        let mut report =
+            answer.unwrap_or_else(|reason| probe_failure_report(&program.name, &reason.to_string()));
         // If another user has chosen this program's settings, that user could plant commands in the report's advice.
-        // `distrust` removes the advice.
         if program.has_untrusted_variables() && program.uid() != Some(cfgstore_os::effective_user_id()) {
-            report.distrust(&program.name);
+            report.strip_remedies(&program.name);
         }
         reports.push(report);
     }
     reports
 }
 
-fn failed_probe(program: &str, why: &str) -> Report {
+fn probe_failure_report(program: &str, reason: &str) -> Report {
     let mut report = Report::default();
     report.problem(
         Check::Store,
-        format!("the examination of {program} {why}"),
+        format!("the examination of {program} {reason}"),
         "check that its settings name regular files, on file systems that respond",
     );
     report

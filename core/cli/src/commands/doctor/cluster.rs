@@ -1,28 +1,27 @@
 //! The part of `cfgctl doctor` that reports a store's health, and whether a program can reach the store's members.
 //!
-//! The members are the cluster's servers. An agent is the server of an application host, which keeps a copy of the
-//! members' keys. The *verdict* is the health of the whole cluster, as `cfgctl cluster status` shows it. A *closed*
-//! cluster runs with --secure while authentication is off, and refuses clients until `cfgctl auth init`.
+//! A cluster that runs with --secure while authentication is off refuses all clients until `cfgctl auth init`.
 
 use std::time::Duration;
 
-use cfgstore_client::health::{self, Finding, INIT_AUTH, NodeState, RENEW, Topic};
+use cfgstore_client::health::{self, Finding, NodeState, Topic};
 use cfgstore_client::{Address, Client, Error, ErrorCode, ErrorKind, Member, Options, Status};
 use cfgstore_join::pb::ClusterStatus;
 use tokio::task::JoinSet;
 
 use super::finding::{Check, Level, Report};
+use super::wording::cluster::{ClusterFinding, classify_error, login_remedy};
 use crate::joined::JoinedHost;
 use crate::steps::health::find;
 
-const START_MEMBERS: &str =
-    "start the members that are down, and check the network between this host and them";
-const SECURE: &str = "turn on TLS and users, and then restart each member with ETCD_SECURE=true; see \"Close an \
-    existing cluster\" in docs/other/manual-cluster.md";
-
 /// Examines a store with a program's options. Returns `None` if the store does not answer, and otherwise its cluster
 /// id, which is 0 if the answers lack it.
-pub async fn examine(program: &str, store: &str, mut options: Options, report: &mut Report) -> Option<u64> {
+pub async fn examine_cluster(
+    program: &str,
+    store: &str,
+    mut options: Options,
+    report: &mut Report,
+) -> Option<u64> {
     // Doctor starts nothing. `Address::Agent` would need a local agent, so the members are asked directly.
     options.autostart = false;
     if let Address::Agent(members) = options.address {
@@ -42,21 +41,21 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
     }
 
     let login_remedy = login_remedy(&options);
-    let StoreAnswer {
+    let StoreStatus {
         client,
         status,
-        verdict,
-    } = match ask_store(options).await {
-        Ok(answer) => answer,
+        cluster_status,
+    } = match fetch_store_status(options).await {
+        Ok(response) => response,
         Err(error) => {
-            let (check, remedy) = check_and_remedy(&error, login_remedy);
+            let (check, remedy) = classify_error(&error, login_remedy);
             let message = format!("{program} cannot use {store}: {}", error.cause_first());
             report.problem(check, message, remedy);
             return None;
         }
     };
 
-    let known_findings = &verdict.findings;
+    let known_findings = &cluster_status.findings;
     if status.leader_id != 0
         && known_findings
             .iter()
@@ -71,11 +70,11 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
 
     if has_joined {
         // The programs of a joined host have no certificate for the members, and need none. So the members cannot be
-        // asked one by one, and their states are taken from the verdict.
-        for member in &verdict.members {
+        // asked one by one, and their states are taken from the cluster's status.
+        for member in &cluster_status.members {
             if member.state == NodeState::Up.name() {
                 report.ok(Check::Cluster, format!("member {} is up", member.name));
-                report.version(&format!("member {}", member.name), &member.version);
+                report.record_version(&format!("member {}", member.name), &member.version);
             }
         }
     } else {
@@ -84,56 +83,32 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
     Some(client.cluster_id())
 }
 
-struct StoreAnswer {
+struct StoreStatus {
     client: Client,
     /// The status of the one server that has answered.
     status: Status,
-    /// The verdict on the whole cluster.
-    verdict: ClusterStatus,
+    /// The health of the whole cluster, as `cfgctl cluster status` shows it.
+    cluster_status: ClusterStatus,
 }
 
 /// Connects, and asks for one server's status and for the health of the whole cluster.
-async fn ask_store(options: Options) -> Result<StoreAnswer, Error> {
+async fn fetch_store_status(options: Options) -> Result<StoreStatus, Error> {
     let client = Client::new(options)?;
-    // `status` would retry a closed cluster's refusal until it times out, so a second call watches for that refusal.
+    // `status` would retry the error `AuthDisabled` until it times out, so a second call watches for that error.
     let status = tokio::select! {
         status = client.status() => status?,
-        Some(error) = refusal_of_closed(client.options()) => return Err(error),
+        Some(error) = poll_for_auth_disabled(client.options()) => return Err(error),
     };
-    let verdict = find(&client).await?;
-    Ok(StoreAnswer {
+    let cluster_status = find(&client).await?;
+    Ok(StoreStatus {
         client,
         status,
-        verdict,
+        cluster_status,
     })
 }
 
-/// Says what to do if the store refuses a program with these options.
-fn login_remedy(options: &Options) -> &'static str {
-    match (&options.credentials, &options.address) {
-        (Some(_), _) => "check its user and password, and the roles of that user",
-        (None, Address::Members(_)) => "give it a user and a password file, or a client certificate",
-        (None, _) => "give it a rule with --local-access, whose roles must exist",
-    }
-}
-
-/// Returns the section of the report for a failed call, and the advice.
-fn check_and_remedy(error: &Error, login_remedy: &'static str) -> (Check, &'static str) {
-    match error.kind {
-        _ if error.code == Some(ErrorCode::CertificateExpired) => (Check::Certificates, RENEW),
-        ErrorKind::Tls => (
-            Check::Certificates,
-            "check the authority, and the certificates of both sides",
-        ),
-        ErrorKind::Unauthenticated | ErrorKind::Denied => (Check::Permissions, login_remedy),
-        _ if error.code == Some(ErrorCode::AuthDisabled) => (Check::Cluster, INIT_AUTH),
-        ErrorKind::InvalidArgument => (Check::Cluster, "correct that setting"),
-        _ => (Check::Cluster, START_MEMBERS),
-    }
-}
-
 /// Reports on the store's servers, by asking each member, or else from the warnings in `status`. The `known_findings`
-/// of the verdict are not repeated.
+/// of the whole cluster are not repeated.
 async fn examine_servers(
     client: &Client,
     store: &str,
@@ -141,32 +116,27 @@ async fn examine_servers(
     known_findings: &[Finding],
     report: &mut Report,
 ) {
-    // A closed cluster refuses clients until `auth init`, so its ports would only repeat that warning.
-    let is_closed = status
+    // Before `auth init` the members refuse clients, so asking each would only repeat that warning.
+    let awaits_auth_init = status
         .warnings
         .iter()
         .any(|warning| warning.code == Some(ErrorCode::AuthDisabled));
     match client.members().await {
         // Ask each member, unless the cluster has only one member and the status came from this host's server.
-        Ok(list) if !is_closed && (list.members.len() > 1 || status.agent.is_none()) => {
+        Ok(list) if !awaits_auth_init && (list.members.len() > 1 || status.agent.is_none()) => {
             examine_members(client, list.members, known_findings, report).await;
         }
         Ok(_) => report_warnings(store, status, known_findings, report),
         Err(error) => {
             report_warnings(store, status, known_findings, report);
-            let message = format!("the members of {store} are unknown ({})", error.message);
-            report.unexamined(
-                Check::Cluster,
-                message,
-                "run `cfgctl endpoint status` with their addresses",
-            );
+            ClusterFinding::MembersUnknown { store, error }.add_to(report);
         }
     }
 }
 
-/// Polls the status with a short timeout, and returns the error if the cluster is closed. The ordinary call would retry
-/// that error until its own timeout. Returns `None` once the store answers.
-async fn refusal_of_closed(options: &Options) -> Option<Error> {
+/// Polls the status with a short timeout, and returns the error if it is `AuthDisabled`.
+/// Returns `None` once the store answers.
+async fn poll_for_auth_disabled(options: &Options) -> Option<Error> {
     let call_timeout = Duration::from_secs(1);
     let client = Client::new(Options {
         call_timeout,
@@ -193,33 +163,31 @@ async fn examine_members(
     for member in members {
         let mut options = client.options().clone();
         calls.spawn(async move {
-            let answer = async {
+            let response = async {
                 options.address = Address::parse_with(member.client_url(&options)?, &options.tls)?;
                 let client = Client::new(options)?;
                 Ok::<_, Error>((client.status().await?, client.metrics().await.ok()))
             };
-            let answer = answer.await;
-            (member, answer)
+            let response = response.await;
+            (member, response)
         });
     }
-    let mut answers = calls.join_all().await;
-    answers.sort_by_key(|(member, _)| member.name.clone());
+    let mut responses = calls.join_all().await;
+    responses.sort_by_key(|(member, _)| member.name.clone());
 
-    for (member, answer) in answers {
+    for (member, response) in responses {
         let name = match member.name.as_str() {
             "" => format!("member {:x}", member.id),
             name => format!("member {name}"),
         };
-        match answer {
+        match response {
             Ok((status, metrics)) => {
                 report.ok(Check::Cluster, format!("{name} answers at {}", status.endpoint));
                 report_warnings(&name, &status, known_findings, report);
                 if metrics.as_deref().is_some_and(lacks_secure_flag)
-                    && member.client_urls.iter().any(|url| is_remote(url))
+                    && member.client_urls.iter().any(|url| is_remote_url(url))
                 {
-                    let message =
-                        format!("{name} runs without --secure, so it is open whenever authentication is off");
-                    report.warning(Check::Cluster, message, SECURE);
+                    ClusterFinding::LacksSecureFlag { name: &name }.add_to(report);
                 }
                 report_version(&name, metrics.as_deref(), report);
             }
@@ -231,34 +199,23 @@ async fn examine_members(
                     ErrorKind::Tls | ErrorKind::Unauthenticated | ErrorKind::Denied
                 ) && !matches!(client.options().address, Address::Members(_)) =>
             {
-                let remedy = "run `cfgctl doctor` with --endpoints and the options for TLS and the login";
-                report.unexamined(
-                    Check::Cluster,
-                    format!("{name} refuses this client ({})", error.message),
-                    remedy,
-                );
+                ClusterFinding::MemberRefusesClient { name: &name, error }.add_to(report);
             }
-            Err(error) => report.warning(
-                Check::Cluster,
-                format!("{name} does not answer ({})", error.message),
-                &format!(
-                    "start or repair it, or remove it with `cfgctl member remove {:x}`",
-                    member.id
-                ),
-            ),
+            Err(error) => ClusterFinding::MemberUnreachable {
+                name: &name,
+                member_id: member.id,
+                error,
+            }
+            .add_to(report),
         }
     }
 }
 
 /// Reports the version in a member's metrics. Its status has only the version of etcd's API.
 fn report_version(name: &str, metrics: Option<&str>, report: &mut Report) {
-    match metrics.and_then(version_in) {
-        Some(version) => report.version(name, version),
-        None => report.unexamined(
-            Check::Versions,
-            format!("{name} does not show a version of cfgstore"),
-            "run `cfgstored --version` on its host, unless it is an etcd",
-        ),
+    match metrics.and_then(parse_version) {
+        Some(version) => report.record_version(name, version),
+        None => ClusterFinding::VersionUnknown { name }.add_to(report),
     }
 }
 
@@ -267,28 +224,28 @@ fn lacks_secure_flag(metrics: &str) -> bool {
 }
 
 /// Returns whether other hosts can use a URL.
-fn is_remote(url: &str) -> bool {
-    let own = ["://127.", "://[::1]:", "://localhost:"];
-    url.starts_with("http") && !own.iter().any(|host| url.contains(host))
+fn is_remote_url(url: &str) -> bool {
+    let loopback_hosts = ["://127.", "://[::1]:", "://localhost:"];
+    url.starts_with("http") && !loopback_hosts.iter().any(|host| url.contains(host))
 }
 
-fn version_in(metrics: &str) -> Option<&str> {
+fn parse_version(metrics: &str) -> Option<&str> {
     let line = metrics
         .lines()
         .find(|line| line.starts_with("cfgstore_build_info{"))?;
     line.split_once("cfgstore_version=\"")?.1.split('"').next()
 }
 
-/// Adds the warnings that the verdict lacks, such as those about the certificate of a client.
+/// Adds the warnings that `known_findings` lacks, such as those about the certificate of a client.
 fn report_warnings(server: &str, status: &Status, known_findings: &[Finding], report: &mut Report) {
     for warning in &status.warnings {
-        let found = health::of_warning(warning.code, format!("{server}: {}", warning.message));
+        let new_finding = health::of_warning(warning.code, format!("{server}: {}", warning.message));
         let is_stall = |finding: &Finding| finding.topic == Topic::Stall.name();
         let repeats = |finding: &Finding| {
-            finding.message.contains(&warning.message) || (is_stall(finding) && is_stall(&found))
+            finding.message.contains(&warning.message) || (is_stall(finding) && is_stall(&new_finding))
         };
         if !known_findings.iter().any(repeats) {
-            report_finding(server, found, report);
+            report_finding(server, new_finding, report);
         }
     }
 }

@@ -15,9 +15,9 @@ use crate::failure::is_outage;
 use cfgstore_site::php::StoreProgram;
 
 /// Reads the variables as the program would. `options` is `None` if the store has not answered.
-pub async fn examine(program: &StoreProgram, options: Option<Options>, report: &mut Report) {
+pub async fn examine_variables(program: &StoreProgram, options: Option<Options>, report: &mut Report) {
     let Some(keys) = program.setting("env") else {
-        return examine_declared(program, options, report);
+        return examine_environment_setting(program, options, report);
     };
     let name = &program.name;
     let cannot_read = format!("{name} gets its variables from {keys}, which doctor cannot read");
@@ -47,7 +47,7 @@ pub async fn examine(program: &StoreProgram, options: Option<Options>, report: &
         .settings
         .get("env_allow")
         .map_or("*", |setting| &setting.value);
-    match read_names(options, keys, allowed).await {
+    match read_variable_names(options, keys, allowed).await {
         Ok((names, left_out)) => {
             report.ok(
                 Check::Php,
@@ -79,7 +79,7 @@ pub async fn examine(program: &StoreProgram, options: Option<Options>, report: &
 }
 
 /// Examines the setting `cfgstore.environment`, if the program has it.
-fn examine_declared(program: &StoreProgram, options: Option<Options>, report: &mut Report) {
+fn examine_environment_setting(program: &StoreProgram, options: Option<Options>, report: &mut Report) {
     let name = program
         .setting("environment")
         .and_then(|setting| setting.split(' ').next());
@@ -101,7 +101,11 @@ fn examine_declared(program: &StoreProgram, options: Option<Options>, report: &m
 }
 
 /// Returns the names of the variables that PHP takes from the keys, and the problems of those that it leaves out.
-async fn read_names(options: Options, keys: &str, allowed: &str) -> Result<(Vec<String>, Vec<Problem>)> {
+async fn read_variable_names(
+    options: Options,
+    keys: &str,
+    allowed: &str,
+) -> Result<(Vec<String>, Vec<Problem>)> {
     let client = Client::new(options)?;
     let mut variables = Variables::default();
     for (position, key) in php::items(keys).enumerate() {

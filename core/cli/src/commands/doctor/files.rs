@@ -17,9 +17,11 @@ use cfgstore_os::effective_user_id;
 use cfgstore_tls::Connector;
 
 use super::finding::{Check, Level, Report};
-use crate::value::quoted;
+use super::wording::files::{FileFinding, ReadRemedy};
 use cfgstore_site::access::{Account, is_fixed_by_root};
 use cfgstore_site::php::StoreProgram;
+
+const DEFAULT_KEYRING_FILE: &str = "/etc/cfgstore/keys.json";
 
 /// Reports whether the program can load the keyring that `setting` names. Only a file is tried.
 pub fn examine_keyring(program: &str, setting: Option<&OsStr>, report: &mut Report) {
@@ -34,12 +36,7 @@ pub fn examine_keyring(program: &str, setting: Option<&OsStr>, report: &mut Repo
             Source::File(file).load()
         }
         Ok(_) => {
-            let message = format!("the keyring of {program} comes from a command or a variable");
-            return report.unexamined(
-                Check::Permissions,
-                message,
-                "read a sealed value with that program",
-            );
+            return FileFinding::KeyringNotInFile { program }.add_to(report);
         }
         Err(error) => Err(error),
     };
@@ -56,19 +53,18 @@ pub fn examine_keyring(program: &str, setting: Option<&OsStr>, report: &mut Repo
 /// Warns of sealed values that a program can read but not decrypt. `setting` names the program's keyring.
 ///
 /// The result means nothing to the caller. It only lets `?` skip the check if something cannot be read.
-pub async fn examine_sealed(
+pub async fn examine_sealed_values(
     program: &StoreProgram,
     setting: Option<&OsStr>,
     options: &Options,
     report: &mut Report,
 ) -> Option<()> {
-    const USUAL: &str = "/etc/cfgstore/keys.json";
     let keyring = match setting.filter(|setting| !setting.is_empty()).map(Source::parse) {
         Some(Ok(Source::File(file))) if file.is_file() => Some(Source::File(file).load().ok()?),
         // No keyring is set, so the check goes on without one. There is one exception, which the next arm skips: a
         // program other than PHP has no `settings`, and gets its keyring as an argument in its code. If the host has
         // the usual keyring file, such a program probably uses it.
-        None if !program.settings.is_empty() || !Path::new(USUAL).exists() => None,
+        None if !program.settings.is_empty() || !Path::new(DEFAULT_KEYRING_FILE).exists() => None,
         // The program's keyring is unknown to doctor.
         _ => return None,
     };
@@ -97,12 +93,12 @@ pub async fn examine_sealed(
 
     let name = &program.name;
     let key = String::from_utf8_lossy(example.key);
-    let remedy = format!(
-        "if it needs them, copy the current keyring here, run `sudo install -D -g www-data -m 0640 keys.json {USUAL}`, \
-         set `cfgstore.keyring={USUAL}` in php.ini, and reload php-fpm"
-    );
-    let message = format!("{name} has no keyring that decrypts sealed values such as {key}");
-    report.warning(Check::Permissions, message, &remedy);
+    FileFinding::CannotDecrypt {
+        name,
+        key: &key,
+        keyring_file: DEFAULT_KEYRING_FILE,
+    }
+    .add_to(report);
     Some(())
 }
 
@@ -124,9 +120,9 @@ pub fn examine_credentials(program: &str, options: &Options, report: &mut Report
     ];
 
     let mut are_readable = true;
-    for (what, file) in files {
+    for (purpose, file) in files {
         if let Some(file) = file {
-            are_readable &= check_readable(program, what, file, report);
+            are_readable &= check_readable(program, purpose, file, report);
         }
     }
     if !are_readable {
@@ -137,14 +133,17 @@ pub fn examine_credentials(program: &str, options: &Options, report: &mut Report
     !has_certificates || examine_certificates(tls, report)
 }
 
-/// Returns whether this process can read a file, and reports why not. `what` says what the file is for.
-fn check_readable(program: &str, what: &str, file: &Path, report: &mut Report) -> bool {
-    let name = file.display();
+/// Returns whether this process can read a file, and reports why not. `purpose` says what the file is for.
+fn check_readable(program: &str, purpose: &str, file: &Path, report: &mut Report) -> bool {
     let opened = match file.metadata() {
         // Reading a pipe would block, or take its content away.
-        Ok(found) if !found.is_file() && !found.is_dir() => {
-            let message = format!("the {what} {name} of {program} is not a regular file");
-            report.unexamined(Check::Permissions, message, "name a regular file");
+        Ok(metadata) if !metadata.is_file() && !metadata.is_dir() => {
+            FileFinding::NotRegularFile {
+                program,
+                purpose,
+                file,
+            }
+            .add_to(report);
             return false;
         }
         _ => File::open(file),
@@ -154,21 +153,21 @@ fn check_readable(program: &str, what: &str, file: &Path, report: &mut Report) -
     let remedy = match error.kind() {
         // Suggest no command if a user other than root controls the path. That user could replace the file with a
         // symbolic link, and root's `chgrp` and `chmod` would follow it.
-        ErrorKind::PermissionDenied if !is_fixed_by_root(file) => {
-            "let that user read the file, and enter the directories above".to_owned()
-        }
-        ErrorKind::PermissionDenied => format!(
-            "run `chgrp {} {file} && chmod g+r {file}` as root, and let that group enter the directories above",
-            Account::with_id(effective_user_id()).gid,
-            file = quoted(file)
-        ),
-        _ => "create the file, or correct the setting".to_owned(),
+        ErrorKind::PermissionDenied if !is_fixed_by_root(file) => ReadRemedy::AllowReading,
+        ErrorKind::PermissionDenied => ReadRemedy::ChangeGroup {
+            gid: Account::with_id(effective_user_id()).gid,
+            file,
+        },
+        _ => ReadRemedy::CreateFile,
     };
-    report.problem(
-        Check::Permissions,
-        format!("{program} cannot read its {what} {name}: {error}"),
-        &remedy,
-    );
+    FileFinding::Unreadable {
+        program,
+        purpose,
+        file,
+        error,
+        remedy,
+    }
+    .add_to(report);
     false
 }
 

@@ -120,7 +120,7 @@ impl Report {
     }
 
     /// Adds a finding that comes from the examination of PHP in `cfgstore_site`.
-    pub fn advise(&mut self, advice: DoctorLine) {
+    pub fn add_site_finding(&mut self, advice: DoctorLine) {
         let check = match advice.topic {
             Topic::Php => Check::Php,
             Topic::Store => Check::Store,
@@ -137,7 +137,7 @@ impl Report {
 
     /// Removes the remedies and commands from the report on `program`, whose settings another user controls. By crafted
     /// settings, that user could make the report quote any text, or advise root to run a command on any path.
-    pub fn distrust(&mut self, program: &str) {
+    pub fn strip_remedies(&mut self, program: &str) {
         for finding in &mut self.findings {
             finding.commands.clear();
             if let Some(remedy) = &mut finding.remedy {
@@ -149,7 +149,7 @@ impl Report {
         }
     }
 
-    pub fn version(&mut self, part: &str, version: &str) {
+    pub fn record_version(&mut self, part: &str, version: &str) {
         self.versions.insert(part.to_owned(), version.to_owned());
     }
 
@@ -185,7 +185,7 @@ impl Report {
                 "unexamined": unexamined,
             }))
         } else {
-            let mut lines: Vec<String> = self.findings.iter().map(Finding::line).collect();
+            let mut lines: Vec<String> = self.findings.iter().map(Finding::to_line).collect();
             lines.push(format!(
                 "problems: {problems}, warnings: {warnings}, unexamined: {unexamined}"
             ));
@@ -212,7 +212,7 @@ impl Finding {
         }
     }
 
-    fn line(&self) -> String {
+    fn to_line(&self) -> String {
         let level = format!("{:?}", self.level).to_lowercase();
         let check = format!("{:?}", self.check).to_lowercase();
         let remedy = self.remedy.as_ref().map(|remedy| format!(" -> {remedy}"));

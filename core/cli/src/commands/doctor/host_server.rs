@@ -16,16 +16,19 @@ use cfgstore_mirror::{ReadError, Reader};
 use tokio::net::UnixStream;
 
 use super::finding::{Check, Level, Report};
+use super::wording::host_server::{
+    ENLARGE_SHARED_MEMORY, Freshness, ServerFinding, report_freshness, report_refusal, report_unresponsive,
+};
+use super::wording::service::ENABLE_SERVICE_REMEDY;
 use super::{service, start};
 use crate::output::human_bytes;
 use crate::server_process::{self, is_server, outdated_warning};
 use crate::steps::local::LocalServer;
-use crate::value::quoted;
 use cfgstore_site::access::Process;
 use cfgstore_site::php::StoreProgram;
 
 /// The default of `cfgstore.stale_after`.
-const STALE_AFTER: Duration = Duration::from_secs(30);
+const DEFAULT_STALE_AFTER: Duration = Duration::from_secs(30);
 /// Less free space than this is a problem even for an empty store.
 const MIN_FREE_BYTES: u64 = 1 << 20;
 /// Too little free space is a problem, and less than this many times the needed space gets a warning.
@@ -34,7 +37,7 @@ const RESERVE_FACTOR: u64 = 4;
 const DISK_RESERVE_BYTES: u64 = 16 << 20;
 
 /// Returns the paths of the server on this host that the options lead to.
-pub fn paths(options: &Options) -> HostPaths {
+pub fn server_paths(options: &Options) -> HostPaths {
     match &options.address {
         Address::Unix(socket) => HostPaths::new(socket.parent().unwrap_or(socket)),
         _ => options.host_paths(),
@@ -43,9 +46,9 @@ pub fn paths(options: &Options) -> HostPaths {
 
 /// Examines the program's server, from its socket to its mirror. Returns whether the server answers and may admit the
 /// program. A program that connects to the members directly has no server here, and gives `false`.
-pub async fn examine(program: &StoreProgram, options: &Options, report: &mut Report) -> bool {
+pub async fn examine_server(program: &StoreProgram, options: &Options, report: &mut Report) -> bool {
     let name = &program.name;
-    let mut paths = paths(options);
+    let mut paths = server_paths(options);
     let socket = match &options.address {
         Address::Members(_) => return false,
         Address::Unix(socket) => socket.clone(),
@@ -59,18 +62,17 @@ pub async fn examine(program: &StoreProgram, options: &Options, report: &mut Rep
         );
         return false;
     }
-    let is_left_disabled = service::is_left_disabled(&paths);
-    if is_left_disabled {
-        let message = "cfgstored.service is disabled, so its settings do not apply".to_owned();
-        report.warning(Check::Service, message, service::ENABLE);
+    let is_configured_but_disabled = service::is_configured_but_disabled(&paths);
+    if is_configured_but_disabled {
+        ServerFinding::ServiceDisabled.add_to(report);
     }
 
     // Connect once, to learn whether a server listens, and which process it is.
     let server = match UnixStream::connect(&socket).await.map_err(|error| error.kind()) {
         Err(ErrorKind::PermissionDenied) => {
             let message = format!("{name} may not use {}", socket.display());
-            let remedy = if is_left_disabled {
-                service::ENABLE.to_owned()
+            let remedy = if is_configured_but_disabled {
+                ENABLE_SERVICE_REMEDY.to_owned()
             } else {
                 explain_denial(&socket)
             };
@@ -78,7 +80,7 @@ pub async fn examine(program: &StoreProgram, options: &Options, report: &mut Rep
             return false;
         }
         Err(ErrorKind::NotFound | ErrorKind::ConnectionRefused | ErrorKind::NotADirectory) => {
-            start::examine(program, options, &paths, report);
+            start::examine_autostart(program, options, &paths, report);
             // The socket's directory is the data directory only if the socket has its default name. The directory of
             // another socket, such as /run, says nothing about the store's space.
             if socket == paths.socket() {
@@ -88,11 +90,11 @@ pub async fn examine(program: &StoreProgram, options: &Options, report: &mut Rep
             return false;
         }
         // After any other error, the process stays unknown, and the call for the status below reports the failure.
-        stream => stream.ok().and_then(|stream| server_behind(&stream)),
+        stream => stream.ok().and_then(|stream| peer_server_process(&stream)),
     };
 
-    let status = ask_status(&socket, options, report).await;
-    let log_advice = |paths: &HostPaths| service::advice_on_log(server.as_ref(), paths);
+    let status = fetch_agent_status(&socket, options, report).await;
+    let log_hint = |paths: &HostPaths| service::log_hint(server.as_ref(), paths);
     match &status {
         // A pid of 0 marks a refusal: the server tells a process without access only the reason. A program with a login
         // may still be admitted.
@@ -108,7 +110,7 @@ pub async fn examine(program: &StoreProgram, options: &Options, report: &mut Rep
             if agent.data_dir.is_absolute() {
                 paths = HostPaths::new(&agent.data_dir);
             }
-            examine_process(agent, &paths, &log_advice(&paths), report);
+            examine_process(agent, &paths, &log_hint(&paths), report);
         }
         // The server is an etcd, which has no mirror, and does not tell its data directory.
         Ok(None) => return true,
@@ -116,19 +118,19 @@ pub async fn examine(program: &StoreProgram, options: &Options, report: &mut Rep
             report_refusal(name, &error.message, report);
             return false;
         }
-        Err(error) => report_silence(&socket, error, server.as_ref(), &log_advice(&paths), report),
+        Err(error) => report_unresponsive(&socket, error, server.as_ref(), &log_hint(&paths), report),
     }
 
-    // The mirror and the free space are examined even if the server is silent.
+    // The mirror and the free space are examined even if the server does not answer.
     let agent = status.ok().flatten();
     let mirror_dir = agent.as_ref().map(|agent| agent.mirror_dir.as_path());
-    let link = mirror_of(options, &paths, mirror_dir);
+    let mirror_path = find_mirror(options, &paths, mirror_dir);
     let mirror_bytes = examine_mirror(
         program,
         options,
         agent.as_ref(),
-        &log_advice(&paths),
-        &link,
+        &log_hint(&paths),
+        &mirror_path,
         report,
     );
     examine_space(
@@ -142,13 +144,13 @@ pub async fn examine(program: &StoreProgram, options: &Options, report: &mut Rep
 
 /// Returns the server at the other end of a socket. The kernel names the process even if it hangs. An application that
 /// runs a member in its own process is left out, because the user must not be told to kill it.
-fn server_behind(stream: &UnixStream) -> Option<Process> {
+fn peer_server_process(stream: &UnixStream) -> Option<Process> {
     let pid = stream.peer_cred().ok()?.pid()?;
     Process::find(pid.try_into().ok()?).filter(is_server)
 }
 
 /// Asks the server for its status, and reports any environment variables that it ignores.
-async fn ask_status(
+async fn fetch_agent_status(
     socket: &Path,
     options: &Options,
     report: &mut Report,
@@ -173,40 +175,11 @@ async fn ask_status(
     Ok(status)
 }
 
-/// Reports a server that accepts connections, but does not answer.
-fn report_silence(
-    socket: &Path,
-    error: &Error,
-    server: Option<&Process>,
-    log_advice: &str,
-    report: &mut Report,
-) {
-    let message = format!(
-        "the server at {} does not answer ({})",
-        socket.display(),
-        error.message
-    );
-    let remedy = match server.map(|server| server.id) {
-        Some(pid) => format!("{log_advice}; if it stays so, run `kill -9 {pid}`"),
-        None => log_advice.to_owned(),
-    };
-    report.problem(Check::Server, message, &remedy);
-}
-
-fn report_refusal(program: &str, why: &str, report: &mut Report) {
-    let message = format!("the server refuses {program}: {why}");
-    report.problem(
-        Check::Permissions,
-        message,
-        "give its user a rule with --local-access",
-    );
-}
-
-/// Examines a server that has answered. `log_advice` is the remedy that says how to read its log.
-fn examine_process(agent: &AgentStatus, paths: &HostPaths, log_advice: &str, report: &mut Report) {
+/// Examines a server that has answered. `log_hint` is the remedy that says how to read its log.
+fn examine_process(agent: &AgentStatus, paths: &HostPaths, log_hint: &str, report: &mut Report) {
     let dir = paths.data_dir().display();
     report.ok(Check::Server, format!("process {} serves {dir}", agent.pid));
-    report.version(&format!("the server in {dir}"), &agent.version);
+    report.record_version(&format!("the server in {dir}"), &agent.version);
     if !agent.last_error.is_empty() {
         let (level, what) = if agent.publish_failed {
             (Level::Problem, "cannot update its mirror")
@@ -214,14 +187,14 @@ fn examine_process(agent: &AgentStatus, paths: &HostPaths, log_advice: &str, rep
             (Level::Warning, "reports an error")
         };
         let message = format!("the server in {dir} {what} ({})", agent.last_error);
-        report.add(level, Check::Mirror, message, log_advice);
+        report.add(level, Check::Mirror, message, log_hint);
     }
     if let Some(warning) = outdated_warning(agent) {
-        let remedy = format!(
-            "restart its service, or run `cfgctl stop --data-dir {}`",
-            quoted(paths.data_dir())
-        );
-        report.warning(Check::Versions, warning, &remedy);
+        ServerFinding::Outdated {
+            warning,
+            data_dir: paths.data_dir(),
+        }
+        .add_to(report);
     }
 
     // Find the server's process. The pid that it reports may be from another container's namespace, so the holder of
@@ -238,17 +211,16 @@ fn examine_process(agent: &AgentStatus, paths: &HostPaths, log_advice: &str, rep
         }
         // An application runs the member in its own process.
         Some(_) => {}
-        None => report.unexamined(
-            Check::Service,
-            format!("the process of the server in {dir} is not visible"),
-            "run `cfgctl doctor` as root, in the server's container",
-        ),
+        None => ServerFinding::ProcessInvisible {
+            data_dir: paths.data_dir(),
+        }
+        .add_to(report),
     }
 }
 
 /// Returns the path at which the program opens its mirror, which is usually a symlink. If that is missing, it returns
 /// the directory that the server has `reported`.
-fn mirror_of(options: &Options, paths: &HostPaths, reported: Option<&Path>) -> PathBuf {
+fn find_mirror(options: &Options, paths: &HostPaths, reported: Option<&Path>) -> PathBuf {
     // A private agent, which logs in for one unix user, ignores the setting for the mirror's directory.
     let configured = if options.has_private_agent() {
         None
@@ -256,24 +228,24 @@ fn mirror_of(options: &Options, paths: &HostPaths, reported: Option<&Path>) -> P
         options.mirror_dir.clone()
     };
     // A process whose access is restricted has a mirror of its own, which outranks the general one.
-    let link = paths
+    let path = paths
         .own_link(configured.as_deref())
         .or(configured)
         .unwrap_or_else(|| paths.mirror_link());
     match reported {
-        Some(dir) if !link.exists() && dir.is_absolute() => dir.to_owned(),
-        _ => link,
+        Some(dir) if !path.exists() && dir.is_absolute() => dir.to_owned(),
+        _ => path,
     }
 }
 
-/// Checks that the program can read the mirror at `link`, and that the mirror is current. Returns the mirror's size in
-/// bytes, or 0 if that is unknown.
+/// Checks that the program can read the mirror at `mirror_path`, and that the mirror is current. Returns the mirror's
+/// size in bytes, or 0 if that is unknown.
 fn examine_mirror(
     program: &StoreProgram,
     options: &Options,
     agent: Option<&AgentStatus>,
-    log_advice: &str,
-    link: &Path,
+    log_hint: &str,
+    mirror_path: &Path,
     report: &mut Report,
 ) -> u64 {
     let name = &program.name;
@@ -281,28 +253,24 @@ fn examine_mirror(
     // serves that login, so its mirror cannot be examined.
     if options.credentials.is_some() && !options.has_private_agent() {
         if !program.is_cfgctl() {
-            let message = format!("{name} logs in, so it reads the mirror of an agent of its own");
-            report.unexamined(
-                Check::Mirror,
-                message,
-                "check the status of the client in that program",
-            );
+            ServerFinding::MirrorOfOwnAgent { name }.add_to(report);
         }
         return 0;
     }
 
-    let opened = Reader::open(link).and_then(|mut reader| Ok((reader.snapshot()?, reader.heartbeat_age())));
+    let opened =
+        Reader::open(mirror_path).and_then(|mut reader| Ok((reader.snapshot()?, reader.heartbeat_age())));
     let (snapshot, age) = match opened {
         Ok(opened) => opened,
         // cfgctl needs no mirror, because it reads from the server.
         Err(_) if program.is_cfgctl() => return 0,
         Err(ReadError::Denied { path }) => {
             let message = format!("{name} may not read the mirror {}", path.display());
-            report.problem(Check::Permissions, message, &explain_denial(link));
+            report.problem(Check::Permissions, message, &explain_denial(mirror_path));
             return 0;
         }
         Err(error) => {
-            report.problem(Check::Mirror, format!("{name}: {error}"), log_advice);
+            report.problem(Check::Mirror, format!("{name}: {error}"), log_hint);
             return 0;
         }
     };
@@ -311,78 +279,27 @@ fn examine_mirror(
         format!("{name} may use the socket and the mirror"),
     );
 
-    let limit = program
+    let stale_after = program
         .setting("stale_after")
         .and_then(|secs| Duration::try_from_secs_f64(secs.parse().ok()?).ok())
-        .filter(|limit| !limit.is_zero())
-        .unwrap_or(STALE_AFTER);
-    let freshness = Freshness::of(age, limit, agent);
-    report_freshness(freshness, link, snapshot.revision(), log_advice, report);
+        .filter(|age| !age.is_zero())
+        .unwrap_or(DEFAULT_STALE_AFTER);
+    let freshness = Freshness::classify(age, stale_after, agent);
+    report_freshness(freshness, mirror_path, snapshot.revision(), log_hint, report);
     snapshot.size_bytes()
 }
 
-/// How current a mirror is. Its age is the time since a member last confirmed it.
-enum Freshness {
-    Current,
-    /// The mirror is young enough, but its server is silent or reports an error.
-    Doubtful {
-        age: Duration,
-    },
-    Stale {
-        age: Duration,
-    },
-    NeverConfirmed,
-    /// The server cannot write changes to the mirror.
-    Unwritable,
-}
-
 impl Freshness {
-    fn of(age: Option<Duration>, limit: Duration, agent: Option<&AgentStatus>) -> Freshness {
+    fn classify(age: Option<Duration>, stale_after: Duration, agent: Option<&AgentStatus>) -> Freshness {
         if agent.is_some_and(|agent| agent.publish_failed) {
             return Freshness::Unwritable;
         }
         let is_updated = agent.is_some_and(|agent| agent.last_error.is_empty());
         match age {
             None => Freshness::NeverConfirmed,
-            Some(age) if age > limit => Freshness::Stale { age },
-            Some(age) if !is_updated => Freshness::Doubtful { age },
+            Some(age) if age > stale_after => Freshness::Stale { age },
+            Some(age) if !is_updated => Freshness::PossiblyStale { age },
             Some(_) => Freshness::Current,
-        }
-    }
-}
-
-fn report_freshness(freshness: Freshness, link: &Path, revision: i64, log_advice: &str, report: &mut Report) {
-    let mirror = link.display();
-    let remedy = format!("make the server and its members reachable; {log_advice}");
-    match freshness {
-        Freshness::Current => {
-            report.ok(
-                Check::Mirror,
-                format!("{mirror} is current (revision {revision})"),
-            );
-        }
-        Freshness::Doubtful { age } => {
-            let message = format!(
-                "{mirror} may be out of date (revision {revision}, confirmed {} s ago)",
-                age.as_secs()
-            );
-            report.warning(Check::Mirror, message, &remedy);
-        }
-        Freshness::Stale { age } => {
-            let message = format!(
-                "{mirror} is stale (revision {revision}, confirmed {} s ago)",
-                age.as_secs()
-            );
-            report.problem(Check::Mirror, message, &remedy);
-        }
-        Freshness::NeverConfirmed => {
-            let message = format!("{mirror} is stale (revision {revision}, not confirmed by a member)");
-            report.problem(Check::Mirror, message, &remedy);
-        }
-        Freshness::Unwritable => {
-            let message =
-                format!("{mirror} is stale (revision {revision}, and changes cannot be written to it)");
-            report.problem(Check::Mirror, message, log_advice);
         }
     }
 }
@@ -394,23 +311,26 @@ fn examine_space(paths: &HostPaths, mirror_dir: Option<&Path>, mirror_bytes: u64
     // A mirror inside the data directory is the server's fallback for unusable shared memory. Any other directory on
     // disk is the user's choice, and then a fault of the shared memory does not matter.
     let is_chosen_by_user = dir_on_disk.is_some_and(|dir| !dir.starts_with(paths.data_dir()));
-    let for_mirror = mirror_bytes + MIN_FREE_BYTES;
+    let needed_for_mirror = mirror_bytes + MIN_FREE_BYTES;
     if let Some(fault) = host::shared_memory_fault()
         && !is_chosen_by_user
     {
         report.warning(Check::Space, fault, host::SHARED_MEMORY_REMEDY);
     } else if let Some(dir) = dir_on_disk {
-        examine_free_space(dir, for_mirror, "free space there", report);
+        examine_free_space(dir, needed_for_mirror, "free space there", report);
     } else {
-        let enlarge =
-            "remove files, or run `mount -o remount,size=1G /dev/shm` as root; a container needs --shm-size";
-        examine_free_space(Path::new(SHARED_MEMORY), for_mirror, enlarge, report);
+        examine_free_space(
+            Path::new(SHARED_MEMORY),
+            needed_for_mirror,
+            ENLARGE_SHARED_MEMORY,
+            report,
+        );
     }
 
-    let for_data = mirror_bytes + DISK_RESERVE_BYTES;
+    let needed_for_data = mirror_bytes + DISK_RESERVE_BYTES;
     examine_free_space(
         paths.data_dir(),
-        for_data,
+        needed_for_data,
         "free space on that disk, or enlarge it",
         report,
     );

@@ -13,6 +13,7 @@ use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
 use super::finding::{Check, ProgramStore, Report};
+use super::wording::probe::ProbeFinding;
 use super::{cluster, environment, files, host_server};
 use crate::arguments::Connection;
 use crate::clients::with_host_settings;
@@ -22,12 +23,10 @@ use crate::steps::recoverable::{BACKUPS_STAY_HERE, advice_on_backups, backups_st
 use crate::time::seconds;
 use cfgstore_site::host_server::HostServer;
 use cfgstore_site::php::{HIDDEN_PASSWORD, StoreProgram};
-use cfgstore_site::wording::AS_ROOT;
 
 /// Runs as the probe: reads a request from standard input, and prints the report on its program.
 ///
-/// A request with *trials* instead asks whether the program gets the variables of some links. A link assigns an
-/// environment's variables to a site's directory.
+/// A request with *trials* instead asks whether the program gets the variables of some links.
 pub async fn run(connection: &Connection, output: &mut Output) -> Result<(), Failure> {
     let request: ProbeRequest = serde_json::from_reader(io::stdin().lock())
         .map_err(|_| Failure::invalid("--probe is for cfgctl's own use: leave it out".to_owned()))?;
@@ -52,7 +51,7 @@ pub async fn run(connection: &Connection, output: &mut Output) -> Result<(), Fai
     match imitation {
         Some(Imitation { is_its_user, options }) => {
             let options = options.map_err(|error| error.message);
-            report = examine(request.program, connection, options, is_its_user).await;
+            report = examine_program(request.program, connection, options, is_its_user).await;
         }
         None => {
             let message = format!("root cannot become the user of {}", request.program.name);
@@ -63,7 +62,7 @@ pub async fn run(connection: &Connection, output: &mut Output) -> Result<(), Fai
 }
 
 /// Returns the options that any other command would use. It may ask for a password.
-pub fn options_of_cfgctl(connection: &Connection) -> Result<Options, String> {
+pub fn cfgctl_options(connection: &Connection) -> Result<Options, String> {
     with_host_settings(connection.clone())
         .and_then(|connection| crate::clients::options(&connection, !connection.no_start))
         .map_err(|failure| failure.message().to_owned())
@@ -71,7 +70,7 @@ pub fn options_of_cfgctl(connection: &Connection) -> Result<Options, String> {
 
 /// Examines the store of a program. `options` are the program's, or the reason why it has none. Unless this process
 /// runs as the program's user (`is_its_user`), the report only names the store.
-pub async fn examine(
+pub async fn examine_program(
     program: StoreProgram,
     connection: &Connection,
     options: Result<Options, String>,
@@ -81,10 +80,10 @@ pub async fn examine(
     let mut report = Report::default();
     let mut options = match options {
         Ok(options) => options,
-        Err(why) => {
+        Err(reason) => {
             report.problem(
                 Check::Store,
-                format!("{name} has no store: {why}"),
+                format!("{name} has no store: {reason}"),
                 "correct that setting",
             );
             return report;
@@ -96,39 +95,31 @@ pub async fn examine(
         Check::Store,
         format!(
             "{name} uses {store}, by {}",
-            deciding_setting(&program, connection, &options)
+            store_setting_name(&program, connection, &options)
         ),
     );
 
     if ignores_host_endpoints(&program, &options) {
-        let message =
-            format!("{name} has its own data directory, so it ignores the endpoints in the settings file");
-        let remedy =
-            "remove that setting, or set CFGSTORE_REQUIRE_ENDPOINTS=0 if a private store is intended";
-        report.warning(Check::Store, message, remedy);
+        ProbeFinding::IgnoresHostEndpoints { name }.add_to(&mut report);
     }
 
     // A host can be set up to admit only the unix users that its links name. If no link needs this program and the
     // socket is closed to it, the refusal is intended.
     let is_refused_on_purpose = || {
         program.needs_no_access
-            && access(host_server::paths(&options).socket(), Access::WRITE_OK) == Err(Errno::ACCESS)
+            && access(host_server::server_paths(&options).socket(), Access::WRITE_OK) == Err(Errno::ACCESS)
     };
     let mut cluster_id = None;
     if !is_its_user {
-        let message = format!("only root or its own user can examine the files and the server of {name}");
-        report.unexamined(Check::Permissions, message, AS_ROOT);
+        ProbeFinding::NeedsRoot { name }.add_to(&mut report);
     } else if is_refused_on_purpose() {
-        report.ok(
-            Check::Permissions,
-            format!("{name} has no access to the store, and no link names its user"),
-        );
-    } else if check_visible(&program, &options, &mut report) {
+        ProbeFinding::RefusedOnPurpose { name }.add_to(&mut report);
+    } else if check_data_dir_is_shared(&program, &options, &mut report) {
         cluster_id = examine_access(&program, connection, &options, &store, &mut report).await;
     }
 
     let has_answered = cluster_id.is_some();
-    environment::examine(&program, has_answered.then_some(options), &mut report).await;
+    environment::examine_variables(&program, has_answered.then_some(options), &mut report).await;
     report.stores.push(ProgramStore {
         program: program.name,
         name: store,
@@ -169,13 +160,12 @@ async fn examine_access(
         return None;
     }
 
-    let is_running = host_server::examine(program, options, report).await;
+    let is_running = host_server::examine_server(program, options, report).await;
     let mut cluster_id = None;
     if program.setting("password") == Some(HIDDEN_PASSWORD) {
-        let message = format!("php.ini hides the password of {name}, so its login cannot be tried");
-        report.unexamined(Check::Cluster, message, "use cfgstore.password_file");
+        ProbeFinding::PasswordHidden { name }.add_to(report);
     } else if is_running || matches!(options.address, Address::Members(_) | Address::Agent(_)) {
-        cluster_id = cluster::examine(name, store, options.clone(), report).await;
+        cluster_id = cluster::examine_cluster(name, store, options.clone(), report).await;
     }
 
     if is_running && program.is_cfgctl() {
@@ -188,18 +178,18 @@ async fn examine_access(
         }
     }
     if is_running {
-        files::examine_sealed(program, keyring, options, report).await;
+        files::examine_sealed_values(program, keyring, options, report).await;
     }
     cluster_id
 }
 
 /// Names the setting that has chosen a program's store.
-fn deciding_setting(program: &StoreProgram, connection: &Connection, options: &Options) -> String {
+fn store_setting_name(program: &StoreProgram, connection: &Connection, options: &Options) -> String {
     let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
-    let of_php = ["endpoints", "data_dir"]
+    let php_setting = ["endpoints", "data_dir"]
         .into_iter()
         .find(|name| program.setting(name).is_some());
-    if let Some(name) = of_php {
+    if let Some(name) = php_setting {
         program.settings[name].source.clone()
     } else if program.is_cfgctl() && !connection.endpoints.trim().is_empty() {
         let is_variable = variable("CFGSTORE_ENDPOINTS").as_ref() == Some(&connection.endpoints);
@@ -236,7 +226,7 @@ fn store_name(options: &Options) -> String {
             .unwrap_or_else(|_| dir.to_owned());
         format!("the store in {}", dir.display())
     };
-    match (&options.address, host_server::paths(options)) {
+    match (&options.address, host_server::server_paths(options)) {
         (Address::Embedded, paths) => in_dir(paths.data_dir()),
         (Address::Unix(socket), paths) if *socket == paths.socket() => in_dir(paths.data_dir()),
         (address, _) => {
@@ -248,23 +238,19 @@ fn store_name(options: &Options) -> String {
 }
 
 /// Returns whether the program sees the same data directory as this process, and reports a problem if it does not.
-fn check_visible(program: &StoreProgram, options: &Options, report: &mut Report) -> bool {
-    let paths = host_server::paths(options);
-    let private = program
+fn check_data_dir_is_shared(program: &StoreProgram, options: &Options, report: &mut Report) -> bool {
+    let paths = host_server::server_paths(options);
+    let private_dir = program
         .private_dirs
         .iter()
         .find(|dir| paths.data_dir().starts_with(dir));
-    if let Some(dir) = private {
-        report.problem(
-            Check::Service,
-            format!(
-                "{} has its own {} because of PrivateTmp, so no other program sees its {}, and a restart deletes it",
-                program.name,
-                dir.display(),
-                paths.data_dir().display()
-            ),
-            "use a data directory elsewhere, such as /var/lib/cfgstore",
-        );
+    if let Some(dir) = private_dir {
+        ProbeFinding::DataDirInPrivateTmp {
+            name: &program.name,
+            dir,
+            data_dir: paths.data_dir(),
+        }
+        .add_to(report);
     }
-    private.is_none()
+    private_dir.is_none()
 }

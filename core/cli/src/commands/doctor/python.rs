@@ -8,39 +8,44 @@ use cfgstore_site::php::StoreProgram;
 use cfgstore_site::wording::NOT_ASKED;
 
 /// Prints the file of the module without loading it.
-const LOCATE: &str = "import importlib.util as u; s = u.find_spec('cfgstore'); print(s and s.origin or '')";
-const VERSION: &str = "import cfgstore; print(cfgstore.__version__)";
+const LOCATE_SCRIPT: &str =
+    "import importlib.util as u; s = u.find_spec('cfgstore'); print(s and s.origin or '')";
+const VERSION_SCRIPT: &str = "import cfgstore; print(cfgstore.__version__)";
 
 /// Examines the first `python3` in `$PATH`, and returns it if it has the module.
-pub fn module(launcher: &Launcher, report: &mut Report) -> Option<StoreProgram> {
+pub fn find_python_with_module(launcher: &Launcher, report: &mut Report) -> Option<StoreProgram> {
     let Some(python) = find_program("python3") else {
         report.ok(Check::Python, "python3 is not in $PATH".to_owned());
         return None;
     };
-    match locate(&python, launcher) {
-        Ok(Some(file)) => match ask(&python, VERSION, launcher) {
+    match locate_module(&python, launcher) {
+        Ok(Some(file)) => match run_python(&python, VERSION_SCRIPT, launcher) {
             Ok(version) => {
                 report.ok(Check::Python, format!("{} loads {file}", python.display()));
-                report.version("the Python module", &version);
+                report.record_version("the Python module", &version);
                 return Some(StoreProgram::in_this_shell("Python"));
             }
-            Err(why) => {
+            Err(error) => {
                 let remedy =
                     "run `python3 -c 'import cfgstore'` to see the error, and install the module again";
-                report.problem(Check::Python, format!("{file} cannot be imported: {why}"), remedy);
+                report.problem(
+                    Check::Python,
+                    format!("{file} cannot be imported: {error}"),
+                    remedy,
+                );
             }
         },
         Ok(None) => report.ok(
             Check::Python,
             format!("{} has no module cfgstore", python.display()),
         ),
-        Err(why) => report.unexamined(Check::Python, why.to_string(), NOT_ASKED),
+        Err(error) => report.unexamined(Check::Python, error.to_string(), NOT_ASKED),
     }
     None
 }
 
 /// Runs Python with `code`, and returns its output.
-fn ask(python: &Path, code: &str, launcher: &Launcher) -> Result<String, LaunchError> {
+fn run_python(python: &Path, code: &str, launcher: &Launcher) -> Result<String, LaunchError> {
     // Without -B, Python would write its caches.
     launcher
         .ask(python, &["-B", "-c", code])
@@ -48,8 +53,8 @@ fn ask(python: &Path, code: &str, launcher: &Launcher) -> Result<String, LaunchE
 }
 
 /// Returns the file of the module, if there is one. Fails if it is not safe for this user to load: doctor often runs as root.
-fn locate(python: &Path, launcher: &Launcher) -> Result<Option<String>, LaunchError> {
-    let file = ask(python, LOCATE, launcher)?;
+fn locate_module(python: &Path, launcher: &Launcher) -> Result<Option<String>, LaunchError> {
+    let file = run_python(python, LOCATE_SCRIPT, launcher)?;
     if !file.is_empty() {
         if !is_safe_to_use(Path::new(&file)) {
             return Err(LaunchError::Untrusted(file.into()));

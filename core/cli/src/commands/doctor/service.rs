@@ -10,13 +10,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use cfgstore_client::RequireEndpoints;
 use cfgstore_client::autostart::{PRIVATE_BY_DEFAULT, STARTED_BY_CLIENT};
 use cfgstore_client::host::HostPaths;
 
 use super::finding::{Check, Report};
+use super::wording::service::{LogHint, ServiceFinding};
 use crate::server_process::Process;
-use crate::value::quoted;
 use cfgstore_site::access::{Account, glob};
 use cfgstore_site::php::service::service_of;
 
@@ -24,16 +23,13 @@ use cfgstore_site::php::service::service_of;
 const LAST_SYSTEM_UID: u32 = 999;
 
 /// Prefixes of the names of well-known services that belong to applications, and not to cfgstored.
-const OTHER_SERVICES: [&str; 6] = ["php", "apache2", "httpd", "cron", "gunicorn", "uwsgi"];
-
-/// The remedy for [`is_left_disabled`]. The unit creates the data directory, or takes it over.
-pub const ENABLE: &str = "check /etc/cfgstore/member.env, and run `systemctl enable --now cfgstored` as root";
+const APPLICATION_SERVICES: [&str; 6] = ["php", "apache2", "httpd", "cron", "gunicorn", "uwsgi"];
 
 /// Returns whether `cfgstored.service` is installed and configured for this data directory, but is not enabled.
 ///
 /// The packages do not enable the service if `member.env` already has settings, because the settings may name
 /// certificates that do not exist yet. The administrator must then enable it.
-pub fn is_left_disabled(paths: &HostPaths) -> bool {
+pub fn is_configured_but_disabled(paths: &HostPaths) -> bool {
     let is_directory_of_service = paths.data_dir() == Path::new("/var/lib/cfgstore");
     if !is_directory_of_service {
         return false;
@@ -57,7 +53,7 @@ fn has_service_settings() -> bool {
 /// Returns a sentence that tells the user how to read the server's log. `server` is `None` if its process is unknown.
 ///
 /// A server that a client has started logs to a file in the data directory, and a service logs to the journal.
-pub fn advice_on_log(server: Option<&Process>, paths: &HostPaths) -> String {
+pub fn log_hint(server: Option<&Process>, paths: &HostPaths) -> String {
     let stderr = server.and_then(|server| fs::read_link(format!("/proc/{}/fd/2", server.id)).ok());
     let unit = match server.and_then(service_of) {
         None if paths.belongs_to_service() => Some("cfgstored".to_owned()),
@@ -71,18 +67,17 @@ pub fn advice_on_log(server: Option<&Process>, paths: &HostPaths) -> String {
         None if !has_own_unit => Some(paths.log()),
         file => file,
     };
-    match (file.filter(|file| file.is_file()), unit) {
-        (Some(file), _) => format!("look for the cause with `tail {}`", quoted(file)),
-        (None, Some(unit)) => format!("look for the cause with `journalctl -u {}`", quoted(unit)),
-        (None, None) => {
-            "look for the cause in the server's standard error, such as its container's log".to_owned()
-        }
-    }
+    let hint = match (file.filter(|file| file.is_file()), unit) {
+        (Some(file), _) => LogHint::File { file },
+        (None, Some(unit)) => LogHint::Journal { unit },
+        (None, None) => LogHint::Stderr,
+    };
+    hint.to_string()
 }
 
 /// Returns whether the server was started with an environment variable. It fails if this user may not read the server's
 /// environment.
-fn has_variable(server: &Process, name: &str) -> std::io::Result<bool> {
+fn has_env_variable(server: &Process, name: &str) -> std::io::Result<bool> {
     let variables = fs::read(format!("/proc/{}/environ", server.id))?;
     Ok((variables.split(|&byte| byte == 0)).any(|variable| variable.starts_with(name.as_bytes())))
 }
@@ -91,18 +86,8 @@ fn has_variable(server: &Process, name: &str) -> std::io::Result<bool> {
 /// Such a client passes the variable [`PRIVATE_BY_DEFAULT`] to the server, which logs the same warning.
 pub fn examine_private_store(server: &Process, data_dir: &Path, report: &mut Report) {
     let has_joined = cfgstore_client::host::HostPaths::new(data_dir).has_joined();
-    if matches!(has_variable(server, PRIVATE_BY_DEFAULT), Ok(true)) && !has_joined {
-        let message = format!(
-            "a client has started the store in {}: {}",
-            data_dir.display(),
-            RequireEndpoints::WARNING
-        );
-        let remedy = format!(
-            "{}; then run `cfgctl stop --data-dir {}`",
-            RequireEndpoints::REMEDY,
-            quoted(data_dir)
-        );
-        report.warning(Check::Store, message, &remedy);
+    if matches!(has_env_variable(server, PRIVATE_BY_DEFAULT), Ok(true)) && !has_joined {
+        ServiceFinding::PrivateStore { data_dir }.add_to(report);
     }
 }
 
@@ -112,30 +97,18 @@ pub fn examine_control_group(server: &Process, data_dir: &Path, report: &mut Rep
     let Some(unit) = service_of(server) else {
         return report.ok(Check::Service, format!("{name} is not part of another service"));
     };
-    let client_marker = has_variable(server, STARTED_BY_CLIENT);
+    let client_marker = has_env_variable(server, STARTED_BY_CLIENT);
     let is_environment_readable = client_marker.is_ok();
     let is_started_by_client = client_marker.unwrap_or(false);
-    let is_other_service = OTHER_SERVICES.iter().any(|prefix| unit.starts_with(prefix));
+    let is_other_service = APPLICATION_SERVICES.iter().any(|prefix| unit.starts_with(prefix));
 
     if is_other_service || is_started_by_client {
-        let remedy = format!(
-            "run it as a service of its own: `cfgctl stop --data-dir {}`, and `systemctl enable --now cfgstored` (for an \
-             agent, cfgstore-agent) with that data directory",
-            quoted(data_dir)
-        );
-        let message =
-            format!("{name} runs in the control group of {unit}, so a restart of that service kills it");
-        report.warning(Check::Service, message, &remedy);
+        ServiceFinding::InOtherService { name, unit, data_dir }.add_to(report);
     } else if is_environment_readable || unit.starts_with("cfgstore") {
         // No client has started the server, or the unit is one of cfgstore's own.
         report.ok(Check::Service, format!("{name} runs as {unit}"));
     } else {
-        let message = format!("{name} runs in {unit}, and only its user can see whether a client started it");
-        let remedy = format!(
-            "check that `systemctl status {}` shows it as the main process",
-            quoted(&unit)
-        );
-        report.unexamined(Check::Service, message, &remedy);
+        ServiceFinding::StarterUnknown { name, unit }.add_to(report);
     }
 }
 
@@ -148,24 +121,14 @@ pub fn examine_remove_ipc(server: &Process, mirror_dir: &Path, report: &mut Repo
     let user = Account::with_id(uid).name;
     let has_logind = Path::new("/run/systemd/seats").is_dir();
     let lingers = Path::new("/var/lib/systemd/linger").join(&user).exists();
-    if has_logind && mirror_dir.starts_with("/dev/shm") && !lingers && removes_ipc() {
-        report.warning(
-            Check::Service,
-            format!(
-                "systemd-logind deletes {} when user {user} logs out, because of RemoveIPC",
-                mirror_dir.display()
-            ),
-            &format!(
-                "run `loginctl enable-linger {}`, or run the server as a system user",
-                quoted(&user)
-            ),
-        );
+    if has_logind && mirror_dir.starts_with("/dev/shm") && !lingers && is_remove_ipc_enabled() {
+        ServiceFinding::MirrorDeletedAtLogout { mirror_dir, user }.add_to(report);
     }
 }
 
 /// Returns whether logind has `RemoveIPC=` on, which is the default. It reads the main file and then the drop-in files
 /// by name, and the last setting counts.
-fn removes_ipc() -> bool {
+fn is_remove_ipc_enabled() -> bool {
     let matches = |pattern: &str| glob(Path::new(pattern)).unwrap_or_default();
     let mut files: Vec<PathBuf> = ["/usr/lib", "/run", "/etc"]
         .iter()

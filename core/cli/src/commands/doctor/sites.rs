@@ -1,8 +1,7 @@
 //! The part of `cfgctl doctor` that reports on this host's links.
 //!
-//! An environment is a named set of variables in the store, such as `shop/prod`. A link gives those variables to the
-//! PHP scripts in a site's directory, such as `/var/www/shop`. Each link must work, and keep its variables from the
-//! unix users of other sites.
+//! A link gives an environment's variables to the PHP scripts in a site's directory, such as `/var/www/shop`. Each link
+//! must work, and keep its variables from the unix users of other sites.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,13 +11,14 @@ use cfgstore_config_cache::CacheState;
 use cfgstore_links::dotenv::IGNORED_ADVICE;
 use cfgstore_links::{Link, file};
 use cfgstore_site::host_server::HostServer;
-use cfgstore_site::link::{self, HostUsage, LinkHealth, LinkVerdict, LinksFile, ListedUser, environment_of};
+use cfgstore_site::link::{self, HostUsage, LinkHealth, LinkVerdict, LinksFile, environment_of};
 use cfgstore_site::php::{HostPhp, knows_new_options};
-use cfgstore_site::wording::{AS_ROOT, ignores_cache_config, list_paths};
+use cfgstore_site::wording::{AS_ROOT, ignores_cache_config};
 
 use super::finding::{Check, Level, Report};
+use super::wording::sites::SiteFinding;
 
-const IF_CONCERNED: &str = "correct that if it concerns this application";
+const CONDITIONAL_REMEDY: &str = "correct that if it concerns this application";
 
 /// Reports whether each link works, and whether the running processes have its current values. The latter needs
 /// cfgctl's `options`, and is skipped without them.
@@ -63,7 +63,7 @@ pub fn examine_links(php: &HostPhp, options: Option<&Options>, timeout: Duration
 
 /// Adds the findings about one link to the report.
 fn add_verdict(link: &Link, verdict: &LinkVerdict, report: &mut Report) {
-    let about = |finding| format!("link of {}: {finding}", link.directory.display());
+    let with_link_prefix = |finding| format!("link of {}: {finding}", link.directory.display());
     // If the link works in one PHP program, a failure in another is only a warning. The failing program may serve only
     // other sites.
     let level_of_failure = if verdict.working.is_empty() {
@@ -73,22 +73,22 @@ fn add_verdict(link: &Link, verdict: &LinkVerdict, report: &mut Report) {
     };
 
     for finding in &verdict.working {
-        report.ok(Check::Php, about(finding));
+        report.ok(Check::Php, with_link_prefix(finding));
     }
     for (findings, level, remedy) in [
         (&verdict.notes, Level::Warning, "see docs/operate/incident.md"),
         (&verdict.ignored, Level::Warning, IGNORED_ADVICE),
-        (&verdict.failing, level_of_failure, IF_CONCERNED),
-        (&verdict.warnings, Level::Warning, IF_CONCERNED),
+        (&verdict.failing, level_of_failure, CONDITIONAL_REMEDY),
+        (&verdict.warnings, Level::Warning, CONDITIONAL_REMEDY),
     ] {
         for finding in findings {
-            report.add(level, Check::Php, about(finding), remedy);
+            report.add(level, Check::Php, with_link_prefix(finding), remedy);
         }
     }
 }
 
 /// Warns of unix users who can read an environment that is not meant for them.
-pub fn examine_privacy(server: &HostServer, php: &HostPhp, report: &mut Report) {
+pub fn examine_secret_exposure(server: &HostServer, php: &HostPhp, report: &mut Report) {
     let links = file::readable_links();
     for exposure in server.exposures(&links, &php.pool_users()) {
         let remedy = exposure.remedy();
@@ -104,41 +104,21 @@ pub fn examine_privacy(server: &HostServer, php: &HostPhp, report: &mut Report) 
     if let Some(status) = &server.status
         && !status.site_users_error.is_empty()
     {
-        let message = format!(
-            "cfgstored has not applied the links' unix users: {}",
-            status.site_users_error
-        );
-        report.warning(Check::Permissions, message, "see the server's log");
+        SiteFinding::UsersNotApplied {
+            error: &status.site_users_error,
+        }
+        .add_to(report);
     }
 
     // The server has a list of the unix users who may read each environment. Find entries that the links no longer
     // justify.
     for entry in link::stale_users(server, &links) {
-        let (message, remedy) = match entry {
-            ListedUser::WithoutLink(user) => (
-                format!(
-                    "the user {} can read {}, although no link names it",
-                    user.name, user.environment
-                ),
-                format!("delete its line in {}", server.paths.site_users().display()),
-            ),
-            ListedUser::Renumbered(user) => (
-                format!(
-                    "the id {} can read {}, but no longer belongs to the user {}",
-                    user.uid, user.environment, user.name
-                ),
-                format!(
-                    "repeat `cfgctl env link`, with --no-unix-user {} if that user is gone",
-                    user.name
-                ),
-            ),
-        };
-        report.warning(Check::Permissions, message, &remedy);
+        SiteFinding::StaleUser { entry, server }.add_to(report);
     }
 }
 
 /// Reports on the cached configuration of linked Laravel sites. It belongs in memory, because a file would hold the secrets.
-pub fn examine_caches(php: &HostPhp, report: &mut Report) {
+pub fn examine_config_caches(php: &HostPhp, report: &mut Report) {
     let caches = link::linked_caches(&php.programs);
     if caches.is_empty() {
         return;
@@ -160,18 +140,17 @@ pub fn examine_caches(php: &HostPhp, report: &mut Report) {
             .pool
             .unwrap_or_else(|| format!("link of {}", cache.link.directory.display()));
         if !cache.on_disk.is_empty() {
-            let files = list_paths(&cache.on_disk);
-            report.warning(
-                Check::Php,
-                format!("{owner}: Laravel's configuration from before the link is still in {files}, with its secrets"),
-                "run `php artisan config:cache` in each of these releases, as the site's user",
-            );
+            SiteFinding::CacheOnDisk {
+                owner: &owner,
+                files: &cache.on_disk,
+            }
+            .add_to(report);
         }
 
-        for found in cache.reports {
-            let message = format!("{owner}: Laravel's configuration is {}", found.text);
-            let hint = found.hint.unwrap_or_default();
-            match found.state {
+        for cache_report in cache.reports {
+            let message = format!("{owner}: Laravel's configuration is {}", cache_report.text);
+            let hint = cache_report.hint.unwrap_or_default();
+            match cache_report.state {
                 CacheState::Pending if !hint.is_empty() => report.unexamined(Check::Php, message, &hint),
                 CacheState::Cached | CacheState::Pending => report.ok(Check::Php, message),
                 CacheState::Off | CacheState::Failed => report.warning(Check::Php, message, &hint),

@@ -7,64 +7,55 @@ use std::path::Path;
 
 use cfgstore_client::autostart::find_binary;
 use cfgstore_client::host::HostPaths;
-use cfgstore_client::{Address, Options, RequireEndpoints};
+use cfgstore_client::{Address, Options};
 use cfgstore_os::effective_user_id;
 use rustix::fs::{Access, access};
 
 use super::finding::{Check, Report};
 use super::service;
+use super::wording::service::ENABLE_SERVICE_REMEDY;
+use super::wording::start::{PermissionRemedy, StartFinding};
 use crate::value::quoted;
 use cfgstore_site::access::{Account, is_fixed_by_root};
 use cfgstore_site::php::StoreProgram;
 
 /// How much of the end of the log is searched for its last line.
-const LOG_END_BYTES: u64 = 4096;
+const LOG_TAIL_BYTES: u64 = 4096;
 
 /// Reports whether the program could start the missing server. It must run as the program's user.
-pub fn examine(program: &StoreProgram, options: &Options, paths: &HostPaths, report: &mut Report) {
-    let name = &program.name;
-    let dir = paths.data_dir();
-    let absent = format!("no server runs in {}", dir.display());
+pub fn examine_autostart(program: &StoreProgram, options: &Options, paths: &HostPaths, report: &mut Report) {
+    let program_name = &program.name;
+    let data_dir = paths.data_dir();
 
     // In these three cases, the program does not try to start a server.
     if paths.belongs_to_service() {
-        let remedy = "`journalctl -eu cfgstored` says why it does not start; if it was only stopped, run `systemctl start cfgstored`";
-        return report.problem(
-            Check::Server,
-            format!("{absent}, and clients wait for its service"),
-            remedy,
-        );
+        return StartFinding::ServiceNotRunning { data_dir }.add_to(report);
     }
     if let Address::Unix(socket) = &options.address {
-        let remedy = "start the service that provides it, such as cfgstore-agent, or correct the path";
-        let message = format!(
-            "no server listens on {}, and {name} does not start one",
-            socket.display()
-        );
-        return report.problem(Check::Server, message, remedy);
+        return StartFinding::NoListener { program_name, socket }.add_to(report);
     }
     if !options.autostart {
-        let remedy = match options.address {
-            Address::Embedded => format!("start its service, or run `cfgstored --data-dir {}`", quoted(dir)),
-            _ => "allow it to start an agent, or give it the socket of the service cfgstore-agent".to_owned(),
-        };
-        return report.problem(
-            Check::Server,
-            format!("{absent}, and {name} does not start one"),
-            &remedy,
-        );
+        return StartFinding::AutostartDisabled {
+            program_name,
+            data_dir,
+            address: &options.address,
+        }
+        .add_to(report);
     }
 
     // The server needs to write to its data directory, or to create it.
-    let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-    let existing = dir.ancestors().find(|dir| dir.exists()).unwrap_or(&dir);
-    if let Err(error) = access(existing, Access::WRITE_OK | Access::EXEC_OK) {
-        let remedy = remedy_for_unwritable(program, options, &dir, existing);
-        let message = format!(
-            "{absent}, and {name} cannot write to {} to start one: {error}",
-            existing.display()
-        );
-        return report.problem(Check::Permissions, message, &remedy);
+    let dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
+    let existing_ancestor = dir.ancestors().find(|dir| dir.exists()).unwrap_or(&dir);
+    if let Err(error) = access(existing_ancestor, Access::WRITE_OK | Access::EXEC_OK) {
+        let remedy = remedy_for_unwritable(program, options, &dir, existing_ancestor);
+        return StartFinding::Unwritable {
+            program_name,
+            data_dir,
+            existing_ancestor,
+            error,
+            remedy,
+        }
+        .add_to(report);
     }
 
     // The application would start a store that is private to this host, although a cluster may have been meant.
@@ -72,25 +63,25 @@ pub fn examine(program: &StoreProgram, options: &Options, paths: &HostPaths, rep
         && !program.is_cfgctl()
         && options.require_endpoints.warns(paths.data_dir())
     {
-        let message = format!(
-            "the first call starts a store in {}: {}",
-            dir.display(),
-            RequireEndpoints::WARNING
-        );
-        report.warning(Check::Store, message, RequireEndpoints::REMEDY);
+        StartFinding::WouldStartPrivateStore { dir: &dir }.add_to(report);
     }
     match find_binary(options.cfgstored.as_deref()) {
-        Ok(_) => examine_last_start(&absent, paths, report),
+        Ok(_) => examine_last_start(paths, report),
         Err(error) => report.problem(
             Check::Server,
-            format!("{name}: {}", error.message),
+            format!("{program_name}: {}", error.message),
             "install cfgstored",
         ),
     }
 }
 
-/// Says how to let the program start a server in `dir`, whose nearest `existing` ancestor it cannot write to.
-fn remedy_for_unwritable(program: &StoreProgram, options: &Options, dir: &Path, existing: &Path) -> String {
+/// Says how to let the program start a server in `dir`, if it cannot write to the nearest `existing_ancestor`.
+fn remedy_for_unwritable(
+    program: &StoreProgram,
+    options: &Options,
+    dir: &Path,
+    existing_ancestor: &Path,
+) -> String {
     let user = quoted(Account::with_id(effective_user_id()).name);
 
     // A php-fpm pool uses `~/.local/share/cfgstore` only while the host has no store in /var/lib/cfgstore. For such a
@@ -104,59 +95,48 @@ fn remedy_for_unwritable(program: &StoreProgram, options: &Options, dir: &Path, 
         dir
     };
 
-    if service::is_left_disabled(&HostPaths::new(wanted)) {
-        service::ENABLE.to_owned()
+    if service::is_configured_but_disabled(&HostPaths::new(wanted)) {
+        ENABLE_SERVICE_REMEDY.to_owned()
     } else if !is_fixed_by_root(wanted) {
         // Another user could redirect this path, so root gets no command to run on it.
-        format!("start the server as the directory's owner, or let the user {user} write to it")
-    } else if existing == dir {
-        format!(
-            "start the server as the directory's owner, or run `chown -R {user}: {}` as root",
-            quoted(dir)
-        )
+        PermissionRemedy::AllowWriting { user }.to_string()
+    } else if existing_ancestor == dir {
+        PermissionRemedy::ChangeOwner { user, dir }.to_string()
     } else {
-        format!("run `install -d -m 750 -o {user} {}` as root", quoted(wanted))
+        PermissionRemedy::CreateDirectory { user, wanted }.to_string()
     }
 }
 
-/// Reports whether the next start would work, judging by the log and the lock file of the last one. `absent` begins
-/// each message.
+/// Reports whether the next start would work, judging by the log and the lock file of the last one.
 ///
 /// A client can start the store of a single host, but not a member of a cluster. Doctor cannot tell the two apart
 /// without reading Raft's state. So it warns of any store whose last server was not started by a client.
-fn examine_last_start(absent: &str, paths: &HostPaths, report: &mut Report) {
-    let modified = |file: &Path| file.metadata().and_then(|found| found.modified()).ok();
+fn examine_last_start(paths: &HostPaths, report: &mut Report) {
+    let data_dir = paths.data_dir();
+    let modified = |file: &Path| file.metadata().and_then(|metadata| metadata.modified()).ok();
     // Every server writes the lock file at its start, but only a server that a client has started writes the log file.
     // So a log that is at least as new as the lock file shows a start by a client.
-    let logged = modified(&paths.log());
-    let is_started_by_client = logged.is_some() && logged >= modified(&paths.lock());
-    if !is_started_by_client && cfgstore_os::data_dir::role(paths.data_dir()).has_store {
-        report.warning(
-            Check::Server,
-            format!("{absent}, and its last one was not started by a client"),
-            "start its service; a client starts only the store of a single host, and no member of a cluster",
-        );
-    } else if let Some(error) = final_error(&paths.log())
+    let log_modified = modified(&paths.log());
+    let is_started_by_client = log_modified.is_some() && log_modified >= modified(&paths.lock());
+    if !is_started_by_client && cfgstore_os::data_dir::role(data_dir).has_store {
+        StartFinding::NotStartedByClient { data_dir }.add_to(report);
+    } else if let Some(error) = last_logged_error(&paths.log())
         && is_started_by_client
     {
-        report.problem(
-            Check::Server,
-            format!("{absent}, and the last one failed ({error})"),
-            "remove that cause; the next call then tries again",
-        );
+        StartFinding::LastStartFailed { data_dir, error }.add_to(report);
     } else {
-        report.ok(Check::Server, format!("{absent}; the first call starts one"));
+        StartFinding::StartsOnFirstCall { data_dir }.add_to(report);
     }
 }
 
 /// Returns the message with which the server exited, if the log ends with one.
-fn final_error(log: &Path) -> Option<String> {
-    let length = log.metadata().ok().filter(|found| found.is_file())?.len();
+fn last_logged_error(log: &Path) -> Option<String> {
+    let length = log.metadata().ok().filter(|metadata| metadata.is_file())?.len();
     let mut file = File::open(log).ok()?;
-    let mut end = Vec::new();
-    file.seek(SeekFrom::Start(length.saturating_sub(LOG_END_BYTES)))
+    let mut tail = Vec::new();
+    file.seek(SeekFrom::Start(length.saturating_sub(LOG_TAIL_BYTES)))
         .ok()?;
-    file.take(LOG_END_BYTES).read_to_end(&mut end).ok()?;
-    let end = String::from_utf8_lossy(&end);
-    Some(end.lines().last()?.strip_prefix("cfgstored: ")?.to_owned())
+    file.take(LOG_TAIL_BYTES).read_to_end(&mut tail).ok()?;
+    let tail = String::from_utf8_lossy(&tail);
+    Some(tail.lines().last()?.strip_prefix("cfgstored: ")?.to_owned())
 }

@@ -11,13 +11,13 @@ use cfgstore_site::access::Launcher;
 use cfgstore_site::php::StoreProgram;
 use cfgstore_site::wording::NOT_ASKED;
 
-const REINSTALL: &str = "install one version of all parts, and then restart the servers and php-fpm";
+const REINSTALL_REMEDY: &str = "install one version of all parts, and then restart the servers and php-fpm";
 
 /// Asks each cfgstored that a program would start for its version. Only cfgstored and cfgctl also name their commit, so
 /// only their commits are compared.
-pub fn examine_installed(programs: &[StoreProgram], launcher: &Launcher, report: &mut Report) {
-    let own = cfgstore_process::version!();
-    report.version("cfgctl", cfgstore_client::VERSION);
+pub fn examine_installed_servers(programs: &[StoreProgram], launcher: &Launcher, report: &mut Report) {
+    let cfgctl_build = cfgstore_process::version!();
+    report.record_version("cfgctl", cfgstore_client::VERSION);
     let settings = programs.iter().map(|program| program.setting("cfgstored"));
     // The final `None` adds the binary that is found without a setting.
     let servers = settings
@@ -38,8 +38,8 @@ pub fn examine_installed(programs: &[StoreProgram], launcher: &Launcher, report:
         }
         let text = match launcher.ask(&server, &["--version"]) {
             Ok(text) => text,
-            Err(why) => {
-                report.unexamined(Check::Versions, why.to_string(), NOT_ASKED);
+            Err(error) => {
+                report.unexamined(Check::Versions, error.to_string(), NOT_ASKED);
                 continue;
             }
         };
@@ -48,18 +48,22 @@ pub fn examine_installed(programs: &[StoreProgram], launcher: &Launcher, report:
         let line = text.lines().next().and_then(|line| line.split_once(' '));
         let build = line.map_or("unknown", |(_, build)| build);
         let version = build.split_once(' ').map_or(build, |(version, _)| version);
-        report.version(&name, version);
+        report.record_version(&name, version);
 
         let has_commit = |build: &str| build.ends_with(')') && !build.ends_with("(unknown commit)");
-        if version == cfgstore_client::VERSION && build != own && has_commit(build) && has_commit(own) {
-            let message = format!("the commits differ: {name} is {build}, and cfgctl is {own}");
-            report.warning(Check::Versions, message, REINSTALL);
+        if version == cfgstore_client::VERSION
+            && build != cfgctl_build
+            && has_commit(build)
+            && has_commit(cfgctl_build)
+        {
+            let message = format!("the commits differ: {name} is {build}, and cfgctl is {cfgctl_build}");
+            report.warning(Check::Versions, message, REINSTALL_REMEDY);
         }
     }
 }
 
 /// Reports whether all versions in the report are the same.
-pub fn compare(report: &mut Report) {
+pub fn compare_versions(report: &mut Report) {
     let mut parts: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (part, version) in &report.versions {
         parts.entry(version).or_default().push(part);
@@ -71,7 +75,7 @@ pub fn compare(report: &mut Report) {
         _ => report.warning(
             Check::Versions,
             format!("the versions differ: {}", versions.join("; ")),
-            REINSTALL,
+            REINSTALL_REMEDY,
         ),
     }
 }

@@ -1,0 +1,70 @@
+//! The messages and remedies of `doctor/probe.rs`.
+
+use std::path::Path;
+
+use crate::commands::doctor::finding::{Check, Report};
+use cfgstore_site::wording::AS_ROOT;
+
+/// A finding about the settings of the program called `name`.
+pub enum ProbeFinding<'a> {
+    IgnoresHostEndpoints {
+        name: &'a str,
+    },
+    NeedsRoot {
+        name: &'a str,
+    },
+    RefusedOnPurpose {
+        name: &'a str,
+    },
+    PasswordHidden {
+        name: &'a str,
+    },
+    DataDirInPrivateTmp {
+        name: &'a str,
+        dir: &'a Path,
+        data_dir: &'a Path,
+    },
+}
+
+impl ProbeFinding<'_> {
+    pub fn add_to(self, report: &mut Report) {
+        match self {
+            ProbeFinding::IgnoresHostEndpoints { name } => {
+                let message = format!(
+                    "{name} has its own data directory, so it ignores the endpoints in the settings file"
+                );
+                let remedy = "remove that setting, or set CFGSTORE_REQUIRE_ENDPOINTS=0 if a private store is \
+                    intended";
+                report.warning(Check::Store, message, remedy);
+            }
+            ProbeFinding::NeedsRoot { name } => {
+                let message =
+                    format!("only root or its own user can examine the files and the server of {name}");
+                report.unexamined(Check::Permissions, message, AS_ROOT);
+            }
+            ProbeFinding::RefusedOnPurpose { name } => {
+                report.ok(
+                    Check::Permissions,
+                    format!("{name} has no access to the store, and no link names its user"),
+                );
+            }
+            ProbeFinding::PasswordHidden { name } => {
+                let message = format!("php.ini hides the password of {name}, so its login cannot be tried");
+                report.unexamined(Check::Cluster, message, "use cfgstore.password_file");
+            }
+            ProbeFinding::DataDirInPrivateTmp { name, dir, data_dir } => {
+                report.problem(
+                    Check::Service,
+                    format!(
+                        "{} has its own {} because of PrivateTmp, so no other program sees its {}, and a \
+                         restart deletes it",
+                        name,
+                        dir.display(),
+                        data_dir.display()
+                    ),
+                    "use a data directory elsewhere, such as /var/lib/cfgstore",
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! The messages and remedies of `doctor/sites.rs`.
+
+use std::path::PathBuf;
+
+use crate::commands::doctor::finding::{Check, Report};
+use cfgstore_site::host_server::HostServer;
+use cfgstore_site::link::ListedUser;
+use cfgstore_site::wording::list_paths;
+
+/// A finding about the linked sites of this host.
+pub enum SiteFinding<'a> {
+    UsersNotApplied {
+        error: &'a str,
+    },
+    /// The server admits a unix user whom the links no longer justify.
+    StaleUser {
+        entry: ListedUser,
+        server: &'a HostServer,
+    },
+    CacheOnDisk {
+        owner: &'a str,
+        files: &'a [PathBuf],
+    },
+}
+
+impl SiteFinding<'_> {
+    pub fn add_to(self, report: &mut Report) {
+        match self {
+            SiteFinding::UsersNotApplied { error } => {
+                let message = format!("cfgstored has not applied the links' unix users: {error}");
+                report.warning(Check::Permissions, message, "see the server's log");
+            }
+            SiteFinding::StaleUser { entry, server } => {
+                let (message, remedy) = match entry {
+                    ListedUser::WithoutLink(user) => (
+                        format!(
+                            "the user {} can read {}, although no link names it",
+                            user.name, user.environment
+                        ),
+                        format!("delete its line in {}", server.paths.site_users().display()),
+                    ),
+                    ListedUser::Renumbered(user) => (
+                        format!(
+                            "the id {} can read {}, but no longer belongs to the user {}",
+                            user.uid, user.environment, user.name
+                        ),
+                        format!(
+                            "repeat `cfgctl env link`, with --no-unix-user {} if that user is gone",
+                            user.name
+                        ),
+                    ),
+                };
+                report.warning(Check::Permissions, message, &remedy);
+            }
+            SiteFinding::CacheOnDisk { owner, files } => {
+                let files = list_paths(files);
+                report.warning(
+                    Check::Php,
+                    format!(
+                        "{owner}: Laravel's configuration from before the link is still in {files}, with its \
+                         secrets"
+                    ),
+                    "run `php artisan config:cache` in each of these releases, as the site's user",
+                );
+            }
+        }
+    }
+}
