@@ -8,6 +8,7 @@ mod live_edits;
 mod names;
 mod plan;
 mod source;
+mod wording;
 
 use std::process::ExitCode;
 

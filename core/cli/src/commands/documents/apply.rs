@@ -19,7 +19,8 @@ use serde_json::json;
 
 use super::live_edits;
 use super::plan::ApplyPlan;
-use super::source::{self, ParseOptions, SourceFiles, shown};
+use super::source::{self, ParseOptions, SourceFiles};
+use super::wording::{ApplyError, ApplyWarning, PruneRefusal, display_path};
 use crate::arguments::Apply;
 use crate::clients::seals;
 use crate::failure::Failure;
@@ -61,21 +62,23 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     let (mut stored, envelopes) = sealed::read(client, &range).await?;
     ignore_variables(&mut stored, &arguments.prefix, &source);
     match &base {
-        Some(base) => live_edits::keep(client, arguments, base, &mut source, &stored.kvs, &envelopes).await?,
+        Some(base) => {
+            live_edits::merge_with_base(client, arguments, base, &mut source, &stored.kvs, &envelopes).await?
+        }
         None => handle_partial_files(client, arguments, &mut source, &stored.kvs).await?,
     }
     let plan = ApplyPlan::new(arguments, &source, &stored.kvs, &envelopes);
-    let differences = Vec::from_iter(plan.changes.iter().map(|change| change.masked(client)));
+    let differences = Vec::from_iter(plan.changes.iter().map(|change| change.masked_difference(client)));
     drop(progress);
     warn_of_unsealed(client, &plan, &stored.kvs, &envelopes, output);
 
     // Look for reasons not to write. A dry run shows its changes first, and mentions a refusal of --prune at its end.
     let refusal = prune_refusal(arguments, &plan, &stored.kvs);
-    if let Some(why) = &refusal
+    if let Some(reason) = &refusal
         && !arguments.dry_run
     {
         return Err(Failure::invalid(
-            cause!("nothing is written").because(why.clone()),
+            cause!("nothing is written").because(reason.clone()),
         ));
     }
     refuse_if(
@@ -87,11 +90,11 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     // Without --base, the write may undo edits that people have made directly in the store. The check needs the history
     // of the keys to warn of those edits.
     if base.is_none() && !plan.changes.is_empty() && !stored.kvs.is_empty() {
-        check.edits = live_edits::read(client, &plan).await;
+        check.edits = live_edits::read_recent_edits(client, &plan).await;
     }
 
     if arguments.intent.proposes {
-        warn(arguments, &source, &plan, output);
+        print_warnings(arguments, &source, &plan, output);
         if !plan.changes.is_empty() {
             return proposal::propose(check, &txn, &arguments.intent.comment, output).await;
         }
@@ -109,18 +112,18 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
             .await?
     };
 
-    warn(arguments, &source, &plan, output);
+    print_warnings(arguments, &source, &plan, output);
     // cfgctl treats a closed pipe as success. An error of printing is therefore returned only after --wait, which it
     // would otherwise skip.
-    let printed = report(client, arguments, &source, &differences, revision, output);
+    let printed = print_report(client, arguments, &source, &differences, revision, output);
     if let Some(waiter) = waiter {
         waiter.wait(revision, output).await?;
     }
     printed?;
-    if let Some(why) = refusal
+    if let Some(reason) = refusal
         && !output.is_json()
     {
-        output.warn(&why.to_string());
+        output.warn(&reason.to_string());
     }
     let differs = arguments.dry_run && !plan.changes.is_empty();
     Ok(if differs {
@@ -141,15 +144,12 @@ fn read_files(
         is_secret: &is_secret,
         skips_code: arguments.skip_code,
     };
-    let mut source = source::read(&arguments.directory, &options, output)?;
+    let mut source = source::read_source(&arguments.directory, &options, output)?;
     if arguments.prune && !source.is_complete {
-        return Err(Failure::invalid(
-            "--prune needs a directory, because it would delete every key but that of this one file"
-                .to_owned(),
-        ));
+        return Err(ApplyError::PruneOfSingleFile.into());
     }
     let base = match &arguments.base {
-        Some(path) => Some(source::read(path, &options, output)?),
+        Some(path) => Some(source::read_source(path, &options, output)?),
         None => None,
     };
 
@@ -162,8 +162,8 @@ fn read_files(
     Ok((source, base))
 }
 
-/// Removes the keys of environments from `stored`, so that --prune leaves them alone. An environment is a named set of
-/// variables, which `cfgctl env` manages. A variable that has a file in `source` is not removed.
+/// Removes the keys of environments from `stored`, so that --prune leaves them alone. A variable that has a file in
+/// `source` is not removed.
 fn ignore_variables(stored: &mut RangeResult, prefix: &str, source: &SourceFiles) {
     let mut is_ordinary = without_variables();
     let has_file = |key: &[u8]| {
@@ -189,9 +189,7 @@ fn warn_of_unsealed(
             .is_err();
         if is_unchanged && seals(client, key) && !envelopes.contains_key(key) {
             let key = to_line(key);
-            output.warn(&format!(
-                "warning: {key} is still stored in plaintext; encrypt it with `cfgctl keys reseal` and this keyring"
-            ));
+            output.warn(&ApplyWarning::StillPlaintext { key }.to_string());
         }
     }
 }
@@ -217,10 +215,10 @@ async fn handle_partial_files(
     for (name, document) in &mut source.documents {
         let key = format!("{}{name}", arguments.prefix);
         let file = &document.file;
-        let Ok(at) = stored.binary_search_by_key(&key.as_bytes(), |kv| &kv.key) else {
+        let Ok(index) = stored.binary_search_by_key(&key.as_bytes(), |kv| &kv.key) else {
             continue;
         };
-        let kv = &stored[at];
+        let kv = &stored[index];
 
         let is_partial = partial_files.iter().any(|(partial_file, _)| partial_file == file);
         let is_dotenv_variant = name == "env"
@@ -238,24 +236,32 @@ async fn handle_partial_files(
             continue;
         };
         // The completed value is kept only for a partial file. For a `.env` variant, only the count is needed.
-        let count = add_missing(old, &mut new);
+        let count = add_missing_fields(old, &mut new);
         if count == 0 {
             continue;
         }
 
         let key = printable(&key);
-        let file = shown(file);
+        let file = display_path(file);
         if is_partial {
             document.value = new.to_json().into();
-            source.warnings.push(format!(
-                "{key} keeps {count} of its settings that {file} does not supply; `cfgctl unset` \
-                 removes one"
-            ));
+            source.warnings.push(
+                ApplyWarning::KeepsSettings {
+                    key: &key,
+                    file,
+                    count,
+                }
+                .to_string(),
+            );
         } else {
-            source.warnings.push(format!(
-                "{file} replaces all of {key}, and removes {count} of its variables; to change only \
-                 some, use `cfgctl set`"
-            ));
+            source.warnings.push(
+                ApplyWarning::RemovesVariables {
+                    key: &key,
+                    file,
+                    count,
+                }
+                .to_string(),
+            );
         }
     }
     Ok(())
@@ -263,16 +269,16 @@ async fn handle_partial_files(
 
 /// Copies the object members that only `old` has into `new`, at any depth, and returns their number. For example, the
 /// old `{"a":1,"b":2}` turns the new `{"a":5}` into `{"a":5,"b":2}`, and the result is 1.
-fn add_missing(old: Value, new: &mut Value) -> usize {
+fn add_missing_fields(old: Value, new: &mut Value) -> usize {
     let (Value::Object(old), Value::Object(new)) = (old, new) else {
         return 0;
     };
     let mut count = 0;
-    for (at, (name, value)) in old.into_iter().enumerate() {
+    for (index, (name, value)) in old.into_iter().enumerate() {
         if let Some((_, member)) = new.iter_mut().find(|(other, _)| *other == name) {
-            count += add_missing(value, member);
+            count += add_missing_fields(value, member);
         } else {
-            new.insert(at.min(new.len()), (name, value));
+            new.insert(index.min(new.len()), (name, value));
             count += 1;
         }
     }
@@ -280,75 +286,77 @@ fn add_missing(old: Value, new: &mut Value) -> usize {
 }
 
 /// Returns whether the prefix seems to lack its last slash.
-fn lacks_slash(arguments: &Apply) -> bool {
+fn prefix_lacks_slash(arguments: &Apply) -> bool {
     !arguments.exact_prefix && is_open_ended(&arguments.prefix)
 }
 
 /// Returns why --prune is refused, if its deletions suggest a wrong prefix, or an empty or wrong directory.
 fn prune_refusal(arguments: &Apply, plan: &ApplyPlan<'_>, stored: &[KeyValue]) -> Option<Message> {
     let prefix = &arguments.prefix;
-    let deleted = plan.deleted().count();
-    let last = plan.deleted().last()?;
-    if lacks_slash(arguments) {
-        let hint = format!(
-            "write {:?}, or add --exact-prefix if you mean this",
-            format!("{prefix}/")
-        );
+    let deleted = plan.deleted_keys().count();
+    let last = plan.deleted_keys().last()?;
+    if prefix_lacks_slash(arguments) {
         return Some(
-            cause!(
-                "the prefix {prefix:?} does not end with /, so --prune would also delete the keys of its \
-                 neighbours ({deleted} keys in all, such as {})",
-                to_line(last)
-            )
-            .hint(hint),
+            PruneRefusal::PrefixLacksSlash {
+                prefix,
+                deleted,
+                last,
+            }
+            .into(),
         );
     }
 
-    // A key without a lease either has a file, or is deleted, or is spared (`kept` and `without_file`). If the deleted
-    // and the spared keys are all that exist, no file matches any key, and the directory is probably the wrong one.
+    // A key without a lease either has a file, or is deleted, or is spared (`kept_for_skipped_file` and
+    // `never_had_file_count`). If the deleted and the spared keys are all that exist, no file matches any key, and the
+    // directory is probably the wrong one.
     let unleased = stored.iter().filter(|kv| kv.lease == 0).count();
-    let no_key_has_file = deleted + plan.kept.len() + plan.without_file == unleased;
+    let no_key_has_file = deleted + plan.kept_for_skipped_file.len() + plan.never_had_file_count == unleased;
     if arguments.yes || !no_key_has_file {
         return None;
     }
-    let message = cause!(
-        "--prune deletes all {deleted} keys with the prefix {prefix:?}, because {} has no file \
-         for any of them",
-        shown(&arguments.directory)
-    );
-    Some(message.hint("add --yes to confirm"))
+    Some(
+        PruneRefusal::DeletesAllKeys {
+            prefix,
+            deleted,
+            directory: &arguments.directory,
+        }
+        .into(),
+    )
 }
 
 /// Returns the warnings about the arguments and the files.
 fn input_warnings(arguments: &Apply, source: &SourceFiles, plan: &ApplyPlan<'_>) -> Vec<String> {
     let mut warnings = source.warnings.clone();
-    if lacks_slash(arguments)
+    if prefix_lacks_slash(arguments)
         && let Some(key) = source.documents.keys().next()
     {
         let prefix = printable(&arguments.prefix);
         let key = printable(key);
-        warnings.push(format!(
-            "the prefix does not end with /, so a key is {prefix}{key} and not {prefix}/{key}; add the \
-             slash, or --exact-prefix if you mean this"
-        ));
+        warnings.push(
+            ApplyWarning::PrefixLacksSlash {
+                prefix: &prefix,
+                key: &key,
+            }
+            .to_string(),
+        );
     }
     for document in plan.changes.iter().filter_map(|change| change.document) {
         if let Some(warning) = &document.warning {
-            warnings.push(format!("{}: {warning}", shown(&document.file)));
+            warnings.push(format!("{}: {warning}", display_path(&document.file)));
         }
     }
     warnings
 }
 
 /// Prints the warnings about the input, about keys that will expire, and about skipped files.
-fn warn(arguments: &Apply, source: &SourceFiles, plan: &ApplyPlan<'_>, output: &mut Output) {
+fn print_warnings(arguments: &Apply, source: &SourceFiles, plan: &ApplyPlan<'_>, output: &mut Output) {
     for warning in input_warnings(arguments, source, plan) {
         output.warn(&format!("warning: {warning}"));
     }
-    let kept = plan.expiring.iter().copied();
+    let leased_keys = plan.unchanged_leased.iter().copied();
     leased::warn(
         "keys that equal their files keep their lease, and will expire",
-        kept,
+        leased_keys,
         output,
     );
 
@@ -363,33 +371,33 @@ fn warn_of_skipped(source: &SourceFiles, plan: &ApplyPlan<'_>, output: &mut Outp
     for skipped in &source.skipped {
         output.warn(&format!(
             "skipped {}: {}",
-            shown(&skipped.file),
-            printable(&skipped.why)
+            display_path(&skipped.file),
+            printable(&skipped.reason)
         ));
     }
     for (file, omissions) in &source.omissions {
         for code in &omissions.code {
             output.warn(&format!(
                 "{}: skipped {code}: {}",
-                shown(file),
+                display_path(file),
                 printable(&code.reason)
             ));
         }
         if !omissions.paths.is_empty() {
             output.warn(&format!(
                 "{}: left out {}",
-                shown(file),
+                display_path(file),
                 printable(&omissions.paths.join(", "))
             ));
         }
     }
-    for kv in &plan.kept {
+    for kv in &plan.kept_for_skipped_file {
         output.warn(&format!("kept {}, because its file is skipped", to_line(&kv.key)));
     }
 }
 
 /// Prints the differences and a summary, as text or as JSON.
-fn report(
+fn print_report(
     client: &Client,
     arguments: &Apply,
     source: &SourceFiles,

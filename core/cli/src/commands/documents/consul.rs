@@ -7,8 +7,8 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use cfgstore_documents::Value;
 
-/// The only members that an entry of an export may have.
-const MEMBERS: [&str; 5] = ["key", "flags", "value", "namespace", "partition"];
+/// The only fields that an entry of an export may have.
+const ENTRY_FIELDS: [&str; 5] = ["key", "flags", "value", "namespace", "partition"];
 
 pub struct ConsulExport {
     /// The values, byte for byte, by their keys.
@@ -18,38 +18,40 @@ pub struct ConsulExport {
 
 /// Returns whether a document has the form of an export.
 pub fn is_export(value: &Value) -> bool {
-    matches!(value, Value::Array(entries) if are_entries(entries))
+    matches!(value, Value::Array(entries) if are_export_entries(entries))
 }
 
-pub fn are_entries(entries: &[Value]) -> bool {
-    !entries.is_empty() && entries.iter().all(|entry| parts(entry).is_some())
+pub fn are_export_entries(entries: &[Value]) -> bool {
+    !entries.is_empty() && entries.iter().all(|entry| entry_fields(entry).is_some())
 }
 
 /// Returns the key, the flags and the encoded value of an entry.
-fn parts(entry: &Value) -> Option<(&str, &str, &str)> {
-    let Value::Object(members) = entry else {
+fn entry_fields(entry: &Value) -> Option<(&str, &str, &str)> {
+    let Value::Object(fields) = entry else {
         return None;
     };
-    let member = |name: &str| {
-        members
+    let field = |name: &str| {
+        fields
             .iter()
-            .find(|(member_name, _)| member_name == name)
+            .find(|(field_name, _)| field_name == name)
             .map(|(_, value)| value)
     };
-    let is_known = members.iter().all(|(name, _)| MEMBERS.contains(&name.as_str()));
-    match (member("key")?, member("flags")?, member("value")?) {
-        (Value::String(key), Value::Number(flags), Value::String(value)) if is_known => {
+    let has_only_known_fields = fields
+        .iter()
+        .all(|(name, _)| ENTRY_FIELDS.contains(&name.as_str()));
+    match (field("key")?, field("flags")?, field("value")?) {
+        (Value::String(key), Value::Number(flags), Value::String(value)) if has_only_known_fields => {
             Some((key, flags.as_str(), value))
         }
         _ => None,
     }
 }
 
-/// Decodes the entries, which must have passed [`are_entries`].
-pub fn read(entries: Vec<Value>) -> Result<ConsulExport, String> {
+/// Decodes the entries, which must have passed [`are_export_entries`].
+pub fn decode_export(entries: Vec<Value>) -> Result<ConsulExport, String> {
     let mut values = BTreeMap::new();
     let mut flagged = Vec::new();
-    for (key, flags, value) in entries.iter().filter_map(parts) {
+    for (key, flags, value) in entries.iter().filter_map(entry_fields) {
         // Consul's interface stores a folder as an empty key that ends in a slash.
         if key.ends_with('/') && value.is_empty() {
             continue;

@@ -9,10 +9,8 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_documents::Format;
 
-use super::source::shown;
+use super::wording::{EXTENSIONS, FileError};
 use crate::input::document;
-
-pub const EXTENSIONS: &str = ".json, .yaml, .yml, .ini, .env, .php, .toml or .properties";
 
 /// The extension of a *raw* file, whose bytes are stored without parsing. It is unusual on purpose: with an extension
 /// such as `bin`, unrelated files in existing folders would become keys.
@@ -39,15 +37,15 @@ pub struct DirectoryListing {
 #[derive(Debug)]
 pub struct SkippedFile {
     pub file: PathBuf,
-    pub why: String,
+    pub reason: String,
     /// The keys that its author may have meant. They are never pruned: --prune deletes only keys without any file.
     pub keys: Vec<String>,
 }
 
-pub fn list(root: &Path) -> DirectoryListing {
+pub fn list_files(root: &Path) -> DirectoryListing {
     let mut listing = DirectoryListing::default();
     match fs::canonicalize(root) {
-        Ok(real_root) => listing.scan(&real_root, root, ""),
+        Ok(real_root) => listing.scan_dir(&real_root, root, ""),
         Err(error) => listing.problems.push((root.to_owned(), error.to_string())),
     }
     listing
@@ -56,7 +54,7 @@ pub fn list(root: &Path) -> DirectoryListing {
 impl DirectoryListing {
     /// Adds all entries of `dir`, whose keys begin with `key`. `real_root` is the canonical path of the tree, which no
     /// symlink may leave. The system's limit on the length of a path bounds the recursion.
-    fn scan(&mut self, real_root: &Path, dir: &Path, key: &str) {
+    fn scan_dir(&mut self, real_root: &Path, dir: &Path, key: &str) {
         let mut entries = match fs::read_dir(dir).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
             Ok(entries) => entries,
             Err(error) => return self.problems.push((dir.to_owned(), error.to_string())),
@@ -65,14 +63,14 @@ impl DirectoryListing {
         // Files with a low priority come last, so that `add_file` already knows any other file with the same key.
         entries.sort_by_cached_key(|entry| (has_low_priority(&entry.path()), entry.file_name()));
         for entry in entries {
-            if let Err(why) = self.add(real_root, &entry, key) {
-                self.problems.push((entry.path(), why));
+            if let Err(reason) = self.add_entry(real_root, &entry, key) {
+                self.problems.push((entry.path(), reason));
             }
         }
     }
 
     /// Adds a file or a subdirectory, or returns why it stops the run.
-    fn add(&mut self, real_root: &Path, entry: &DirEntry, dir_key: &str) -> Result<(), String> {
+    fn add_entry(&mut self, real_root: &Path, entry: &DirEntry, dir_key: &str) -> Result<(), String> {
         let path = entry.path();
         let name = entry.file_name();
         let name = name.to_str().ok_or("the name is not UTF-8; rename it")?;
@@ -83,16 +81,16 @@ impl DirectoryListing {
 
         let is_link = entry.file_type().map_err(|error| error.to_string())?.is_symlink();
         if is_link && !fs::canonicalize(&path).is_ok_and(|real| real.starts_with(real_root)) {
-            return Err("the link leads out of the directory, or is broken".to_owned());
+            return Err(FileError::LinkLeavesDirectory.to_string());
         }
         let metadata = fs::metadata(&path).map_err(|error| error.to_string())?;
         if metadata.is_dir() && is_link {
-            return Err("a link to a directory is not followed; copy the directory".to_owned());
+            return Err(FileError::LinkToDirectory.to_string());
         } else if metadata.is_dir() {
-            self.scan(real_root, &path, &format!("{dir_key}{name}/"));
+            self.scan_dir(real_root, &path, &format!("{dir_key}{name}/"));
             return Ok(());
         } else if !metadata.is_file() {
-            return Err("neither a file nor a directory".to_owned());
+            return Err(FileError::SpecialFile.to_string());
         }
         self.add_file(path, name, dir_key)
     }
@@ -105,7 +103,7 @@ impl DirectoryListing {
             return;
         }
         let environment = name.strip_prefix(".env.");
-        let why = if environment.is_some() {
+        let reason = if environment.is_some() {
             "it is hidden; to write it to the key env of its environment's prefix, name it after -f"
         } else if document(name).is_some() {
             "it is hidden"
@@ -114,9 +112,9 @@ impl DirectoryListing {
         };
         // The author of `.env.prod` may have meant the key `.env.prod`, `env.prod` or `prod`.
         let without_dot = &name[1..];
-        self.skip(
+        self.skip_file(
             path,
-            why.to_owned(),
+            reason.to_owned(),
             dir_key,
             &[name, without_dot, environment.unwrap_or(name)],
         );
@@ -127,7 +125,7 @@ impl DirectoryListing {
     fn add_file(&mut self, path: PathBuf, name: &str, dir_key: &str) -> Result<(), String> {
         let parsed = document(name).map(|(stem, format)| (stem, Some(format)));
         let Some((stem, format)) = parsed.or(raw_key(name).map(|stem| (stem, None))) else {
-            self.skip(path, format!("not {EXTENSIONS}"), dir_key, &[name]);
+            self.skip_file(path, format!("not {EXTENSIONS}"), dir_key, &[name]);
             return Ok(());
         };
         let key = format!("{dir_key}{stem}");
@@ -136,24 +134,24 @@ impl DirectoryListing {
             return Ok(());
         };
 
-        let why = format!("{} also maps to the key {key:?}; keep one of them", shown(other));
+        let reason = FileError::DuplicateKey { key: &key, other }.to_string();
         if !has_low_priority(&path) || has_low_priority(other) {
-            return Err(why);
+            return Err(reason);
         }
-        self.skip(path, why, dir_key, &[]);
+        self.skip_file(path, reason, dir_key, &[]);
         Ok(())
     }
 
     /// Skips a file. The keys that its author may have meant are the `names`, also without any number of extensions: for
     /// `db.json.txt`, these are `db`, `db.json` and `db.json.txt`.
-    fn skip(&mut self, file: PathBuf, why: String, dir_key: &str, names: &[&str]) {
+    fn skip_file(&mut self, file: PathBuf, reason: String, dir_key: &str, names: &[&str]) {
         let stems = names.iter().flat_map(|name| {
             let ends = name.match_indices('.').map(|(at, _)| at).chain([name.len()]);
             ends.filter(|&end| end > 0)
                 .map(move |end| format!("{dir_key}{}", &name[..end]))
         });
         let keys = stems.collect();
-        self.skipped.push(SkippedFile { file, why, keys });
+        self.skipped.push(SkippedFile { file, reason, keys });
     }
 }
 

@@ -1,8 +1,5 @@
 //! `cfgctl export` writes the keys below a prefix to files, which `cfgctl apply` can read again. With --dotenv, it
 //! writes only the key `env`, as a `.env` file.
-//!
-//! A keyring holds the encryption keys with which the client decrypts secret values. An environment is a named set of
-//! variables that `cfgctl env` manages.
 
 use std::fs;
 use std::io;
@@ -18,6 +15,7 @@ use serde_json::json;
 
 use super::directory::RAW_EXTENSION;
 use super::names::Names;
+use super::wording::{ExportError, ExportWarning};
 use crate::arguments::Export;
 use crate::failure::Failure;
 use crate::input::{is_json, single_document};
@@ -27,7 +25,7 @@ use crate::print::leased;
 use crate::progress::Progress;
 use crate::steps::hints;
 use crate::steps::sealed::check_opened;
-use crate::value::{quoted, to_line};
+use crate::value::to_line;
 
 struct ExportedFile {
     /// The path below the destination directory.
@@ -36,7 +34,7 @@ struct ExportedFile {
 }
 
 pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Result<ExitCode, Failure> {
-    let (dir, dotenv_name) = destination(arguments)?;
+    let (dir, dotenv_name) = resolve_destination(arguments)?;
     let dotenv_key = arguments
         .dotenv
         .then(|| format!("{}env", closed(&arguments.prefix)));
@@ -46,36 +44,34 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     // Revision 0 is the newest one.
     let range = range.revision(arguments.revision.unwrap_or(0));
     let progress = Progress::spinner(output, "Reading the store");
-    let mut found = client.range(&range).await?;
+    let mut response = client.range(&range).await?;
     drop(progress);
 
-    skip_variables(&mut found.kvs, output);
-    skip_leased(&mut found.kvs, arguments.include_leased, output);
+    skip_variables(&mut response.kvs, output);
+    skip_leased(&mut response.kvs, arguments.include_leased, output);
     if let Some(key) = &dotenv_key {
         // The key must exist, and must be decrypted, because an application cannot use the encrypted form.
-        check_opened(found.kvs.first().ok_or_else(|| Failure::not_found(key))?)?;
+        check_opened(response.kvs.first().ok_or_else(|| Failure::not_found(key))?)?;
         warn_of_other_dotenvs(client, &arguments.prefix, key, output).await;
     }
-    skip_promotion_lists(&mut found.kvs, output);
+    skip_promotion_lists(&mut response.kvs, output);
 
     // All keys are converted first, so that an invalid one fails the export before any file is written.
-    let files = convert(&found.kvs, arguments, dotenv_name, output)?;
-    warn_of_plain_text(&found.kvs, output);
+    let files = convert_to_files(&response.kvs, arguments, dotenv_name, output)?;
+    warn_of_plain_text(&response.kvs, output);
 
-    cfgstore_os::create_dirs(dir, 0o777).map_err(|error| unwritable(dir, &error))?;
+    cfgstore_os::create_dirs(dir, 0o777).map_err(|error| write_error(dir, &error))?;
 
     // Files are private (mode 0600) if they may hold secrets. With a keyring, any file may have a decrypted value. A
     // new `.env` file is private too, because such a file usually has passwords.
     let has_keyring = client.options().keyring.is_some();
     let is_private = has_keyring || (arguments.dotenv && !dir.join(dotenv_name).exists());
-    write(dir, &files, if is_private { 0o600 } else { 0o666 }, output)?;
+    write_files(dir, &files, if is_private { 0o600 } else { 0o666 }, output)?;
     if has_keyring && !files.is_empty() && !arguments.dotenv && !output.is_json() {
-        output.warn(
-            "note: the files have the keyring's secrets in plaintext; without a keyring, they stay encrypted",
-        );
+        output.warn(&ExportWarning::SecretsInPlaintext.to_string());
     }
 
-    let revision = arguments.revision.unwrap_or(found.revision);
+    let revision = arguments.revision.unwrap_or(response.revision);
     let text = format!(
         "{} files in {} at revision {revision}",
         files.len(),
@@ -95,9 +91,7 @@ fn skip_variables(kvs: &mut Vec<KeyValue>, output: &mut Output) {
         // An environment has exactly one key with an empty variable name, which declares it. Matching that key gives
         // one warning for each environment.
         if let Some((environment, [])) = Name::of_key(&kv.key) {
-            output.warn(&format!(
-                "skipped the variables of {environment}, which `cfgctl env export {environment}` prints"
-            ));
+            output.warn(&ExportWarning::SkippedEnvironment { environment }.to_string());
         }
     }
 }
@@ -122,7 +116,7 @@ fn skip_leased(kvs: &mut Vec<KeyValue>, include_leased: bool, output: &mut Outpu
 fn skip_promotion_lists(kvs: &mut Vec<KeyValue>, output: &mut Output) {
     for list in kvs.extract_if(.., |kv| is_promotion_list(&kv.key, &kv.value)) {
         let key = to_line(&list.key);
-        output.warn(&format!("skipped {key}, the list of what is not promoted"));
+        output.warn(&ExportWarning::SkippedPromotionList { key }.to_string());
     }
 }
 
@@ -133,10 +127,7 @@ async fn warn_of_other_dotenvs(client: &Client, prefix: &str, exported_key: &str
     };
     for kv in &below.kvs {
         if kv.key.ends_with(b"/env") && kv.key != exported_key {
-            output.warn(&format!(
-                "warning: the file lacks the variables in {}; export that key too, or move both to `cfgctl env`",
-                to_line(&kv.key)
-            ));
+            output.warn(&ExportWarning::OtherDotenvKey { key: &kv.key }.to_string());
         }
     }
 }
@@ -147,16 +138,12 @@ fn warn_of_plain_text(kvs: &[KeyValue], output: &mut Output) {
     if !output.is_json()
         && let Some(kv) = kvs.iter().find(is_text)
     {
-        output.warn(&format!(
-            "warning: plain text, such as that of {}, is exported as a string; applied to a new key, it gets JSON's \
-             quotes, which clients that read bytes will see",
-            to_line(&kv.key)
-        ));
+        output.warn(&ExportWarning::PlainText { key: &kv.key }.to_string());
     }
 }
 
 /// Returns the name and the content of each key's file. A value that is not UTF-8 becomes a raw file.
-fn convert(
+fn convert_to_files(
     kvs: &[KeyValue],
     arguments: &Export,
     dotenv_name: &str,
@@ -171,28 +158,32 @@ fn convert(
     let mut names = Names::default();
     let mut files = Vec::new();
     for kv in kvs {
-        let bad =
+        let export_error =
             |what: String| Failure::invalid(format!("key {:?} can't be exported: {what}", to_line(&kv.key)));
         let is_binary = !arguments.dotenv && str::from_utf8(&kv.value).is_err();
 
         // The file's name comes from the part of the key after the prefix.
         let path = match &kv.key[arguments.prefix.len()..] {
             _ if arguments.dotenv => Ok(dotenv_name.to_owned()),
-            [] => Err("it is the prefix itself; `cfgctl get KEY --format FORMAT` prints one key".to_owned()),
-            [b'/', ..] => Err(format!(
-                "write --prefix {}",
-                quoted(format!("{}/", arguments.prefix))
-            )),
+            [] => Err(ExportError::KeyIsPrefix.to_string()),
+            [b'/', ..] => Err(ExportError::PrefixLacksSlash {
+                prefix: &arguments.prefix,
+            }
+            .to_string()),
             rest if is_binary => names.file_of(rest, RAW_EXTENSION),
             rest => names.file_of(rest, format.extension()),
         };
-        let path = path.map_err(bad)?;
+        let path = path.map_err(export_error)?;
 
         let content = match Value::of_stored(&kv.value) {
             _ if is_binary && kv.value.len() <= MAX_DOCUMENT_BYTES => kv.value.to_vec(),
-            Ok(value) if arguments.dotenv => text_of(&with_strings(value), format).map_err(bad)?.into_bytes(),
-            Ok(value) => text_of(&value, format).map_err(bad)?.into_bytes(),
-            Err(error) => return Err(bad(error.to_string())),
+            Ok(value) if arguments.dotenv => format_document(&stringify_scalars(value), format)
+                .map_err(export_error)?
+                .into_bytes(),
+            Ok(value) => format_document(&value, format)
+                .map_err(export_error)?
+                .into_bytes(),
+            Err(error) => return Err(export_error(error.to_string())),
         };
         files.push(ExportedFile { path, content });
         progress.advance(1);
@@ -201,10 +192,10 @@ fn convert(
 }
 
 /// Writes the files into `dir`. Replacing a private file can change its owner, which gets a warning.
-fn write(dir: &Path, files: &[ExportedFile], mode: u32, output: &mut Output) -> Result<(), Failure> {
+fn write_files(dir: &Path, files: &[ExportedFile], mode: u32, output: &mut Output) -> Result<(), Failure> {
     let progress = Progress::items(output, "Writing files", Some(files.len() as u64));
     let paths = files.iter().map(|file| {
-        create_parents(dir, &file.path).map_err(|error| unwritable(&dir.join(&file.path), &error))
+        create_parents(dir, &file.path).map_err(|error| write_error(&dir.join(&file.path), &error))
     });
     let paths = paths.collect::<Result<Vec<_>, _>>()?;
     let old_owners = Vec::from_iter(paths.iter().map(|path| private_owner(path)));
@@ -214,24 +205,21 @@ fn write(dir: &Path, files: &[ExportedFile], mode: u32, output: &mut Output) -> 
         .zip(files)
         .map(|(path, file)| (path.as_path(), &file.content[..], mode));
     cfgstore_os::write_files(contents.inspect(|_| progress.advance(1)))
-        .map_err(|(path, error)| unwritable(path, &error))?;
+        .map_err(|(path, error)| write_error(path, &error))?;
     drop(progress);
 
     for (path, old_owner) in paths.iter().zip(old_owners) {
         if let Some((user, group)) = old_owner
             && private_owner(path) != old_owner
         {
-            output.warn(&format!(
-                "warning: {} no longer belongs to {user}:{group}; check that its readers still have access",
-                path.display()
-            ));
+            output.warn(&ExportWarning::OwnerChanged { path, user, group }.to_string());
         }
     }
     Ok(())
 }
 
 /// Prints a value as a file that is small enough for `apply`. Indentation can multiply the size.
-fn text_of(value: &Value, format: Format) -> Result<String, String> {
+fn format_document(value: &Value, format: Format) -> Result<String, String> {
     let mut text = format.print(value).map_err(|error| error.to_string())?;
     if text.len() > MAX_DOCUMENT_BYTES && format == Format::Json {
         text = value.to_json();
@@ -239,17 +227,11 @@ fn text_of(value: &Value, format: Format) -> Result<String, String> {
     if text.len() <= MAX_DOCUMENT_BYTES {
         return Ok(text);
     }
-    let remedy = match format {
-        Format::Json => "save it with `cfgctl get KEY`",
-        _ => "use --format json",
-    };
-    Err(format!(
-        "its file would have more than {MAX_DOCUMENT_BYTES} bytes, the most that apply reads; {remedy}"
-    ))
+    Err(ExportError::TooLarge { format }.to_string())
 }
 
 /// Turns null, booleans and numbers into the strings that PHP gets for them as environment variables.
-fn with_strings(mut document: Value) -> Value {
+fn stringify_scalars(mut document: Value) -> Value {
     if let Value::Object(members) = &mut document {
         for (_, member) in members {
             match member {
@@ -263,7 +245,7 @@ fn with_strings(mut document: Value) -> Value {
 }
 
 /// Returns the directory to write to, and the file name for `--dotenv`.
-fn destination(arguments: &Export) -> Result<(&Path, &str), Failure> {
+fn resolve_destination(arguments: &Export) -> Result<(&Path, &str), Failure> {
     let path = arguments.directory.as_path();
     let name = path
         .file_name()
@@ -272,22 +254,22 @@ fn destination(arguments: &Export) -> Result<(&Path, &str), Failure> {
     let names_file =
         arguments.dotenv && !path.is_dir() && matches!(single_document(name), Some((_, Format::Env)));
     if !names_file {
-        check_dir(path, arguments.force)?;
+        check_dir_is_empty(path, arguments.force)?;
         return Ok((path, ".env"));
     }
 
     if path.exists() && !arguments.force {
-        return Err(unwritable(path, &io::Error::other("it exists; add --force")));
+        return Err(write_error(path, &io::Error::other("it exists; add --force")));
     }
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     Ok((parent.unwrap_or(Path::new(".")), name))
 }
 
 /// Fails if the directory has files, unless `force` is set.
-fn check_dir(dir: &Path, force: bool) -> Result<(), Failure> {
+fn check_dir_is_empty(dir: &Path, force: bool) -> Result<(), Failure> {
     let is_empty = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => true,
-        Err(error) => return Err(unwritable(dir, &error)),
+        Err(error) => return Err(write_error(dir, &error)),
         Ok(mut entries) => entries.next().is_none(),
     };
     if is_empty || force {
@@ -306,7 +288,7 @@ fn create_parents(root: &Path, path: &str) -> io::Result<PathBuf> {
     for (end, _) in path.match_indices('/') {
         let dir = root.join(&path[..end]);
         match fs::symlink_metadata(&dir) {
-            Ok(found) if found.is_dir() => {}
+            Ok(metadata) if metadata.is_dir() => {}
             Ok(_) => return Err(io::Error::other(format!("{} is not a directory", dir.display()))),
             Err(_) => cfgstore_os::create_dirs(&dir, 0o777)?,
         }
@@ -320,6 +302,6 @@ fn private_owner(path: &Path) -> Option<(u32, u32)> {
     (file.mode() & 0o004 == 0).then(|| (file.uid(), file.gid()))
 }
 
-fn unwritable(path: &Path, error: &io::Error) -> Failure {
+fn write_error(path: &Path, error: &io::Error) -> Failure {
     Failure::invalid(cause!("cannot write {}: {error}", path.display()))
 }

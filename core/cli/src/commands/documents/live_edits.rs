@@ -8,16 +8,14 @@ use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{
-    ChangeKind, Client, Error, ErrorKind, HistoryChange, HistoryQuery, KeyDifference, KeyValue, Range, cause,
-};
-use cfgstore_common::{listed, printable};
+use cfgstore_client::{ChangeKind, Client, HistoryChange, HistoryQuery, KeyDifference, KeyValue, Range};
 use cfgstore_documents::Value;
 use cfgstore_promotion::{overlap, replay};
 use cfgstore_write_warnings::EarlierEdit;
 
 use super::plan::ApplyPlan;
 use super::source::SourceFiles;
+use super::wording::{ApplyError, print_kept_edits};
 use crate::arguments::Apply;
 use crate::failure::Failure;
 use crate::print::author::author_text;
@@ -30,7 +28,7 @@ const MAX_EDITS_PER_KEY: u64 = 20;
 
 /// Returns the latest writes of the keys that the plan changes, for the warning about undone edits. A failed read is
 /// ignored, because only that warning depends on it.
-pub async fn read(client: &Client, plan: &ApplyPlan<'_>) -> HashMap<Bytes, Vec<EarlierEdit>> {
+pub async fn read_recent_edits(client: &Client, plan: &ApplyPlan<'_>) -> HashMap<Bytes, Vec<EarlierEdit>> {
     let mut changes = Vec::from_iter(&plan.changes);
     changes.sort_by_key(|change| Reverse(change.before.map(|kv| kv.mod_revision)));
 
@@ -38,7 +36,7 @@ pub async fn read(client: &Client, plan: &ApplyPlan<'_>) -> HashMap<Bytes, Vec<E
     let edit = |write: HistoryChange| EarlierEdit {
         revision: write.revision,
         author: author_text(&write.author),
-        is_own: is_own(&write, &user, client),
+        is_own: is_own_write(&write, &user, client),
         value: (write.kind == ChangeKind::Put).then_some(write.value),
     };
 
@@ -60,7 +58,7 @@ pub async fn read(client: &Client, plan: &ApplyPlan<'_>) -> HashMap<Bytes, Vec<E
 /// Returns whether the present `user` has made a write, or `None` if that is unknown. If either user name is missing,
 /// the names of the client programs are compared: a write by another program is not the user's own, and a write by the
 /// same program could be anybody's.
-fn is_own(write: &HistoryChange, user: &str, client: &Client) -> Option<bool> {
+fn is_own_write(write: &HistoryChange, user: &str, client: &Client) -> Option<bool> {
     if !write.author.user.is_empty() && !user.is_empty() {
         Some(write.author.user == user)
     } else if write.author.client != client.options().client_name {
@@ -74,7 +72,7 @@ fn is_own(write: &HistoryChange, user: &str, client: &Client) -> Option<bool> {
 /// file has had since `base`. Fails if the store has another change of the same field.
 ///
 /// `stored` is sorted by key, and decrypted where possible. `envelopes` has the encrypted form of each sealed value.
-pub async fn keep(
+pub async fn merge_with_base(
     client: &Client,
     arguments: &Apply,
     base: &SourceFiles,
@@ -84,7 +82,7 @@ pub async fn keep(
 ) -> Result<(), Failure> {
     let prefix = arguments.prefix.as_str();
     if stored.is_empty() && !base.documents.is_empty() {
-        return Err(base_not_applied(prefix));
+        return Err(ApplyError::BaseNotApplied { prefix }.into());
     }
     let temporary = temporary_changes(client, &Range::prefix(prefix), None).await?;
 
@@ -103,7 +101,7 @@ pub async fn keep(
         let kv = stored
             .binary_search_by_key(&key.as_bytes(), |kv| &kv.key)
             .ok()
-            .map(|at| &stored[at]);
+            .map(|index| &stored[index]);
         let envelope = envelopes.get(key.as_bytes());
 
         // An export without a keyring leaves a secret encrypted (sealed) in its file. Such a file is compared with the
@@ -113,7 +111,7 @@ pub async fn keep(
             Some(envelope) if is_sealed_in_file => Some(envelope),
             _ => kv.map(|kv| &kv.value),
         };
-        let live = live.map(|live| formatted_like_files(live, &old, &new));
+        let live = live.map(|live| normalize_formatting(live, &old, &new));
         // A change of the file can be merged only if the stored value was decrypted.
         if let Some(kv) = kv
             && old != new
@@ -128,7 +126,7 @@ pub async fn keep(
             change.key == key && overlap(&change.key, [[&old, &new], [&change.before, &change.after]])
         };
         if let Some((id, _)) = temporary.iter().find(|(_, change)| touches_same_field(change)) {
-            return Err(temporary_field_changed(&key, *id));
+            return Err(ApplyError::TemporaryFieldChanged { key: &key, id: *id }.into());
         }
 
         let is_dotenv = name.rsplit('/').next() == Some("env");
@@ -163,17 +161,17 @@ pub async fn keep(
 
     conflicts.dedup();
     if !conflicts.is_empty() {
-        return Err(both_changed(conflicts));
+        return Err(ApplyError::MergeConflicts { conflicts }.into());
     }
     if !edited_keys.is_empty() {
-        mention_kept_edits(edited_keys);
+        print_kept_edits(edited_keys);
     }
     source.removed = Some(removed);
     Ok(())
 }
 
 /// Returns a stored value as compact JSON if it then equals a version of its file, because formatting alone is no edit.
-fn formatted_like_files(live: &Bytes, old: &Option<Bytes>, new: &Option<Bytes>) -> Bytes {
+fn normalize_formatting(live: &Bytes, old: &Option<Bytes>, new: &Option<Bytes>) -> Bytes {
     let compact = Value::of_stored(live)
         .ok()
         .map(|value| Bytes::from(value.to_json()));
@@ -209,40 +207,4 @@ fn base_with_stored_types(old: &Option<Bytes>, new: &Option<Bytes>, live: &Optio
         }
     }
     Some(Value::Object(old).to_json().into())
-}
-
-fn base_not_applied(prefix: &str) -> Failure {
-    let cause =
-        cause!("nothing is written: no key has the prefix {prefix:?}, so the base was not applied there");
-    Failure::invalid(cause.hint("check the prefix, or leave out --base for a first import"))
-}
-
-fn temporary_field_changed(key: &str, id: i64) -> Failure {
-    let cause = cause!(
-        "nothing is written, because the files change a field of {} that change set {id} has set for a while",
-        printable(key)
-    );
-    let hint = format!("apply again after its end, or end it now with `cfgctl change revert {id}`");
-    Error::new(ErrorKind::Conflict, cause.hint(&hint)).into()
-}
-
-fn both_changed(conflicts: Vec<String>) -> Failure {
-    let names = listed(conflicts);
-    let cause = cause!(
-        "nothing is written, because both the files and the store have changed {}",
-        printable(&names)
-    );
-    let hint =
-        "`cfgctl history KEY` names the author. Make the file and the store agree there, and apply again";
-    Failure::from(Error::new(ErrorKind::Conflict, cause)).with_hint(hint)
-}
-
-fn mention_kept_edits(keys: Vec<String>) {
-    let names = listed(keys);
-    crate::stderr::above_bars(|| {
-        crate::stderr::say(&format!(
-            "edits in the store are kept, so these keys differ from their files: {}",
-            printable(&names)
-        ))
-    });
 }

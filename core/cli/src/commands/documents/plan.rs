@@ -4,23 +4,21 @@
 //! is encrypted by the client, and `Envelopes` has the encrypted forms of such values.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::path::Path;
 
 use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, Error, ErrorCode, ErrorKind, KeyDifference, KeyValue, Txn};
 use cfgstore_documents::Value;
 
-use super::source::{FileDocument, SourceFiles, shown};
+use super::source::{FileDocument, SourceFiles};
+use super::wording::{ApplyError, request_too_large};
 use crate::arguments::Apply;
 use crate::clients::seals;
 use crate::failure::Failure;
-use crate::output::human_bytes;
 use crate::prefixes::is_promotion_list;
 use crate::print::secrets::{HIDDEN, HIDDEN_PLAINTEXT};
 use crate::steps::sealed::Envelopes;
-
-/// The most bytes that an entry adds to a request besides its key and value.
-const ENTRY_BYTES: usize = 24;
 
 /// A key whose stored value differs from its file.
 pub struct PlannedChange<'a> {
@@ -37,7 +35,7 @@ pub struct PlannedChange<'a> {
 impl PlannedChange<'_> {
     /// Returns the difference as it may be printed. If either side is sealed, both are hidden: a sealed side becomes
     /// `HIDDEN`, and a plain side becomes `HIDDEN_PLAINTEXT`.
-    pub fn masked(&self, client: &Client) -> KeyDifference {
+    pub fn masked_difference(&self, client: &Client) -> KeyDifference {
         let is_sealed = seals(client, &self.key) || self.after.as_deref().is_some_and(is_envelope);
         let mask = |value: &Bytes, is_encrypted| {
             if is_encrypted {
@@ -62,14 +60,14 @@ impl PlannedChange<'_> {
 pub struct ApplyPlan<'a> {
     pub changes: Vec<PlannedChange<'a>>,
     /// Keys without a document that are not pruned, because their file is skipped.
-    pub kept: Vec<&'a KeyValue>,
+    pub kept_for_skipped_file: Vec<&'a KeyValue>,
     /// The number of keys that are not pruned because they never had a file. These are the lists of exceptions for
     /// `cfgctl promote`, and with --base the keys that were created directly in the store.
-    pub without_file: usize,
+    pub never_had_file_count: usize,
     /// Keys with a lease that already have the value of their file, and so keep the lease.
-    pub expiring: Vec<&'a KeyValue>,
+    pub unchanged_leased: Vec<&'a KeyValue>,
     /// The values of all keys that remain. A request that prunes lists them, and the server deletes the others.
-    wanted: BTreeMap<Bytes, Bytes>,
+    desired_values: BTreeMap<Bytes, Bytes>,
 }
 
 impl<'a> ApplyPlan<'a> {
@@ -113,10 +111,11 @@ impl<'a> ApplyPlan<'a> {
                 || Value::of_stored(&kv.value).is_ok_and(|value| value.to_json() == document.value)
         };
         match before.filter(|kv| equals_file(kv)) {
-            // A leased key is left out of `wanted`, because the server would drop the lease of a key in the request.
-            Some(kv) if kv.lease != 0 => self.expiring.push(kv),
+            // A leased key is left out of `desired_values`, because the server would drop the lease of a key in the
+            // request.
+            Some(kv) if kv.lease != 0 => self.unchanged_leased.push(kv),
             Some(kv) => {
-                self.wanted.insert(key, as_stored(kv, envelopes));
+                self.desired_values.insert(key, as_stored(kv, envelopes));
             }
             None => {
                 self.changes.push(PlannedChange {
@@ -126,7 +125,7 @@ impl<'a> ApplyPlan<'a> {
                     document: Some(document),
                     was_sealed: envelopes.contains_key(&key),
                 });
-                self.wanted.insert(key, document.value.clone());
+                self.desired_values.insert(key, document.value.clone());
             }
         }
     }
@@ -159,11 +158,13 @@ impl<'a> ApplyPlan<'a> {
                     .as_ref()
                     .is_some_and(|removed| !removed.contains(&kv.key));
             if never_had_file {
-                self.wanted.insert(kv.key.clone(), as_stored(kv, envelopes));
-                self.without_file += 1;
+                self.desired_values
+                    .insert(kv.key.clone(), as_stored(kv, envelopes));
+                self.never_had_file_count += 1;
             } else if is_skipped(&kv.key) {
-                self.wanted.insert(kv.key.clone(), as_stored(kv, envelopes));
-                self.kept.push(kv);
+                self.desired_values
+                    .insert(kv.key.clone(), as_stored(kv, envelopes));
+                self.kept_for_skipped_file.push(kv);
             } else {
                 self.changes.push(PlannedChange {
                     key: kv.key.clone(),
@@ -176,85 +177,64 @@ impl<'a> ApplyPlan<'a> {
         }
     }
 
-    pub fn deleted(&self) -> impl Iterator<Item = &Bytes> {
+    pub fn deleted_keys(&self) -> impl Iterator<Item = &Bytes> {
         let deletions = self.changes.iter().filter(|change| change.after.is_none());
         deletions.map(|change| &change.key)
     }
 
-    /// Writes the plan unless an affected key changed after `read_at`. In a dry run, the server only validates
+    /// Writes the plan unless an affected key changed after `read_revision`. In a dry run, the server only validates
     /// it.
-    pub async fn commit(&self, client: &Client, arguments: &Apply, read_at: i64) -> Result<i64, Failure> {
-        let mut request = self.request(arguments, arguments.prune, read_at);
+    pub async fn commit(
+        &self,
+        client: &Client,
+        arguments: &Apply,
+        read_revision: i64,
+    ) -> Result<i64, Failure> {
+        let mut request = self.build_request(arguments, arguments.prune, read_revision);
         let mut applied = client.apply(&request).await;
         // To prune, a request lists every key that remains, which may be too much. If nothing is to be deleted, a
         // second attempt sends only the changes.
-        if arguments.prune && applied.as_ref().is_err_and(is_too_large) && self.deleted().next().is_none() {
+        if arguments.prune
+            && applied.as_ref().is_err_and(is_too_large)
+            && self.deleted_keys().next().is_none()
+        {
             let prune = false;
-            request = self.request(arguments, prune, read_at);
+            request = self.build_request(arguments, prune, read_revision);
             applied = client.apply(&request).await;
         }
         match applied {
             Ok(applied) => Ok(applied.revision),
             // etcd does not support the call, and has no dry run.
-            Err(error) if error.kind == ErrorKind::Unsupported && arguments.dry_run => Ok(read_at),
+            Err(error) if error.kind == ErrorKind::Unsupported && arguments.dry_run => Ok(read_revision),
             Err(error) if error.kind == ErrorKind::Unsupported => self.commit_to_etcd(client).await,
-            Err(error) if is_too_large(&error) => Err(self.too_large(&request, error)),
+            Err(error) if is_too_large(&error) => {
+                Err(request_too_large(&request, self.largest_file(), error))
+            }
             Err(error) => Err(error.into()),
         }
     }
 
-    fn request(&self, arguments: &Apply, prune: bool, read_at: i64) -> cfgstore_client::Apply {
+    fn build_request(&self, arguments: &Apply, prune: bool, read_revision: i64) -> cfgstore_client::Apply {
         let entry = |(key, value): (&Bytes, &Bytes)| (key.to_vec(), value.clone());
         let changed = (self.changes.iter()).filter_map(|change| Some((&change.key, change.after.as_ref()?)));
         cfgstore_client::Apply {
             entries: if prune {
-                self.wanted.iter().map(entry).collect()
+                self.desired_values.iter().map(entry).collect()
             } else {
                 changed.map(entry).collect()
             },
             prune: prune.then(|| arguments.prefix.clone().into_bytes()),
             dry_run: arguments.dry_run,
-            if_unchanged_since: read_at,
+            if_unchanged_since: read_revision,
             comment: arguments.intent.comment.clone(),
         }
     }
 
-    /// Explains a refusal by size with the limit, the remedies and the largest file.
-    fn too_large(&self, request: &cfgstore_client::Apply, error: Error) -> Failure {
-        let sizes = request
-            .entries
-            .iter()
-            .map(|(key, value)| key.len() + value.len() + ENTRY_BYTES);
-        let bytes: usize = sizes.sum();
-        let mut why = format!(
-            "nothing is written: {} keys with {} do not fit into one request",
-            request.entries.len(),
-            human_bytes(bytes as u64)
-        );
-
+    /// Returns the size and the file of the largest value to write.
+    fn largest_file(&self) -> Option<(usize, &Path)> {
         let files = (self.changes.iter())
-            .filter_map(|change| Some((change.after.as_ref()?.len(), &change.document?.file)));
-        if let Some((size, file)) = files.max() {
-            why += &format!(
-                ", the largest from {} with {}",
-                shown(file),
-                human_bytes(size as u64)
-            );
-        }
-
-        why += "; ";
-        if error.kind == ErrorKind::TooLarge {
-            // Suggest a limit with a margin of one half, because sealing makes a value a third longer. It is rounded up
-            // to whole MiB, and is at most 256 MiB.
-            let enough = (bytes + bytes / 2).next_multiple_of(1 << 20).min(256 << 20);
-            why +=
-                &format!("start the members, or the embedded store, with --max-request-bytes {enough}, or ");
-        }
-        why += "apply one subfolder at a time";
-        if request.prune.is_some() {
-            why += ", or leave out --prune, which also sends the unchanged keys";
-        }
-        Failure::from(error).explained(&format!("{why}. The server says"))
+            .filter_map(|change| Some((change.after.as_ref()?.len(), change.document?.file.as_path())));
+        files.max()
     }
 
     /// Returns the changes, each on the condition that its key is still as it was read.
@@ -274,13 +254,11 @@ impl<'a> ApplyPlan<'a> {
     async fn commit_to_etcd(&self, client: &Client) -> Result<i64, Failure> {
         match client.txn(self.txn()).await {
             Ok(outcome) => Ok(outcome.revision),
-            Err(error) if error.kind == ErrorKind::TooLarge => {
-                let why = format!(
-                    "nothing is written: {} keys differ, more than this etcd accepts in one revision (--max-txn-ops, --max-request-bytes)",
-                    self.changes.len()
-                );
-                Err(Failure::from(error).explained(&why))
+            Err(error) if error.kind == ErrorKind::TooLarge => Err(ApplyError::TooLargeForEtcd {
+                key_count: self.changes.len(),
+                error,
             }
+            .into()),
             Err(error) => Err(error.into()),
         }
     }

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use cfgstore_client::{Message, cause};
-use cfgstore_common::printable;
 use cfgstore_documents::{Budget, Format, MAX_DOCUMENT_BYTES, Omissions, ParseError, Value};
 
 use super::consul;
 use super::directory::{self, DirectoryListing, SkippedFile};
+use super::wording::{ApplyWarning, FileError, display_path};
 use crate::failure::Failure;
 use crate::input;
 use crate::output::Output;
@@ -51,7 +51,7 @@ impl ParseOptions<'_> {
     }
 
     /// Words a syntax error, and recommends --skip-code if that would help.
-    fn describe(&self, key: &str, format: Format, bytes: &[u8], error: &ParseError) -> String {
+    fn describe_parse_error(&self, key: &str, format: Format, bytes: &[u8], error: &ParseError) -> String {
         let mut text = input::describe(error, bytes, (self.is_secret)(key));
         if !self.skips_code
             && format == Format::Php
@@ -95,20 +95,20 @@ pub struct FileDocument {
 }
 
 /// Reads every document, or fails with the problems of all files.
-pub fn read(path: &Path, options: &ParseOptions, output: &Output) -> Result<SourceFiles, Failure> {
+pub fn read_source(path: &Path, options: &ParseOptions, output: &Output) -> Result<SourceFiles, Failure> {
     if path == Path::new("-") || !path.metadata().is_ok_and(|metadata| metadata.is_dir()) {
-        return read_single(path, options);
+        return read_single_file(path, options);
     }
     let listing = {
         let _progress = Progress::spinner(output, "Listing files");
-        directory::list(path)
+        directory::list_files(path)
     };
     let progress = Progress::items(output, "Reading files", Some(listing.files.len() as u64));
-    read_listed(listing, options, MAX_TOTAL_BYTES, || progress.advance(1))
+    read_listed_files(listing, options, MAX_TOTAL_BYTES, || progress.advance(1))
 }
 
 /// Reads the files of a directory, up to `max_bytes` in all, and calls `on_file` before each one.
-fn read_listed(
+fn read_listed_files(
     listing: DirectoryListing,
     options: &ParseOptions,
     max_bytes: usize,
@@ -127,17 +127,17 @@ fn read_listed(
         ..SourceFiles::default()
     };
 
-    let mut usage = RunUsage::default();
+    let mut usage = ResourceUsage::default();
     for (key, (file, format)) in files {
         on_file();
         let added = source.add_file(key, &file, format, options, &mut usage);
         if usage.total_bytes > max_bytes {
-            let why = format!("the files have more than {max_bytes} bytes; apply one subfolder at a time");
-            problems.push((file, why));
+            let reason = FileError::TotalTooLarge { max_bytes }.to_string();
+            problems.push((file, reason));
             break;
         }
-        if let Err(why) = added {
-            problems.push((file, why));
+        if let Err(reason) = added {
+            problems.push((file, reason));
         }
     }
 
@@ -145,10 +145,14 @@ fn read_listed(
         return Ok(source);
     }
     problems.sort();
-    if let [(file, why)] = &problems[..] {
-        return Err(Failure::invalid(problem(file, why)));
+    if let [(file, reason)] = &problems[..] {
+        return Err(Failure::invalid(file_error(file, reason)));
     }
-    let lines = Vec::from_iter(problems.iter().map(|(file, why)| problem(file, why).to_string()));
+    let lines = Vec::from_iter(
+        problems
+            .iter()
+            .map(|(file, reason)| file_error(file, reason).to_string()),
+    );
     Err(Failure::invalid(cause!(
         "nothing is written, because {} files have errors:\n{}",
         lines.len(),
@@ -158,7 +162,7 @@ fn read_listed(
 
 /// The resources that all files of a run have used together.
 #[derive(Default)]
-struct RunUsage {
+struct ResourceUsage {
     parsing: Budget,
     /// Each file counts with its own size or that of its JSON, whichever is larger.
     total_bytes: usize,
@@ -172,7 +176,7 @@ impl SourceFiles {
         file: &Path,
         format: Option<Format>,
         options: &ParseOptions,
-        usage: &mut RunUsage,
+        usage: &mut ResourceUsage,
     ) -> Result<(), String> {
         let bytes = read_bytes(file)?;
         usage.total_bytes += bytes.len();
@@ -188,17 +192,14 @@ impl SourceFiles {
 
         let (value, omissions) = options
             .parse(&key, format, &bytes, &mut usage.parsing)
-            .map_err(|error| options.describe(&key, format, &bytes, &error))?;
+            .map_err(|error| options.describe_parse_error(&key, format, &bytes, &error))?;
         let json = value.to_json().into_bytes();
         usage.total_bytes += json.len().saturating_sub(bytes.len());
 
         self.omissions.push((file.to_owned(), omissions));
         if consul::is_export(&value) {
-            self.warnings.push(format!(
-                "{} looks like the output of `consul kv export`, but is read as one document; for its \
-                 keys, name the file itself after -f",
-                shown(file)
-            ));
+            self.warnings
+                .push(ApplyWarning::ConsulExportInDirectory { file }.to_string());
         }
         self.documents
             .insert(key, document(json, format.warning(&bytes, &value)));
@@ -207,15 +208,15 @@ impl SourceFiles {
 }
 
 /// Reads one file: the keys of an export from Consul, or one document.
-fn read_single(path: &Path, options: &ParseOptions) -> Result<SourceFiles, Failure> {
-    let bad = |why: &str| Failure::invalid(problem(path, why));
-    let bytes = read_bytes(path).map_err(|why| bad(&why))?;
+fn read_single_file(path: &Path, options: &ParseOptions) -> Result<SourceFiles, Failure> {
+    let invalid_file = |reason: &str| Failure::invalid(file_error(path, reason));
+    let bytes = read_bytes(path).map_err(|reason| invalid_file(&reason))?;
 
     // A file whose name gives no key and no format may still be an export from Consul, which is JSON.
-    let named = path
+    let key_and_format = path
         .file_name()
         .and_then(|name| input::single_document(name.to_str()?));
-    let (key, format) = named.unwrap_or(("", Format::Json));
+    let (key, format) = key_and_format.unwrap_or(("", Format::Json));
     let mut source = SourceFiles::default();
     let parsed = options.parse(key, format, &bytes, &mut Budget::default());
     let parsed = parsed.map(|(value, omissions)| {
@@ -239,10 +240,10 @@ fn read_single(path: &Path, options: &ParseOptions) -> Result<SourceFiles, Failu
         return Ok(source);
     }
 
-    // `named` is `None` if the file's name gives no key, in which case only an export from Consul is accepted.
-    match (parsed, named) {
-        (Ok(Value::Array(entries)), _) if consul::are_entries(&entries) => {
-            let export = consul::read(entries).map_err(|why| bad(&why))?;
+    // `key_and_format` is `None` if the file's name gives no key, in which case only an export from Consul is accepted.
+    match (parsed, key_and_format) {
+        (Ok(Value::Array(entries)), _) if consul::are_export_entries(&entries) => {
+            let export = consul::decode_export(entries).map_err(|reason| invalid_file(&reason))?;
             let values = export.values.into_iter();
             source
                 .documents
@@ -256,15 +257,18 @@ fn read_single(path: &Path, options: &ParseOptions) -> Result<SourceFiles, Failu
                 .documents
                 .insert(key.to_owned(), document(value.to_json().into(), warning));
         }
-        (Err(error), Some(_)) => return Err(bad(&options.describe(key, format, &bytes, &error))),
+        (Err(error), Some(_)) => {
+            return Err(invalid_file(
+                &options.describe_parse_error(key, format, &bytes, &error),
+            ));
+        }
         (parsed, None) => {
-            let cause = parsed.err().map(|error| format!(" ({error})"));
-            return Err(bad(&format!(
-                "neither a directory, nor a file that ends in {}, nor the output of `consul kv export`{}; for one \
-                 key, use `cfgctl put KEY @FILE --format FORMAT`",
-                directory::EXTENSIONS,
-                cause.unwrap_or_default()
-            )));
+            return Err(invalid_file(
+                &FileError::UnknownFormat {
+                    parse_error: parsed.err(),
+                }
+                .to_string(),
+            ));
         }
     }
     Ok(source)
@@ -274,13 +278,8 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>, String> {
     input::read_file(path, MAX_DOCUMENT_BYTES).map_err(|error| error.to_string())
 }
 
-fn problem(file: &Path, why: &str) -> Message {
-    Message::new(shown(file)).because(why)
-}
-
-/// Formats a file name for one line of a message.
-pub fn shown(file: &Path) -> String {
-    printable(&file.to_string_lossy()).into_owned()
+fn file_error(file: &Path, reason: &str) -> Message {
+    Message::new(display_path(file)).because(reason)
 }
 
 #[cfg(test)]
@@ -297,7 +296,8 @@ mod tests {
             is_secret: &|_| false,
             skips_code: false,
         };
-        let read = |max_bytes| read_listed(directory::list(dir.path()), &options, max_bytes, || ());
+        let read =
+            |max_bytes| read_listed_files(directory::list_files(dir.path()), &options, max_bytes, || ());
         assert_eq!(read(4).unwrap().documents.keys().collect::<Vec<_>>(), ["b", "c"]);
         assert!(format!("{:?}", read(3).unwrap_err()).contains("c.json: the files have more than 3 bytes"));
     }

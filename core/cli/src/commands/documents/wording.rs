@@ -1,0 +1,384 @@
+//! The warnings and errors of `cfgctl apply` and `cfgctl export`.
+
+use std::fmt;
+use std::path::Path;
+
+use cfgstore_client::environment::Name;
+use cfgstore_client::{Error, ErrorKind, Message, cause};
+use cfgstore_common::{listed, printable};
+use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, ParseError};
+
+use crate::failure::Failure;
+use crate::output::human_bytes;
+use crate::value::{quoted, to_line};
+
+/// The extensions of the files that `apply` parses.
+pub const EXTENSIONS: &str = ".json, .yaml, .yml, .ini, .env, .php, .toml or .properties";
+
+/// Formats a file name for one line of a message.
+pub fn display_path(file: &Path) -> String {
+    printable(&file.to_string_lossy()).into_owned()
+}
+
+/// A warning of `cfgctl apply`. A key or file that is given as text is already escaped for printing.
+pub enum ApplyWarning<'a> {
+    StillPlaintext {
+        key: String,
+    },
+    /// A partial PHP file leaves some stored settings as they are.
+    KeepsSettings {
+        key: &'a str,
+        file: String,
+        count: usize,
+    },
+    /// A file such as `.env.local` lacks some stored variables.
+    RemovesVariables {
+        key: &'a str,
+        file: String,
+        count: usize,
+    },
+    PrefixLacksSlash {
+        prefix: &'a str,
+        key: &'a str,
+    },
+    ConsulExportInDirectory {
+        file: &'a Path,
+    },
+}
+
+impl fmt::Display for ApplyWarning<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ApplyWarning::StillPlaintext { key } => write!(
+                f,
+                "warning: {key} is still stored in plaintext; encrypt it with `cfgctl keys reseal` \
+                 and this keyring"
+            ),
+            ApplyWarning::KeepsSettings { key, file, count } => write!(
+                f,
+                "{key} keeps {count} of its settings that {file} does not supply; `cfgctl unset` \
+                 removes one"
+            ),
+            ApplyWarning::RemovesVariables { key, file, count } => write!(
+                f,
+                "{file} replaces all of {key}, and removes {count} of its variables; to change only \
+                 some, use `cfgctl set`"
+            ),
+            ApplyWarning::PrefixLacksSlash { prefix, key } => write!(
+                f,
+                "the prefix does not end with /, so a key is {prefix}{key} and not {prefix}/{key}; \
+                 add the slash, or --exact-prefix if you mean this"
+            ),
+            ApplyWarning::ConsulExportInDirectory { file } => write!(
+                f,
+                "{} looks like the output of `consul kv export`, but is read as one document; for \
+                 its keys, name the file itself after -f",
+                display_path(file)
+            ),
+        }
+    }
+}
+
+/// Why `cfgctl apply` writes nothing.
+pub enum ApplyError<'a> {
+    PruneOfSingleFile,
+    BaseNotApplied {
+        prefix: &'a str,
+    },
+    /// A file changes a field that the temporary change set `id` has written.
+    TemporaryFieldChanged {
+        key: &'a str,
+        id: i64,
+    },
+    /// Both the files and the store have changed these keys or fields.
+    MergeConflicts {
+        conflicts: Vec<String>,
+    },
+    TooLargeForEtcd {
+        key_count: usize,
+        error: Error,
+    },
+}
+
+impl From<ApplyError<'_>> for Failure {
+    fn from(refusal: ApplyError<'_>) -> Failure {
+        match refusal {
+            ApplyError::PruneOfSingleFile => Failure::invalid(
+                "--prune needs a directory, because it would delete every key but that of this one \
+                 file"
+                    .to_owned(),
+            ),
+            ApplyError::BaseNotApplied { prefix } => {
+                let cause = cause!(
+                    "nothing is written: no key has the prefix {prefix:?}, so the base was not applied \
+                     there"
+                );
+                Failure::invalid(cause.hint("check the prefix, or leave out --base for a first import"))
+            }
+            ApplyError::TemporaryFieldChanged { key, id } => {
+                let cause = cause!(
+                    "nothing is written, because the files change a field of {} that change set {id} has \
+                     set for a while",
+                    printable(key)
+                );
+                let hint =
+                    format!("apply again after its end, or end it now with `cfgctl change revert {id}`");
+                Error::new(ErrorKind::Conflict, cause.hint(&hint)).into()
+            }
+            ApplyError::MergeConflicts { conflicts } => {
+                let names = listed(conflicts);
+                let cause = cause!(
+                    "nothing is written, because both the files and the store have changed {}",
+                    printable(&names)
+                );
+                let hint = "`cfgctl history KEY` names the author. Make the file and the store agree there, and \
+                    apply again";
+                Failure::from(Error::new(ErrorKind::Conflict, cause)).with_hint(hint)
+            }
+            ApplyError::TooLargeForEtcd { key_count, error } => {
+                let reason = format!(
+                    "nothing is written: {key_count} keys differ, more than this etcd accepts in one \
+                     revision (--max-txn-ops, --max-request-bytes)"
+                );
+                Failure::from(error).explained(&reason)
+            }
+        }
+    }
+}
+
+/// Why --prune is refused. `deleted` is the number of keys that it would delete.
+pub enum PruneRefusal<'a> {
+    PrefixLacksSlash {
+        prefix: &'a str,
+        deleted: usize,
+        last: &'a [u8],
+    },
+    DeletesAllKeys {
+        prefix: &'a str,
+        deleted: usize,
+        directory: &'a Path,
+    },
+}
+
+impl From<PruneRefusal<'_>> for Message {
+    fn from(error: PruneRefusal<'_>) -> Message {
+        match error {
+            PruneRefusal::PrefixLacksSlash {
+                prefix,
+                deleted,
+                last,
+            } => {
+                let hint = format!(
+                    "write {:?}, or add --exact-prefix if you mean this",
+                    format!("{prefix}/")
+                );
+                cause!(
+                    "the prefix {prefix:?} does not end with /, so --prune would also delete the keys of \
+                     its neighbours ({deleted} keys in all, such as {})",
+                    to_line(last)
+                )
+                .hint(hint)
+            }
+            PruneRefusal::DeletesAllKeys {
+                prefix,
+                deleted,
+                directory,
+            } => {
+                let message = cause!(
+                    "--prune deletes all {deleted} keys with the prefix {prefix:?}, because {} has no \
+                     file for any of them",
+                    display_path(directory)
+                );
+                message.hint("add --yes to confirm")
+            }
+        }
+    }
+}
+
+/// Why a file or a directory cannot be applied.
+pub enum FileError<'a> {
+    TotalTooLarge { max_bytes: usize },
+    UnknownFormat { parse_error: Option<ParseError> },
+    LinkLeavesDirectory,
+    LinkToDirectory,
+    SpecialFile,
+    DuplicateKey { key: &'a str, other: &'a Path },
+}
+
+impl fmt::Display for FileError<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            FileError::TotalTooLarge { max_bytes } => write!(
+                f,
+                "the files have more than {max_bytes} bytes; apply one subfolder at a time"
+            ),
+            FileError::UnknownFormat { parse_error } => write!(
+                f,
+                "neither a directory, nor a file that ends in {}, nor the output of `consul kv \
+                 export`{}; for one key, use `cfgctl put KEY @FILE --format FORMAT`",
+                EXTENSIONS,
+                parse_error
+                    .as_ref()
+                    .map(|error| format!(" ({error})"))
+                    .unwrap_or_default()
+            ),
+            FileError::LinkLeavesDirectory => {
+                f.write_str("the link leads out of the directory, or is broken")
+            }
+            FileError::LinkToDirectory => {
+                f.write_str("a link to a directory is not followed; copy the directory")
+            }
+            FileError::SpecialFile => f.write_str("neither a file nor a directory"),
+            FileError::DuplicateKey { key, other } => write!(
+                f,
+                "{} also maps to the key {key:?}; keep one of them",
+                display_path(other)
+            ),
+        }
+    }
+}
+
+/// The most bytes that an entry adds to a request besides its key and value.
+const ENTRY_OVERHEAD_BYTES: usize = 24;
+
+/// Explains a refusal by size with the limit, the remedies and the largest file.
+pub fn request_too_large(
+    request: &cfgstore_client::Apply,
+    largest_file: Option<(usize, &Path)>,
+    error: Error,
+) -> Failure {
+    let sizes = request
+        .entries
+        .iter()
+        .map(|(key, value)| key.len() + value.len() + ENTRY_OVERHEAD_BYTES);
+    let bytes: usize = sizes.sum();
+    let mut reason = format!(
+        "nothing is written: {} keys with {} do not fit into one request",
+        request.entries.len(),
+        human_bytes(bytes as u64)
+    );
+
+    if let Some((size, file)) = largest_file {
+        reason += &format!(
+            ", the largest from {} with {}",
+            display_path(file),
+            human_bytes(size as u64)
+        );
+    }
+
+    reason += "; ";
+    if error.kind == ErrorKind::TooLarge {
+        // Suggest a limit with a margin of one half, because sealing makes a value a third longer. It is rounded up
+        // to whole MiB, and is at most 256 MiB.
+        let enough = (bytes + bytes / 2).next_multiple_of(1 << 20).min(256 << 20);
+        reason +=
+            &format!("start the members, or the embedded store, with --max-request-bytes {enough}, or ");
+    }
+    reason += "apply one subfolder at a time";
+    if request.prune.is_some() {
+        reason += ", or leave out --prune, which also sends the unchanged keys";
+    }
+    Failure::from(error).explained(&format!("{reason}. The server says"))
+}
+
+pub fn print_kept_edits(keys: Vec<String>) {
+    let names = listed(keys);
+    crate::stderr::above_bars(|| {
+        crate::stderr::say(&format!(
+            "edits in the store are kept, so these keys differ from their files: {}",
+            printable(&names)
+        ))
+    });
+}
+
+/// A warning of `cfgctl export`.
+pub enum ExportWarning<'a> {
+    SecretsInPlaintext,
+    SkippedEnvironment {
+        environment: Name,
+    },
+    SkippedPromotionList {
+        key: String,
+    },
+    /// A further key `env` exists below the prefix.
+    OtherDotenvKey {
+        key: &'a [u8],
+    },
+    /// The value is not JSON, and gets quotes in its file.
+    PlainText {
+        key: &'a [u8],
+    },
+    OwnerChanged {
+        path: &'a Path,
+        user: u32,
+        group: u32,
+    },
+}
+
+impl fmt::Display for ExportWarning<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ExportWarning::SecretsInPlaintext => f.write_str(
+                "note: the files have the keyring's secrets in plaintext; without a keyring, they \
+                 stay encrypted",
+            ),
+            ExportWarning::SkippedEnvironment { environment } => write!(
+                f,
+                "skipped the variables of {environment}, which `cfgctl env export {environment}` \
+                 prints"
+            ),
+            ExportWarning::SkippedPromotionList { key } => {
+                write!(f, "skipped {key}, the list of what is not promoted")
+            }
+            ExportWarning::OtherDotenvKey { key } => write!(
+                f,
+                "warning: the file lacks the variables in {}; export that key too, or move both to \
+                 `cfgctl env`",
+                to_line(key)
+            ),
+            ExportWarning::PlainText { key } => write!(
+                f,
+                "warning: plain text, such as that of {}, is exported as a string; applied to a new \
+                 key, it gets JSON's quotes, which clients that read bytes will see",
+                to_line(key)
+            ),
+            ExportWarning::OwnerChanged { path, user, group } => write!(
+                f,
+                "warning: {} no longer belongs to {user}:{group}; check that its readers still have \
+                 access",
+                path.display()
+            ),
+        }
+    }
+}
+
+/// Why a key cannot be exported.
+pub enum ExportError<'a> {
+    KeyIsPrefix,
+    PrefixLacksSlash { prefix: &'a str },
+    TooLarge { format: Format },
+}
+
+impl fmt::Display for ExportError<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ExportError::KeyIsPrefix => {
+                f.write_str("it is the prefix itself; `cfgctl get KEY --format FORMAT` prints one key")
+            }
+            ExportError::PrefixLacksSlash { prefix } => {
+                write!(f, "write --prefix {}", quoted(format!("{prefix}/")))
+            }
+            ExportError::TooLarge { format } => {
+                let remedy = match format {
+                    Format::Json => "save it with `cfgctl get KEY`",
+                    _ => "use --format json",
+                };
+                write!(
+                    f,
+                    "its file would have more than {MAX_DOCUMENT_BYTES} bytes, the most that apply \
+                     reads; {remedy}"
+                )
+            }
+        }
+    }
+}
