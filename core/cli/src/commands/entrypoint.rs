@@ -1,7 +1,7 @@
 //! `cfgctl entrypoint`: the first process of a container, and the parent of its `cfgstored` and of its application.
 //!
 //! It starts the server, waits until the application's variables can be read, and runs the application with them.
-//! Meanwhile it passes on signals and restarts a crashed server. The server stops last, so that it can *sign off*: tell
+//! Meanwhile it passes on signals and restarts a crashed server. The server stops last, so that it can tell
 //! the cluster that this container has ended.
 //!
 //! The variables come from an *environment*, a named set of variables in the store, such as `shop/prod`. The server is
@@ -66,7 +66,7 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
     // container. It is written before the store is up, so that PHP in an early `docker exec` does not run on the
     // application's defaults. It is removed later if the container turns out to opt out of the variables. That decision
     // needs the stored APP_ENV, which cannot be read yet.
-    let link = environment::link(arguments.environment.as_deref(), store.is_standalone)?;
+    let link = environment::parse_link(arguments.environment.as_deref(), store.is_standalone)?;
     directory.write_links(link.as_ref())?;
     container::prepare().map_err(failed(&directory.path))?;
 
@@ -75,7 +75,8 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
         None => None,
     };
     let copy_file = arguments.outage_copy.as_ref().filter(|file| !file.is_empty());
-    let copy = copy_file.and_then(|file| open_copy(Path::new(file), name.as_ref(), &mut servers));
+    let outage_copy =
+        copy_file.and_then(|file| open_outage_copy(Path::new(file), name.as_ref(), &mut servers));
 
     let worker = WorkerPolicy::new(name.clone(), arguments.restart_workers);
     let reader = VariableReader::new(store.socket.clone(), name)?;
@@ -86,23 +87,23 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
         store,
         link,
         reader,
-        copy,
+        outage_copy,
         worker,
         php_settings: PhpSettings::default(),
         has_unread_change: false,
-        outranked: Vec::new(),
+        shadowed: Vec::new(),
     };
     application.run(&mut processes, output)
 }
 
 /// Opens the exported copy from which the container can start during an outage. A wrong file gives only a warning,
 /// because it must not stop a container whose cluster works.
-fn open_copy(file: &Path, name: Option<&Name>, servers: &mut [Server]) -> Option<OutageCopy> {
+fn open_outage_copy(file: &Path, name: Option<&Name>, servers: &mut [Server]) -> Option<OutageCopy> {
     match OutageCopy::open(file, name, servers.first()) {
-        Ok(copy) => {
+        Ok(outage_copy) => {
             // `open` has checked that the first server exists, and is an agent.
-            servers[0].exported_from = Some(copy.saved.cluster_id);
-            Some(copy)
+            servers[0].exported_from = Some(outage_copy.saved.cluster_id);
+            Some(outage_copy)
         }
         // The message does not quote the value of CFGSTORE_OUTAGE_COPY. Somebody may have set it to the copy's text,
         // with its secrets, in place of a path.

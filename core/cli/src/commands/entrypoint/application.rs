@@ -3,8 +3,7 @@
 //! A queue worker leaves by itself when its variables change. If the container asks for that, the command is then run
 //! again with the new values.
 //!
-//! An *environment* is a named set of variables in the store. A stored variable is *outranked* if the container's own
-//! process environment sets it to another value, which then wins.
+//! A stored variable is shadowed if the container's own process environment sets it to another value, which then wins.
 
 use std::process::{Command, ExitCode};
 use std::time::Instant;
@@ -41,13 +40,13 @@ pub struct Application<'a> {
     pub reader: VariableReader,
     /// The file from `cfgctl env export --outage-copy`, from which the container can start while the cluster is down.
     /// `None` if there is no such file, or once it is no longer needed.
-    pub copy: Option<OutageCopy>,
+    pub outage_copy: Option<OutageCopy>,
     pub worker: WorkerPolicy,
     pub php_settings: PhpSettings,
     /// Whether the variables may have changed since they were last read.
     pub has_unread_change: bool,
     /// The stored variables to which the container itself gives other values, as they were last reported.
-    pub outranked: Vec<String>,
+    pub shadowed: Vec<String>,
 }
 
 impl Application<'_> {
@@ -56,7 +55,13 @@ impl Application<'_> {
         let command_line = &self.arguments.command;
         let timeout = time::seconds(self.arguments.start_timeout);
         loop {
-            let values = start::wait(processes, &self.store, &self.reader, self.copy.as_mut(), timeout)?;
+            let values = start::wait_for_variables(
+                processes,
+                &self.store,
+                &self.reader,
+                self.outage_copy.as_mut(),
+                timeout,
+            )?;
             start::warn_of_unused_grant(&self.store);
             self.php_settings.record_start(&values);
             // Make `watch_variables` read the variables at least once.
@@ -67,13 +72,13 @@ impl Application<'_> {
                 .variables
                 .keys()
                 .any(|name| std::env::var_os(name).is_some());
-            let admitted = match &self.link {
-                Some(link) => environment::for_application(link, values.variables, command_line)
+            let command_variables = match &self.link {
+                Some(link) => environment::variables_for_command(link, values.variables, command_line)
                     .inspect_err(|_| self.worker.announce_failure(values.stored_fingerprint))?,
                 None => Some(values.variables),
             };
-            let variables = if let Some(variables) = admitted {
-                self.report_outranked(values.outranked);
+            let variables = if let Some(variables) = command_variables {
+                self.report_shadowed(values.shadowed);
                 variables
             } else {
                 // The container has opted out of the stored variables, for example by its own APP_ENV. Web requests and
@@ -89,15 +94,15 @@ impl Application<'_> {
             self.worker.announce_launch(command_line);
             self.directory.finish_start();
             let _record = match &self.link {
-                Some(link) if !variables.is_empty() => environment::record(
+                Some(link) if !variables.is_empty() => environment::create_usage_record(
                     link,
                     values.fingerprint,
-                    self.store.place.data_dir(),
+                    self.store.runtime_paths.data_dir(),
                     command_line,
                 ),
                 _ => None,
             };
-            let began = Instant::now();
+            let started_at = Instant::now();
             let command = match sys::init::spawn(
                 Command::new(&command_line[0])
                     .args(&command_line[1..])
@@ -108,27 +113,27 @@ impl Application<'_> {
             };
 
             // Wait for its end, and start it again if it was a worker that has left for a change.
-            let result = processes.wait_for(command, || self.watch_variables(sets_stored_names));
+            let result = processes.supervise(command, || self.watch_variables(sets_stored_names));
             if let Ok(status) = result
                 && !processes.is_stopping()
-                && self.worker.handle_exit(&CommandExit {
+                && self.worker.should_restart_after(&CommandExit {
                     command,
                     status,
-                    lifetime: began.elapsed(),
+                    lifetime: started_at.elapsed(),
                     stored: values.stored_fingerprint,
                 })
             {
                 sys::init::reclaim_terminal(command);
-                processes.end_leftovers();
+                processes.terminate_leftovers();
                 if !processes.is_stopping() {
                     continue;
                 }
             }
 
-            // To sign off is to tell the cluster that the container has ended. That is not worth waiting for after a
-            // failure, or while the container still runs on the outage copy.
-            let signs_off = result.is_ok() && self.copy.is_none();
-            processes.finish(signs_off);
+            // The agent's sign-off from the cluster is not worth waiting for after a failure, or while the
+            // container still runs on the outage copy.
+            let should_sign_off = result.is_ok() && self.outage_copy.is_none();
+            processes.stop_application(should_sign_off);
             return result.map(sys::exit_code);
         }
     }
@@ -139,10 +144,10 @@ impl Application<'_> {
     /// change of the stored value is then hidden by the container's value.
     fn watch_variables(&mut self, sets_stored_names: bool) -> Result<(), Failure> {
         // While the container runs on the outage copy, only watch for the cluster's return.
-        if let Some(copy) = &mut self.copy {
-            let is_still_needed = copy.check_cluster(&self.reader)?;
+        if let Some(outage_copy) = &mut self.outage_copy {
+            let is_still_needed = outage_copy.check_cluster(&self.reader)?;
             if !is_still_needed {
-                self.copy = None;
+                self.outage_copy = None;
             }
             return Ok(());
         }
@@ -150,20 +155,20 @@ impl Application<'_> {
         if self.link.is_none() {
             return Ok(());
         }
-        // Reading is worthwhile only if PHP's configuration uses a variable as `${NAME}`, or if one can be outranked.
+        // Reading is worthwhile only if PHP's configuration uses a variable as `${NAME}`, or if one can be shadowed.
         let settings_use_variables = self.php_settings.collect_names();
         if !settings_use_variables && !sets_stored_names {
             return Ok(());
         }
 
         self.has_unread_change |= self.reader.has_changed();
-        let is_current = true;
+        let is_connected = true;
         if self.has_unread_change
-            && let Ok(values) = self.reader.read(is_current)
+            && let Ok(values) = self.reader.read(is_connected)
         {
             self.has_unread_change = false;
             self.php_settings.compare_with(&values);
-            self.report_outranked(values.outranked);
+            self.report_shadowed(values.shadowed);
         }
         if let Some(environment) = &self.reader.name {
             self.php_settings.report(environment);
@@ -171,13 +176,13 @@ impl Application<'_> {
         Ok(())
     }
 
-    /// Reports the `names` of the outranked variables to the log and to the agent (the container's `cfgstored`), unless
+    /// Reports the `names` of the shadowed variables to the log and to the agent (the container's `cfgstored`), unless
     /// the list is the same as last time.
-    fn report_outranked(&mut self, names: Vec<String>) {
+    fn report_shadowed(&mut self, names: Vec<String>) {
         let Some(environment) = &self.reader.name else {
             return;
         };
-        if names == self.outranked {
+        if names == self.shadowed {
             return;
         }
 
@@ -188,15 +193,15 @@ impl Application<'_> {
             .partition(|name| service_links::is_set_by_service(name));
         if !own.is_empty() {
             let names = own.join(", ");
-            Notice::OutrankedByContainer { environment, names }.log();
+            Notice::ShadowedByContainer { environment, names }.log();
         }
         if !of_services.is_empty() {
             let names = of_services.join(", ");
-            Notice::OutrankedByService { environment, names }.log();
+            Notice::ShadowedByService { environment, names }.log();
         }
 
         // The note for the agent is in shared memory. It fails if /dev/shm is full, which the agent reports anyway.
         let _ = note_outranked(Tag::of(environment), &names.join(", "));
-        self.outranked = names;
+        self.shadowed = names;
     }
 }

@@ -13,18 +13,18 @@ use rustix::thread::{set_thread_res_gid, set_thread_res_uid};
 use super::tree::descendants;
 
 /// No core file fits into one byte. Unlike 0, this limit also keeps the kernel from piping the memory to a program.
-const NO_CORE: Rlimit = Rlimit {
+const NO_CORE_DUMPS: Rlimit = Rlimit {
     current: Some(1),
     maximum: Some(1),
 };
-/// How often [`forbid`] looks for new processes at most.
-const MAX_ROUNDS: usize = 4;
+/// How often [`disable_core_dumps`] looks for new processes at most.
+const MAX_SCANS: usize = 4;
 
 /// Forbids core files to the application's processes, and so to their later children. This process must have one thread.
-pub fn forbid() {
+pub fn disable_core_dumps() {
     let mut done = BTreeSet::new();
     // A process may fork before it gets the limit, so look again until no new one appears.
-    for _ in 0..MAX_ROUNDS {
+    for _ in 0..MAX_SCANS {
         let mut found = descendants(std::process::id());
         found.retain(|process| done.insert(*process));
         if found.is_empty() {
@@ -32,14 +32,20 @@ pub fn forbid() {
         }
 
         for process in found {
-            forbid_to(process);
+            disable_core_dumps_of(process);
         }
     }
 }
 
 /// Sets the limit of one process, as far as that is possible.
-fn forbid_to(process: u32) {
-    let limit = || prlimit(Pid::from_raw(process.cast_signed()), Resource::Core, NO_CORE);
+fn disable_core_dumps_of(process: u32) {
+    let limit = || {
+        prlimit(
+            Pid::from_raw(process.cast_signed()),
+            Resource::Core,
+            NO_CORE_DUMPS,
+        )
+    };
     if limit() != Err(Errno::PERM) {
         return;
     }

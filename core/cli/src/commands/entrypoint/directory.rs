@@ -53,7 +53,7 @@ impl ContainerDirectory {
     }
 
     /// Creates the folder for an agent's socket and mirror. Its mode alone decides who may use them.
-    pub fn for_agent(&self, owner: Option<u32>, group: Option<&str>) -> Result<PathBuf, Failure> {
+    pub fn create_agent_dir(&self, owner: Option<u32>, group: Option<&str>) -> Result<PathBuf, Failure> {
         let unknown =
             |name| Failure::invalid(cause!("the group {name:?} does not exist").hint("give its number"));
         let group = group

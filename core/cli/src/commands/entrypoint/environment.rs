@@ -12,8 +12,6 @@ use std::env;
 use std::ffi::OsString;
 use std::path::Path;
 
-use cfgstore_client::cause;
-use cfgstore_client::container::ENVIRONMENT_VARIABLE;
 use cfgstore_join::Token;
 use cfgstore_link_usage::{Fingerprint, Record, Tag, ValuesId};
 use cfgstore_links::deployment::children;
@@ -25,17 +23,17 @@ use cfgstore_links::{
 };
 use cfgstore_site::access::SiteReader;
 
-use super::wording::Notice;
+use super::wording::{Notice, StartError};
 use crate::failure::Failure;
 use crate::stderr;
 
 /// The options of a link that may follow the environment's name.
-const OPTIONS: [&str; 4] = [CACHE_CONFIG, KEEP_CONFIG_CACHE, NO_CHILDREN, NO_RESTART];
+const LINK_OPTIONS: [&str; 4] = [CACHE_CONFIG, KEEP_CONFIG_CACHE, NO_CHILDREN, NO_RESTART];
 
 pub type Variables = BTreeMap<String, String>;
 
 /// Parses the setting, which is an environment's name with options. Returns `None` if the container has no environment.
-pub fn link(text: Option<&str>, is_standalone: bool) -> Result<Option<Link>, Failure> {
+pub fn parse_link(text: Option<&str>, is_standalone: bool) -> Result<Option<Link>, Failure> {
     let Some(link) = text.map(|text| Link::of_everything(text.trim())) else {
         return Ok(None);
     };
@@ -50,46 +48,41 @@ pub fn link(text: Option<&str>, is_standalone: bool) -> Result<Option<Link>, Fai
         _ => return Ok(Some(link)),
     };
 
-    let hint = format!(
-        "set it to a name such as shop/prod, which these may follow: {} {TOOL_PREFIX}NAME",
-        OPTIONS.join(" ")
-    );
-    Err(Failure::invalid(
-        cause!("{ENVIRONMENT_VARIABLE} {problem}").hint(hint),
-    ))
+    Err(StartError::InvalidSetting {
+        problem,
+        options: &LINK_OPTIONS,
+    }
+    .into())
 }
 
 fn is_option(word: &str) -> bool {
     match word.strip_prefix(TOOL_PREFIX) {
         Some(name) => tools::check_name(name).is_ok() && !name.contains('/'),
-        None => OPTIONS.contains(&word),
+        None => LINK_OPTIONS.contains(&word),
     }
 }
 
 /// Returns a warning if empty stored variables hide values in the dotenv `file`. That happens after an import of
 /// `.env.example`, whose secrets are empty.
-fn describe_blanked(file: &Path, variables: &Variables) -> Option<String> {
-    let is_blanked = |(name, value): &(String, String)| {
+fn describe_hidden_dotenv_values(file: &Path, variables: &Variables) -> Option<String> {
+    let is_hidden = |(name, value): &(String, String)| {
         !value.is_empty() && variables.get(name).is_some_and(String::is_empty)
     };
-    let blanked = assignments(&SiteReader::default(), file)
+    let hidden = assignments(&SiteReader::default(), file)
         .into_iter()
-        .filter(is_blanked);
-    let names = cfgstore_common::listed(blanked.map(|(name, _)| name));
+        .filter(is_hidden);
+    let names = cfgstore_common::listed(hidden.map(|(name, _)| name));
     if names.is_empty() {
         return None;
     }
-    Some(format!(
-        "the stored {names} is empty, and hides the value in {}; if that is the right one, store it with `cfgctl env set`",
-        file.display()
-    ))
+    Some(Notice::EmptyValueHidesDotenv { names, file }.to_string())
 }
 
 /// Describes where the image's dotenv files and the stored variables get in each other's way.
 fn dotenv_problems(variables: &Variables, command: &[OsString]) -> Vec<String> {
     // The application is beside the command's script, or where images usually have it.
     let of_scripts = command.iter().map(Path::new).filter_map(application_of_console);
-    let places = of_scripts.chain([".", "/var/www/html", "/var/www", "/app"].map(Path::new));
+    let app_dirs = of_scripts.chain([".", "/var/www/html", "/var/www", "/app"].map(Path::new));
     let reader = SiteReader::default();
     let mut problems = Vec::new();
 
@@ -100,30 +93,30 @@ fn dotenv_problems(variables: &Variables, command: &[OsString]) -> Vec<String> {
     {
         let is_set = |name: &str| variables.contains_key(name) || env::var_os(name).is_some();
         problems.extend(
-            places
+            app_dirs
                 .clone()
-                .find_map(|place| displaced_by_laravel(&reader, place, app_env, is_set)),
+                .find_map(|app_dir| displaced_by_laravel(&reader, app_dir, app_env, is_set)),
         );
     }
 
     problems.extend(
-        places
+        app_dirs
             .clone()
-            .find_map(|place| describe_blanked(&place.join(".env"), variables)),
+            .find_map(|app_dir| describe_hidden_dotenv_values(&app_dir.join(".env"), variables)),
     );
 
     // The application may load a file in a way that overwrites the stored values.
     let is_stored = |name: &String| variables.contains_key(name);
-    let overwritten = places
+    let overwritten = app_dirs
         .clone()
-        .find_map(|place| overwriting(&reader, place, is_stored).pop());
+        .find_map(|app_dir| overwriting(&reader, app_dir, is_stored).pop());
     problems.extend(overwritten.map(|problem| problem.sentence));
     problems
 }
 
 /// Returns the variables to add to the command's process environment, or `None` if the container has opted out of its
 /// environment.
-pub fn for_application(
+pub fn variables_for_command(
     link: &Link,
     mut variables: Variables,
     command: &[OsString],
@@ -138,16 +131,16 @@ pub fn for_application(
     }
 
     // The container's own variables win, so the stored ones of those names are dropped. All but APP_ENV get a warning.
-    let mut own = Vec::from_iter(
+    let mut container_names = Vec::from_iter(
         variables
             .keys()
             .filter(|name| env::var_os(name).is_some())
             .cloned(),
     );
-    variables.retain(|name, _| !own.contains(name));
-    own.retain(|name| name != "APP_ENV");
-    if !own.is_empty() {
-        let names = cfgstore_common::listed(own);
+    variables.retain(|name, _| !container_names.contains(name));
+    container_names.retain(|name| name != "APP_ENV");
+    if !container_names.is_empty() {
+        let names = cfgstore_common::listed(container_names);
         Notice::AlsoSetByContainer { names }.log();
     }
 
@@ -179,18 +172,18 @@ fn gets_variables(link: &Link, variables: &Variables) -> Result<bool, Failure> {
     match decision.outcome() {
         LinkOutcome::Variables => Ok(true),
         LinkOutcome::Withheld | LinkOutcome::Untouched => {
-            stderr::say(&format!(
-                "the container does not get the variables of {name}, because {because} (see `cfgctl env explain`)"
-            ));
+            Notice::OptedOut {
+                name,
+                because: &because,
+            }
+            .log();
             Ok(false)
         }
-        LinkOutcome::Stopped => {
-            let message =
-                cause!("the container's commands would get no variables from {name}, because {because}");
-            Err(Failure::invalid(message.hint(
-                "give both the same APP_ENV, or remove it from the image and the container",
-            )))
+        LinkOutcome::Stopped => Err(StartError::AppEnvConflict {
+            name,
+            because: &because,
         }
+        .into()),
     }
 }
 
@@ -198,7 +191,12 @@ fn gets_variables(link: &Link, variables: &Variables) -> Result<bool, Failure> {
 ///
 /// Returns `None` for PHP and `cfgctl env run`, which keep their own records. In an image that has PHP, no command gets
 /// a record, because the command may be a mere supervisor of PHP processes.
-pub fn record(link: &Link, fingerprint: Fingerprint, folder: &Path, command: &[OsString]) -> Option<Record> {
+pub fn create_usage_record(
+    link: &Link,
+    fingerprint: Fingerprint,
+    folder: &Path,
+    command: &[OsString],
+) -> Option<Record> {
     let is_php = |file: &Path| {
         file.file_name()
             .is_some_and(|name| name.to_string_lossy().contains("php"))

@@ -2,8 +2,7 @@
 //! written.
 //!
 //! An ordinary host keeps a *saved copy* of its variables on disk, to which its programs fall back during an outage.
-//! The exported variables are written to that same place, and are removed once the cluster answers. The *agent* is the
-//! container's `cfgstored`, and its *mirror* is the copy of the store in shared memory.
+//! The exported variables are written to that same place, and are removed once the cluster answers.
 
 use std::path::Path;
 use std::time::Instant;
@@ -16,21 +15,21 @@ use cfgstore_link_usage::Records;
 use cfgstore_local::environment::Variables;
 use cfgstore_os::container::explain_unreadable;
 
-use super::reader::{CommandValues, PATIENCE, VariableReader};
+use super::reader::{AGENT_SETTLE_TIME, CommandValues, VariableReader};
 use super::server::Server;
+use super::wording::{Notice, OutageCopyError};
 use crate::failure::Failure;
 use crate::input::read_file;
 use crate::steps::local::failed;
-use crate::{stderr, time};
 
 /// An exported copy that has been checked against the container's environment and token.
 pub struct OutageCopy {
     /// The variables, in the form of a saved copy.
     pub saved: SavedEnvironment,
-    name: Name,
+    environment: Name,
     exported_unix_ms: u64,
     /// The data directory of the container's agent.
-    agent: HostPaths,
+    agent_paths: HostPaths,
     /// The folder in which the programs find the copy, once it is served.
     folder: Option<SavedFolder>,
     /// Since when the cluster has answered with nothing but refusals.
@@ -39,75 +38,83 @@ pub struct OutageCopy {
 
 impl OutageCopy {
     /// Reads the file. The error says why it is not for this container.
-    pub fn open(file: &Path, name: Option<&Name>, agent: Option<&Server>) -> Result<OutageCopy, String> {
-        let (Some(name), Some(agent), Some(token)) = (name, agent, agent.and_then(Server::token)) else {
-            return Err("it needs a join token and the name of an environment".into());
+    pub fn open(
+        file: &Path,
+        environment: Option<&Name>,
+        agent: Option<&Server>,
+    ) -> Result<OutageCopy, String> {
+        let (Some(environment), Some(agent), Some(token)) =
+            (environment, agent, agent.and_then(Server::token))
+        else {
+            return Err(OutageCopyError::NoTokenOrEnvironment.to_string());
         };
         let bytes = read_file(file, ExportedCopy::MAX_BYTES).map_err(|error| explain_unreadable(&error))?;
         let copy = ExportedCopy::decode(&bytes)?;
 
-        if copy.environment != name.as_str() {
-            return Err(format!(
-                "it has the environment {} instead of {name}",
-                copy.environment
-            ));
+        if copy.environment != environment.as_str() {
+            return Err(OutageCopyError::OtherEnvironment {
+                found: &copy.environment,
+                environment,
+            }
+            .to_string());
         }
         if !copy
             .authorities
             .iter()
             .any(|authority| token.names_authority(authority))
         {
-            return Err(
-                "it is from another cluster than the token, or from before a rotation of its CA".into(),
-            );
+            return Err(OutageCopyError::OtherCluster.to_string());
         }
 
         Ok(OutageCopy {
-            saved: copy.to_saved(name)?,
-            name: name.clone(),
+            saved: copy.to_saved(environment)?,
+            environment: environment.clone(),
             exported_unix_ms: copy.unix_ms,
-            agent: agent.paths.clone(),
+            agent_paths: agent.paths.clone(),
             folder: None,
             refused_since: None,
         })
     }
 
-    /// Writes the copy for the container's programs, and returns its values. `place` is the folder of the agent's
-    /// socket and mirror. That folder's mode alone decides who can read the copy.
-    pub fn serve(&mut self, place: &HostPaths) -> Result<CommandValues, Failure> {
-        let dir = place.data_dir();
-        let folder = self.folder.insert(SavedFolder::of_mirror(&place.mirror_link()));
+    /// Writes the copy for the container's programs, and returns its values. `runtime_paths` is the folder of the
+    /// agent's socket and mirror. That folder's mode alone decides who can read the copy.
+    pub fn serve(&mut self, runtime_paths: &HostPaths) -> Result<CommandValues, Failure> {
+        let dir = runtime_paths.data_dir();
+        let folder = self
+            .folder
+            .insert(SavedFolder::of_mirror(&runtime_paths.mirror_link()));
         let write = || {
             Records::prepare(dir)?;
-            folder.write(&self.name, &self.saved)?;
+            folder.write(&self.environment, &self.saved)?;
             folder.admit(Readers::Mode(0o755))
         };
         as_owner_of(dir, write).map_err(failed(dir))?;
-        self.hand_to_agent();
+        self.save_in_agent_dir();
 
         let age_secs = cfgstore_os::now_unix_ms().saturating_sub(self.exported_unix_ms) / 1_000;
-        stderr::say(&format!(
-            "warning: starting with the exported copy of revision {}, which is {} old",
-            self.saved.revision,
-            time::duration_text(age_secs.max(1) * 1_000)
-        ));
-        Ok(CommandValues::of(Variables::of_saved(&self.name, &self.saved)?)?)
+        Notice::StartsWithOutageCopy {
+            revision: self.saved.revision,
+            age_secs,
+        }
+        .log();
+        Ok(CommandValues::of(Variables::of_saved(
+            &self.environment,
+            &self.saved,
+        )?)?)
     }
 
     /// Also writes the copy among the agent's own saved copies. If the cluster returns as a store that was restored
     /// from a backup, the agent then keeps these values for `env export --before-restore`.
-    fn hand_to_agent(&self) {
+    fn save_in_agent_dir(&self) {
         let mut copy = self.saved.clone();
         // `stands_in` lets readers use a saved copy even though the mirror is current. Only the programs' copy may do
         // that.
         copy.stands_in = None;
 
         // This is tried twice, because a running agent may remove the first attempt's unfinished file as a leftover.
-        let write = || SavedFolder::private(&self.agent).write(&self.name, &copy);
-        if let Err(error) = as_owner_of(self.agent.data_dir(), || write().or_else(|_| write())) {
-            stderr::say(&format!(
-                "warning: after a restore, this container will not keep the values of the exported copy: {error}"
-            ));
+        let write = || SavedFolder::private(&self.agent_paths).write(&self.environment, &copy);
+        if let Err(error) = as_owner_of(self.agent_paths.data_dir(), || write().or_else(|_| write())) {
+            Notice::OutageCopyNotSaved { error }.log();
         }
     }
 
@@ -123,22 +130,22 @@ impl OutageCopy {
         // has refused the container, and the agent has emptied the mirror. The generation 0 means that no mirror is
         // published.
         let has_answer = reader.status().is_some_and(|status| {
-            status.mirror_generation > 0 && (status.last_error.is_empty() || reader.is_withdrawn())
+            status.mirror_generation > 0 && (status.last_error.is_empty() || reader.is_access_revoked())
         });
         if !has_answer {
             self.refused_since = None;
             return Ok(true);
         }
 
-        let is_current = true;
-        match reader.read(is_current) {
-            Ok(_) if folder.remove(&self.name).is_ok() => {
-                stderr::say("the cluster has answered, so the exported copy is no longer used");
+        let is_connected = true;
+        match reader.read(is_connected) {
+            Ok(_) if folder.remove(&self.environment).is_ok() => {
+                Notice::OutageCopyRemoved.log();
                 return Ok(false);
             }
-            Err(error) if reader.is_refusal(&error) => {
+            Err(error) if reader.is_denied_by_cluster(&error) => {
                 let refused_since = self.refused_since.get_or_insert_with(Instant::now);
-                if refused_since.elapsed() > PATIENCE {
+                if refused_since.elapsed() > AGENT_SETTLE_TIME {
                     return Err(
                         Failure::from(error).explained("the container stops, because the cluster refuses it")
                     );

@@ -1,8 +1,8 @@
 //! Does the work of a container's init process: passes on signals, reaps children, and keeps the `cfgstored` servers
 //! running.
 //!
-//! At the end, the application's processes stop first and the servers last. An agent then *signs off*: it tells the
-//! cluster that the container has ended. An *agent* is a `cfgstored` that keeps a local copy of a cluster's store.
+//! At the end, the application's processes stop first and the servers last. An agent then signs off: it tells the
+//! cluster that the container has ended.
 
 use std::ffi::c_int;
 
@@ -16,37 +16,37 @@ use cfgstore_os::{has_signal, lineage, parent_process as parent};
 use libc::{SIGCHLD, SIGHUP, SIGKILL, SIGPIPE, SIGTERM};
 
 use super::server::Server;
-use super::signals::{Forwarder, is_stop};
-use super::tree::remaining;
+use super::signals::{SignalForwarder, is_stop_signal};
+use super::tree::application_pids;
 use crate::failure::Failure;
 use crate::stderr;
 use crate::sys::{init, send_signal};
 
 /// The interval of polling while something is about to happen.
-const POLL: Duration = Duration::from_millis(5);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The interval while a stop signal is held back for a running job.
-const TASK_POLL: Duration = Duration::from_millis(50);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval while the application just runs.
-const IDLE_POLL: Duration = Duration::from_millis(500);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The time between SIGTERM and SIGKILL, first for the application's processes, and then again for the servers.
-const GRACE: Duration = Duration::from_secs(4);
+const KILL_TIMEOUT: Duration = Duration::from_secs(4);
 /// Docker's default time between the stop signal and the killing of the container.
-const DOCKERS_GRACE: Duration = Duration::from_secs(10);
+const DOCKER_STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// An agent that finds no member tries to sign off until this time after the stop signal.
-const SIGN_OFF: Duration = Duration::from_secs(8);
+const SIGN_OFF_TIMEOUT: Duration = Duration::from_secs(8);
 /// The agent gets this much more time, to save its copy of the store.
-const AFTER_SIGN_OFF: Duration = Duration::from_millis(1_500);
+const SAVE_COPY_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The children of the entrypoint. Dropping this stops the servers.
 pub struct Processes {
     servers: Vec<Server>,
-    forwarder: Forwarder,
+    forwarder: SignalForwarder,
     /// When the container was first asked to stop.
-    stop_began: Option<Instant>,
+    stop_requested_at: Option<Instant>,
 }
 
 /// The processes whose end is the end of the application.
-struct Awaited {
+struct AwaitedProcesses {
     processes: Vec<u32>,
     /// The signal that was last passed on to them.
     last_signal: Option<c_int>,
@@ -58,8 +58,8 @@ impl Processes {
     pub fn new(servers: Vec<Server>) -> Processes {
         Processes {
             servers,
-            forwarder: Forwarder::default(),
-            stop_began: None,
+            forwarder: SignalForwarder::default(),
+            stop_requested_at: None,
         }
     }
 
@@ -73,9 +73,9 @@ impl Processes {
     pub fn poll(&mut self, waited: Duration) -> Result<(), Failure> {
         self.servers.iter_mut().try_for_each(Server::start_if_due)?;
 
-        let pause = (waited / 10).clamp(POLL, IDLE_POLL);
-        if let Some(signal) = self.next_signal(pause)
-            && (signal == SIGHUP || is_stop(signal))
+        let interval = (waited / 10).clamp(MIN_POLL_INTERVAL, IDLE_POLL_INTERVAL);
+        if let Some(signal) = self.next_signal(interval)
+            && (signal == SIGHUP || is_stop_signal(signal))
         {
             return Err(Failure::interrupted(
                 signal,
@@ -94,9 +94,9 @@ impl Processes {
     /// Waits for a signal, and notes whether it asks the container to stop. Returns `None` after the timeout.
     fn next_signal(&mut self, timeout: Duration) -> Option<c_int> {
         let signal = init::next_signal(timeout)?;
-        if is_stop(signal) {
+        if is_stop_signal(signal) {
             self.forwarder.is_stopping = true;
-            self.stop_began.get_or_insert_with(Instant::now);
+            self.stop_requested_at.get_or_insert_with(Instant::now);
         }
         Some(signal)
     }
@@ -117,35 +117,38 @@ impl Processes {
 
     /// Ends the processes that the command has left behind, because its next run would start them again. The commands
     /// of `docker exec` go on.
-    pub fn end_leftovers(&mut self) {
-        self.terminate(GRACE, |processes| {
-            let mut descendants = processes.non_servers();
+    pub fn terminate_leftovers(&mut self) {
+        self.terminate(KILL_TIMEOUT, |processes| {
+            let mut descendants = processes.application_processes();
             descendants.retain(|id| lineage(*id).any(|ancestor| ancestor == std::process::id()));
             descendants
         });
     }
 
-    /// Ends all processes but the servers, and so everything that could hold a lock in the store. With `signs_off`, it
-    /// also waits a moment for a crashed agent to come back.
-    pub fn finish(&mut self, signs_off: bool) {
-        self.terminate(GRACE, Processes::non_servers);
+    /// Ends all processes but the servers, and so everything that could hold a lock in the store. With
+    /// `should_sign_off`, it also waits a moment for a crashed agent to come back.
+    pub fn stop_application(&mut self, should_sign_off: bool) {
+        self.terminate(KILL_TIMEOUT, Processes::application_processes);
 
         // The application may have ended because its agent crashed. The agent must run again in order to sign off.
-        let deadline = Instant::now() + GRACE / 2;
-        while signs_off && self.servers.first().is_some_and(Server::is_down) && Instant::now() < deadline {
+        let deadline = Instant::now() + KILL_TIMEOUT / 2;
+        while should_sign_off
+            && self.servers.first().is_some_and(Server::is_agent_down)
+            && Instant::now() < deadline
+        {
             let _ = self.poll(Duration::ZERO);
         }
     }
 
-    /// Passes on signals until the process `application` has ended, and returns its status. It calls `meanwhile` about
+    /// Passes on signals until the process `application` has ended, and returns its status. It calls `on_tick` about
     /// twice a second.
-    pub fn wait_for(
+    pub fn supervise(
         &mut self,
         application: u32,
-        mut meanwhile: impl FnMut() -> Result<(), Failure>,
+        mut on_tick: impl FnMut() -> Result<(), Failure>,
     ) -> Result<ExitStatus, Failure> {
-        let mut last_call = Instant::now();
-        let mut awaited = Awaited {
+        let mut last_tick = Instant::now();
+        let mut awaited = AwaitedProcesses {
             processes: vec![application],
             last_signal: None,
             children_at_signal: Vec::new(),
@@ -155,13 +158,17 @@ impl Processes {
 
         loop {
             // Deliver the stop signals that were held back for a job that has now finished.
-            let holds_signals = self.forwarder.release();
-            let poll_interval = if holds_signals { TASK_POLL } else { IDLE_POLL };
+            let holds_signals = self.forwarder.deliver_due_signals();
+            let poll_interval = if holds_signals {
+                DRAIN_POLL_INTERVAL
+            } else {
+                IDLE_POLL_INTERVAL
+            };
             if let Some(signal) = self.next_signal(poll_interval)
                 && ![SIGCHLD, SIGPIPE].contains(&signal)
             {
                 awaited.last_signal = Some(signal);
-                awaited.children_at_signal = self.children(signal);
+                awaited.children_at_signal = self.children_not_ignoring(signal);
                 for &process in &awaited.processes {
                     self.forwarder.forward(process, signal);
                 }
@@ -186,9 +193,9 @@ impl Processes {
                 }
             }
 
-            if last_call.elapsed() >= IDLE_POLL && !self.is_stopping() {
-                meanwhile()?;
-                last_call = Instant::now();
+            if last_tick.elapsed() >= IDLE_POLL_INTERVAL && !self.is_stopping() {
+                on_tick()?;
+                last_tick = Instant::now();
             }
 
             // Reads go on without the server, so its failure must not take the application down.
@@ -203,7 +210,7 @@ impl Processes {
     /// Example: the command is `start.sh`, which runs `php-fpm` without `exec`. SIGTERM kills only the script, and this
     /// process adopts `php-fpm`. So if `status` shows a death by the forwarded signal, the newly adopted children get
     /// that signal too, and are awaited in the script's place.
-    fn await_orphans(&mut self, awaited: &mut Awaited, status: ExitStatus) {
+    fn await_orphans(&mut self, awaited: &mut AwaitedProcesses, status: ExitStatus) {
         let Some(signal) = awaited.last_signal else {
             return;
         };
@@ -211,7 +218,7 @@ impl Processes {
             return;
         }
 
-        let mut orphans = self.children(signal);
+        let mut orphans = self.children_not_ignoring(signal);
         orphans.retain(|child| {
             !awaited.processes.contains(child) && !awaited.children_at_signal.contains(child)
         });
@@ -222,51 +229,53 @@ impl Processes {
     }
 
     /// Lists this process's own and adopted children, except the servers and those that ignore `signal`.
-    fn children(&self, signal: c_int) -> Vec<u32> {
-        let mut all = self.non_servers();
+    fn children_not_ignoring(&self, signal: c_int) -> Vec<u32> {
+        let mut all = self.application_processes();
         all.retain(|&process| {
             parent(process) == Some(std::process::id()) && !has_signal(process, "SigIgn:", signal)
         });
         all
     }
 
-    fn non_servers(&self) -> Vec<u32> {
+    fn application_processes(&self) -> Vec<u32> {
         let servers = Vec::from_iter(self.servers.iter().filter_map(|server| server.process));
-        remaining(&servers)
+        application_pids(&servers)
     }
 
     /// Tells the agent how long it may try to sign off, and returns the time that it gets to exit.
-    fn allow_sign_off(&self) -> Duration {
+    fn announce_stop(&self) -> Duration {
         // Only an agent that runs alone gets extra time. A standalone store may have ended together with this
         // container.
         if !matches!(&self.servers[..], [only] if only.agent.is_some()) {
-            return GRACE;
+            return KILL_TIMEOUT;
         }
 
-        let spent = self.stop_began.map_or(Duration::ZERO, |began| began.elapsed());
+        let spent = self
+            .stop_requested_at
+            .map_or(Duration::ZERO, |time| time.elapsed());
         // If the container still runs after Docker's default grace period, it must have a longer one. The agent then
         // gets the full time.
-        let time = if spent < DOCKERS_GRACE {
-            SIGN_OFF.saturating_sub(spent)
+        let time = if spent < DOCKER_STOP_TIMEOUT {
+            SIGN_OFF_TIMEOUT.saturating_sub(spent)
         } else {
-            SIGN_OFF
+            SIGN_OFF_TIMEOUT
         };
 
         let sign_off_ms = time.as_millis() as u64;
         let _ = announce(None, ContainerFact::Stopping { sign_off_ms });
-        GRACE.max(time + AFTER_SIGN_OFF)
+        KILL_TIMEOUT.max(time + SAVE_COPY_TIMEOUT)
     }
 
     /// Sends SIGTERM to the listed processes, and SIGKILL to those that are listed after the grace period.
-    fn terminate(&mut self, grace: Duration, list: impl Fn(&Processes) -> Vec<u32>) {
-        for (signal, limit) in [(SIGTERM, grace), (SIGKILL, GRACE / 4)] {
+    fn terminate(&mut self, kill_timeout: Duration, list: impl Fn(&Processes) -> Vec<u32>) {
+        for (signal, limit) in [(SIGTERM, kill_timeout), (SIGKILL, KILL_TIMEOUT / 4)] {
             let deadline = Instant::now() + limit;
             for process in list(self) {
                 send_signal(process, signal);
             }
 
             while !list(self).is_empty() && Instant::now() < deadline {
-                self.next_signal(POLL);
+                self.next_signal(MIN_POLL_INTERVAL);
                 while let Some((process, _)) = init::reap() {
                     self.mark_server_ended(process);
                 }
@@ -277,9 +286,9 @@ impl Processes {
 
 impl Drop for Processes {
     fn drop(&mut self) {
-        let grace = self.allow_sign_off();
+        let kill_timeout = self.announce_stop();
         for index in 0..self.servers.len() {
-            self.terminate(grace, |processes| {
+            self.terminate(kill_timeout, |processes| {
                 Vec::from_iter(processes.servers[index].process)
             });
         }

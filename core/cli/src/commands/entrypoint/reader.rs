@@ -1,8 +1,5 @@
 //! Reads a container's variables from the *mirror*: the copy of the store that the container's `cfgstored` publishes in
 //! shared memory.
-//!
-//! The server is usually an *agent*, which follows a cluster. An *environment* is a named set of variables in the
-//! store.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,9 +17,9 @@ use cfgstore_mirror::Snapshot;
 
 use super::environment::Variables;
 
-/// The time for which the container waits for a slow cluster before it uses an old copy of the store. It is also the
-/// time that the permissions of a new host may take to arrive, and the timeout of calls to the server.
-pub const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a new agent's answers may still change, as it reaches a slow cluster and gets its permissions.
+pub const AGENT_SETTLE_TIME: Duration = Duration::from_secs(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The values for the container's command. Where the container itself sets a variable, its value outranks the stored one.
 pub struct CommandValues {
@@ -35,7 +32,7 @@ pub struct CommandValues {
     /// Identifies `stored_values`.
     pub stored_fingerprint: Fingerprint,
     /// The stored variables to which the container gives other values, with the secrets first.
-    pub outranked: Vec<String>,
+    pub shadowed: Vec<String>,
 }
 
 impl CommandValues {
@@ -45,13 +42,17 @@ impl CommandValues {
         // stored values alone, and below with the container's own values, which `of_shell` looks up.
         let stored = variables.clone().resolve(|_, _| None)?;
 
-        let mut outranked = Vec::new();
+        let mut shadowed = Vec::new();
         for (name, value) in &stored.values {
-            if name != APP_ENV && container.of_shell(name).is_some_and(|own| own != *value) {
-                outranked.push(name.clone());
+            if name != APP_ENV
+                && container
+                    .of_shell(name)
+                    .is_some_and(|container_value| container_value != *value)
+            {
+                shadowed.push(name.clone());
             }
         }
-        outranked.sort_by_key(|name| !stored.secrets.contains(name));
+        shadowed.sort_by_key(|name| !stored.secrets.contains(name));
 
         let effective = variables.resolve(|name, _| container.of_shell(name))?;
         Ok(CommandValues {
@@ -59,7 +60,7 @@ impl CommandValues {
             fingerprint: effective.fingerprint,
             stored_values: stored.values,
             stored_fingerprint: stored.fingerprint,
-            outranked,
+            shadowed,
         })
     }
 
@@ -70,7 +71,7 @@ impl CommandValues {
             fingerprint: Fingerprint::NONE,
             stored_values: Variables::new(),
             stored_fingerprint: Fingerprint::NONE,
-            outranked: Vec::new(),
+            shadowed: Vec::new(),
         }
     }
 }
@@ -88,7 +89,7 @@ impl VariableReader {
     pub fn new(socket: PathBuf, name: Option<Name>) -> Result<VariableReader, Error> {
         let options = Options {
             address: Address::Unix(socket.clone()),
-            call_timeout: PATIENCE,
+            call_timeout: CALL_TIMEOUT,
             ..Options::default()
         };
         Ok(VariableReader {
@@ -116,7 +117,7 @@ impl VariableReader {
     }
 
     /// Returns whether the agent has emptied its mirror, as it does when the cluster has removed the container.
-    pub fn is_withdrawn(&self) -> bool {
+    pub fn is_access_revoked(&self) -> bool {
         self.snapshot()
             .is_some_and(|snapshot| snapshot.ranges().is_empty())
     }
@@ -131,9 +132,9 @@ impl VariableReader {
         std::mem::replace(&mut self.digest, digest) != digest
     }
 
-    /// Reads and decrypts the variables. `is_current` says whether the agent reaches the cluster. If it does not, the
+    /// Reads and decrypts the variables. `is_connected` says whether the agent reaches the cluster. If it does not, the
     /// mirror comes from an earlier copy or from a *seed*, which is a copy that was given to the container in advance.
-    pub fn read(&self, is_current: bool) -> Result<CommandValues, Error> {
+    pub fn read(&self, is_connected: bool) -> Result<CommandValues, Error> {
         let mut source = Source::with_options(self.client.options().clone(), Mode::NoThread)?;
         let snapshot = source.newest()?;
         // The ranges are the parts of the store that the container may read.
@@ -153,7 +154,7 @@ impl VariableReader {
         let has_secrets = stored
             .iter()
             .any(|entry| Stored::parse(entry.value).is_ok_and(|value| value.is_secret()));
-        if has_secrets && !is_current && source.environment_keyring(name)?.is_none() {
+        if has_secrets && !is_connected && source.environment_keyring(name)?.is_none() {
             let message = cause!("the cluster is unreachable, and a seed has no keys for the secrets of {name}")
             .hint("keep /var/lib/cfgstore on a volume, so that only the first start needs the cluster, or set CFGSTORE_OUTAGE_COPY");
             return Err(Error::new(ErrorKind::Unavailable, message));
@@ -167,7 +168,7 @@ impl VariableReader {
     ///
     /// `Sealed` means that encryption keys are missing. That is a refusal only if the container lacks the role to
     /// decrypt. If it has the role, the cluster itself has lost the keys, as after a restore without the recovery key.
-    pub fn is_refusal(&self, error: &Error) -> bool {
+    pub fn is_denied_by_cluster(&self, error: &Error) -> bool {
         let lacks_grant = |name: &Name| {
             let identity = self.client.run(async |client| client.identity().await);
             identity.is_ok_and(|identity| !identity.roles.contains(&format!("cfgstore:decrypt:{name}")))

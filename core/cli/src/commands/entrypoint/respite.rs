@@ -1,7 +1,7 @@
 //! Decides whether a starting container waits a little longer for its cluster, before it falls back to a copy.
 //!
-//! That extra wait is the *respite*. A saved copy of the variables may have passwords that no longer work. So if a
-//! member of the cluster answers, the container's agent gets more time to join.
+//! A saved copy of the variables may have passwords that no longer work. So if a member of the cluster answers, the
+//! container's agent gets more time to join.
 
 use std::time::Duration;
 
@@ -9,20 +9,20 @@ use cfgstore_join::{Token, enroll};
 
 use crate::stderr;
 
-/// The longest respite. A cluster that answers may never admit the container, as after a restore that lacks its token.
+/// The longest wait. A cluster that answers may never admit the container, as after a restore that lacks its token.
 const MAX_WAIT: Duration = Duration::from_secs(20);
 /// How long to wait for a member. An outage that drops packets or freezes the members delays a start by this much.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub struct Respite {
+pub struct ClusterWait {
     /// The container's join token. It is `None` if there is none, and once the members have been asked.
     token: Option<Token>,
     is_cluster_up: bool,
 }
 
-impl Respite {
-    pub fn new(token: Option<Token>) -> Respite {
-        Respite {
+impl ClusterWait {
+    pub fn new(token: Option<Token>) -> ClusterWait {
+        ClusterWait {
             token,
             is_cluster_up: false,
         }
@@ -30,7 +30,7 @@ impl Respite {
 
     /// Returns whether to go on waiting. With a token, the first call asks the members, which may block. That call
     /// returns `true` whatever they answer, because the agent may have joined in the meantime.
-    pub fn is_granted(&mut self, waited: Duration) -> bool {
+    pub fn should_keep_waiting(&mut self, waited: Duration) -> bool {
         if waited >= MAX_WAIT {
             return false;
         }
@@ -38,7 +38,7 @@ impl Respite {
             return self.is_cluster_up;
         };
 
-        self.is_cluster_up = could_join(&token);
+        self.is_cluster_up = is_cluster_writable(&token);
         if self.is_cluster_up {
             stderr::say("waiting: a member answers, so no copy is used yet");
         }
@@ -47,12 +47,12 @@ impl Respite {
 }
 
 /// Returns whether a member answers, and has the leader that a join needs.
-fn could_join(token: &Token) -> bool {
+fn is_cluster_writable(token: &Token) -> bool {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
         return false;
     };
     let answer =
-        runtime.block_on(async { tokio::time::timeout(ANSWER_TIMEOUT, enroll::discover(token)).await });
+        runtime.block_on(async { tokio::time::timeout(DISCOVERY_TIMEOUT, enroll::discover(token)).await });
 
     // A pending DNS lookup must not delay the start.
     runtime.shutdown_background();

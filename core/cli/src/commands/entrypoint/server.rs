@@ -1,5 +1,5 @@
-//! Starts a container's `cfgstored`, and starts it again after a crash, with growing pauses. The server is either an
-//! agent, which follows a cluster, or a standalone store.
+//! Starts a container's `cfgstored`, and starts it again after a crash, with exponential backoff. The server is either
+//! an agent, which follows a cluster, or a standalone store.
 
 use std::fs::File;
 use std::os::unix::net::UnixStream;
@@ -20,8 +20,8 @@ use crate::sys::{self, init};
 use cfgstore_site::access::Account;
 
 /// The limits of the exponential backoff between two starts.
-const MIN_PAUSE: Duration = Duration::from_millis(250);
-const MAX_PAUSE: Duration = Duration::from_secs(30);
+const MIN_RESTART_DELAY: Duration = Duration::from_millis(250);
+const MAX_RESTART_DELAY: Duration = Duration::from_secs(30);
 
 /// The source from which an agent copies the store.
 pub enum Upstream {
@@ -41,21 +41,21 @@ pub struct Server {
     /// memory. It is `None` for a standalone store.
     pub agent: Option<(Upstream, HostPaths)>,
     /// Whether it admits every user who can reach its socket.
-    pub is_open: bool,
-    /// The locked file that gives this container the right to run the server. `None` until `try_claim` gets the lock,
-    /// which another container with the same volume may hold.
-    pub claim: Option<File>,
+    pub admits_all_users: bool,
+    /// The locked file that gives this container the right to run the server. `None` until `try_lock_data_dir` gets the
+    /// lock, which another container with the same volume may hold.
+    pub start_lock: Option<File>,
     /// The server's process id, while it runs.
     pub process: Option<u32>,
     /// The id of the store from which the container's outage copy was exported, if it has one. An outage copy is a file
     /// with the variables, for a start while the cluster is down.
     pub exported_from: Option<u64>,
     /// Identifies this run of the container, so that the cluster can tell a restarted container from a restarted agent.
-    run: u64,
+    run_id: u64,
     /// When the server was last started.
-    started: Instant,
+    started_at: Instant,
     /// The least time from the last start to the next one.
-    pause: Duration,
+    restart_delay: Duration,
 }
 
 impl Server {
@@ -64,23 +64,23 @@ impl Server {
             paths: HostPaths::new(dir),
             owner,
             agent: None,
-            is_open: true,
-            claim: None,
+            admits_all_users: true,
+            start_lock: None,
             exported_from: None,
-            run: cfgstore_os::now_unix_ms(),
+            run_id: cfgstore_os::now_unix_ms(),
             process: None,
-            started: Instant::now(),
-            pause: Duration::ZERO,
+            started_at: Instant::now(),
+            restart_delay: Duration::ZERO,
         }
     }
 
     /// Returns whether this container has the right to run the server, and takes it if it is free.
-    pub fn try_claim(&mut self) -> Result<bool, Failure> {
-        if self.claim.is_none() {
+    pub fn try_lock_data_dir(&mut self) -> Result<bool, Failure> {
+        if self.start_lock.is_none() {
             let dir = self.paths.data_dir();
-            self.claim = as_owner_of(dir, || volume::claim(dir)).map_err(failed(dir))?;
+            self.start_lock = as_owner_of(dir, || volume::try_lock_dir(dir)).map_err(failed(dir))?;
         }
-        Ok(self.claim.is_some())
+        Ok(self.start_lock.is_some())
     }
 
     pub fn token(&self) -> Option<&cfgstore_join::Token> {
@@ -97,37 +97,37 @@ impl Server {
 
     /// Returns whether this is an agent that does not listen on its socket, and so cannot tell its cluster that the
     /// container ends.
-    pub fn is_down(&self) -> bool {
+    pub fn is_agent_down(&self) -> bool {
         self.agent
             .as_ref()
-            .is_some_and(|(_, place)| UnixStream::connect(place.socket()).is_err())
+            .is_some_and(|(_, runtime_paths)| UnixStream::connect(runtime_paths.socket()).is_err())
     }
 
-    /// Starts the server, unless it runs, its pause has not passed, or another container runs it.
+    /// Starts the server, unless it runs, its delay has not passed, or another container runs it.
     pub fn start_if_due(&mut self) -> Result<(), Failure> {
-        let is_due = self.process.is_none() && self.started.elapsed() >= self.pause;
-        if !is_due || !self.try_claim().unwrap_or(false) {
+        let is_due = self.process.is_none() && self.started_at.elapsed() >= self.restart_delay;
+        if !is_due || !self.try_lock_data_dir().unwrap_or(false) {
             return Ok(());
         }
 
-        // The pause doubles with each start. It is reset if the last start is long ago: at least twice the longest
-        // pause, so that the pause itself is not mistaken for uptime.
-        let previous_start = std::mem::replace(&mut self.started, Instant::now());
-        let was_stable = previous_start.elapsed() > 2 * MAX_PAUSE;
-        self.pause = if was_stable {
-            MIN_PAUSE
+        // The delay doubles with each start. It is reset if the last start is long ago: at least twice the longest
+        // delay, so that the delay itself is not mistaken for uptime.
+        let previous_start = std::mem::replace(&mut self.started_at, Instant::now());
+        let was_stable = previous_start.elapsed() > 2 * MAX_RESTART_DELAY;
+        self.restart_delay = if was_stable {
+            MIN_RESTART_DELAY
         } else {
-            (self.pause * 2).clamp(MIN_PAUSE, MAX_PAUSE)
+            (self.restart_delay * 2).clamp(MIN_RESTART_DELAY, MAX_RESTART_DELAY)
         };
 
         let binary = find_binary(None)?;
-        let mut command = self.command(&binary)?;
+        let mut command = self.build_command(&binary)?;
         self.process = Some(init::spawn(&mut command).map_err(failed(&binary))?);
         Ok(())
     }
 
     /// Builds the command that starts the server.
-    fn command(&self, binary: &Path) -> Result<Command, Failure> {
+    fn build_command(&self, binary: &Path) -> Result<Command, Failure> {
         let mut command = Command::new(binary);
         command.arg("--data-dir").arg(self.paths.data_dir());
         // The container's standard input and output belong to its application, which may be a job that prints a result.
@@ -138,18 +138,18 @@ impl Server {
             "ETCD_LOG_LEVEL",
             std::env::var_os("ETCD_LOG_LEVEL").unwrap_or("warn".into()),
         );
-        if self.is_open {
+        if self.admits_all_users {
             // With this variable, only the mode of the socket's directory decides who may use the server.
             command.env(STARTED_BY_ENTRYPOINT, "1");
         }
-        command.env(RUN_VARIABLE, self.run.to_string());
+        command.env(RUN_VARIABLE, self.run_id.to_string());
         if let Some(cluster_id) = self.exported_from {
             command.env(EXPORTED_FROM_VARIABLE, cluster_id.to_string());
         }
 
-        if let Some((upstream, place)) = &self.agent {
-            command.arg("--socket").arg(place.socket());
-            command.arg("--mirror-dir").arg(place.mirror_link());
+        if let Some((upstream, runtime_paths)) = &self.agent {
+            command.arg("--socket").arg(runtime_paths.socket());
+            command.arg("--mirror-dir").arg(runtime_paths.mirror_link());
             match upstream {
                 Upstream::Token(token, _) => pass_token(&mut command, token)?,
                 Upstream::Members(options) => pass_members(

@@ -5,7 +5,7 @@
 //! entrypoint gave to its command, so not even a reload of php-fpm brings a new value. PHP's extension writes the names
 //! of such variables as *notes* to a page of shared memory, where this module reads them.
 //!
-//! In this file, the *agent* is the container's `cfgstored`, which passes such findings on to `cfgctl env status`.
+//! The container's agent passes the findings on to `cfgctl env status`.
 
 use std::collections::BTreeSet;
 
@@ -27,61 +27,61 @@ const MAX_NAMES: usize = 1_024;
 #[derive(Default)]
 pub struct PhpSettings {
     /// The variables with which the command was started.
-    given: Variables,
+    started_with: Variables,
     /// The stored values at the first start of the command, or `None` before that. They are kept when the command
     /// restarts, because the container's own variables, which may hide them, stay the same too.
-    first_stored: Option<Variables>,
+    initial_stored: Option<Variables>,
     /// The variables to which a restart would give other values.
     changed: Vec<String>,
     /// The variables whose stored values have changed, but to which the container itself gives others.
-    outranked: Vec<String>,
+    shadowed: Vec<String>,
     /// The variables that PHP's configuration names. They are remembered, because any user can erase their notes.
-    expanded: BTreeSet<String>,
+    referenced: BTreeSet<String>,
     /// The list that was last written to the log.
     logged: String,
-    /// The lists of `changed` and `outranked` names that the agent was last told.
+    /// The lists of `changed` and `shadowed` names that the agent was last told.
     reported: (String, String),
 }
 
 impl PhpSettings {
     /// Remembers the variables with which the command starts.
     pub fn record_start(&mut self, values: &CommandValues) {
-        self.given = values.variables.clone();
-        self.first_stored
+        self.started_with = values.variables.clone();
+        self.initial_stored
             .get_or_insert_with(|| values.stored_values.clone());
         self.compare_with(values);
     }
 
-    /// Adds the names from PHP's notes to `expanded`, and returns whether there are any. A PHP that starts later may
+    /// Adds the names from PHP's notes to `referenced`, and returns whether there are any. A PHP that starts later may
     /// add more.
     pub fn collect_names(&mut self) -> bool {
-        if self.expanded.len() < MAX_NAMES {
-            self.expanded.extend(Notes::read().expanded().map(Into::into));
+        if self.referenced.len() < MAX_NAMES {
+            self.referenced.extend(Notes::read().expanded().map(Into::into));
         }
-        !self.expanded.is_empty()
+        !self.referenced.is_empty()
     }
 
-    /// Updates `changed` and `outranked`. `values` are those with which a command would start now.
+    /// Updates `changed` and `shadowed`. `values` are those with which a command would start now.
     pub fn compare_with(&mut self, values: &CommandValues) {
         let present = &values.variables;
-        let all = self.given.keys().chain(present.keys());
+        let all = self.started_with.keys().chain(present.keys());
         // The command gets only those stored variables that the container does not set itself.
         let passed_on = all.filter(|name| std::env::var_os(name).is_none());
-        let changed = passed_on.filter(|name| self.given.get(*name) != present.get(*name));
+        let changed = passed_on.filter(|name| self.started_with.get(*name) != present.get(*name));
         self.changed = changed.cloned().collect();
 
-        let first = |name: &String| self.first_stored.as_ref()?.get(name);
-        let outranked = values
-            .outranked
+        let first = |name: &String| self.initial_stored.as_ref()?.get(name);
+        let shadowed = values
+            .shadowed
             .iter()
             .filter(|name| first(name) != values.stored_values.get(*name));
-        self.outranked = outranked.cloned().collect();
+        self.shadowed = shadowed.cloned().collect();
     }
 
     /// Tells the log and the agent which of the variables in PHP's configuration are outdated, if that has changed.
     pub fn report(&mut self, environment: &Name) {
-        let names = self.list_expanded(&self.changed);
-        let own_names = self.list_expanded(&self.outranked);
+        let names = self.list_referenced(&self.changed);
+        let own_names = self.list_referenced(&self.shadowed);
 
         if !names.is_empty() && names != self.logged {
             Notice::OldPhpSettings {
@@ -101,9 +101,9 @@ impl PhpSettings {
     }
 
     /// Lists those of `names` that PHP's configuration names.
-    fn list_expanded(&self, names: &[String]) -> String {
-        let expanded = self.expanded.iter().filter(|name| names.contains(name));
-        let list = Vec::from_iter(expanded.cloned()).join(", ");
+    fn list_referenced(&self, names: &[String]) -> String {
+        let referenced = self.referenced.iter().filter(|name| names.contains(name));
+        let list = Vec::from_iter(referenced.cloned()).join(", ");
         list.chars().take(MAX_LIST_CHARS).collect()
     }
 }

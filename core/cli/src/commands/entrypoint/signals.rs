@@ -14,28 +14,28 @@ use libc::{SIGINT, SIGQUIT, SIGTERM, SIGWINCH};
 
 use super::core_files;
 use super::tree::{descendants, program_name};
-use super::unguarded::UnguardedCommand;
+use super::unguarded::DrainingCommand;
 use crate::stderr;
 use crate::sys::send_signal;
 
-const STOPS: [c_int; 3] = [SIGINT, SIGQUIT, SIGTERM];
+const STOP_SIGNALS: [c_int; 3] = [SIGINT, SIGQUIT, SIGTERM];
 /// These init programs pass every signal on to their child, although `/proc` shows no handler.
-const INITS: [&str; 5] = ["catatonit", "docker-init", "dumb-init", "tini", "tini-static"];
+const INIT_PROGRAMS: [&str; 5] = ["catatonit", "docker-init", "dumb-init", "tini", "tini-static"];
 
 /// Returns whether a signal asks the container to stop.
 ///
 /// SIGWINCH is the stop signal of Apache's image. But Docker also sends it when a window is resized, even to a
 /// container without a terminal. So SIGWINCH counts as a stop only in Apache's image.
-pub fn is_stop(signal: c_int) -> bool {
-    STOPS.contains(&signal) || may_be_apaches_stop(signal) && is_apaches_image()
+pub fn is_stop_signal(signal: c_int) -> bool {
+    STOP_SIGNALS.contains(&signal) || may_be_apache_stop_signal(signal) && is_apache_image()
 }
 
 /// Returns whether a signal is a SIGWINCH that cannot come from a terminal of this process.
-fn may_be_apaches_stop(signal: c_int) -> bool {
+fn may_be_apache_stop_signal(signal: c_int) -> bool {
     signal == SIGWINCH && !std::io::stdout().is_terminal()
 }
 
-fn is_apaches_image() -> bool {
+fn is_apache_image() -> bool {
     let has = |program: &str| {
         env::split_paths(&env::var_os("PATH").unwrap_or_default())
             .any(|directory| directory.join(program).exists())
@@ -44,16 +44,16 @@ fn is_apaches_image() -> bool {
 }
 
 /// Returns the processes at which a signal to `process` finally arrives, after wrappers have passed it on.
-fn receivers(process: u32) -> Vec<u32> {
+fn final_receivers(process: u32) -> Vec<u32> {
     let program = |id: u32| fs::read_link(format!("/proc/{id}/exe")).ok();
     // The wrappers are init programs, and cfgctl itself, which with --watch catches a signal only to pass it on.
-    let passes_on =
-        program(process) == program(std::process::id()) || INITS.contains(&program_name(process).as_str());
+    let passes_on = program(process) == program(std::process::id())
+        || INIT_PROGRAMS.contains(&program_name(process).as_str());
 
     let mut children = descendants(process);
     children.retain(|child| parent_process(*child) == Some(process));
     if passes_on && !children.is_empty() {
-        children.into_iter().flat_map(receivers).collect()
+        children.into_iter().flat_map(final_receivers).collect()
     } else {
         vec![process]
     }
@@ -64,7 +64,7 @@ fn receivers(process: u32) -> Vec<u32> {
 /// Only a process that handles SIGTERM but not SIGWINCH is concerned. In Apache's image, SIGWINCH is the stop signal,
 /// which that process would ignore until it is killed. In another image, SIGWINCH probably means a resized window.
 /// There only a queue worker gets SIGTERM, because it finishes its job before it exits.
-fn takes_sigwinch_for_stop(process: u32) -> bool {
+fn needs_sigterm_for_sigwinch(process: u32) -> bool {
     // `SigCgt` in `/proc` lists the signals for which a process has a handler.
     let would_miss_it = |receiver: u32| {
         let catches = |signal| has_signal(receiver, "SigCgt:", signal);
@@ -75,40 +75,41 @@ fn takes_sigwinch_for_stop(process: u32) -> bool {
         role.is_some_and(Role::is_queue_worker)
     };
 
-    let mut all = receivers(process).into_iter();
-    all.any(|receiver| would_miss_it(receiver) && (is_apaches_image() || finishes_its_job(receiver)))
+    let mut all = final_receivers(process).into_iter();
+    all.any(|receiver| would_miss_it(receiver) && (is_apache_image() || finishes_its_job(receiver)))
 }
 
 /// A signal that waits for the end of a job or a task.
 struct HeldSignal {
     process: u32,
     signal: c_int,
-    work: UnguardedCommand,
+    command: DrainingCommand,
 }
 
 /// Passes signals on to the container's command, and keeps those that must wait.
 #[derive(Default)]
-pub struct Forwarder {
+pub struct SignalForwarder {
     /// Whether the container was asked to stop.
     pub is_stopping: bool,
     held: Vec<HeldSignal>,
 }
 
-impl Forwarder {
-    /// Sends the signal, or holds it back until [`Self::release`] finds that the process has finished its work.
+impl SignalForwarder {
+    /// Sends the signal, or holds it back until [`Self::deliver_due_signals`] finds that the process has finished its
+    /// work.
     pub fn forward(&mut self, process: u32, mut signal: c_int) {
-        if may_be_apaches_stop(signal) && takes_sigwinch_for_stop(process) {
+        if may_be_apache_stop_signal(signal) && needs_sigterm_for_sigwinch(process) {
             stderr::say("sending SIGTERM for SIGWINCH, which is the stop signal of Apache's image");
             signal = SIGTERM;
             self.is_stopping = true;
         }
-        if !STOPS.contains(&signal) {
+        if !STOP_SIGNALS.contains(&signal) {
             return send_signal(process, signal);
         }
 
         if signal == SIGQUIT {
             // By default, SIGQUIT writes a core file, which would contain the secrets.
-            core_files::forbid();
+            core_files::disable_core_dumps();
         }
 
         // A second stop is delivered at once.
@@ -117,11 +118,12 @@ impl Forwarder {
             return HeldSignal { signal, ..earlier }.deliver();
         }
 
-        // Only a Laravel command without a signal handler needs the delay. `hold` keeps it from starting new work.
-        let Some(work) = UnguardedCommand::hold(process) else {
+        // Only a Laravel command without a signal handler needs the delay. `start_draining` keeps it from starting new
+        // work.
+        let Some(command) = DrainingCommand::start_draining(process) else {
             return send_signal(process, signal);
         };
-        if work.is_busy() {
+        if command.is_busy() {
             stderr::say(
                 "stopping after the running job or tasks have finished; a second signal stops at once",
             );
@@ -129,14 +131,16 @@ impl Forwarder {
         self.held.push(HeldSignal {
             process,
             signal,
-            work,
+            command,
         });
     }
 
     /// Sends the signals that need wait no longer, and returns whether others remain.
-    pub fn release(&mut self) -> bool {
-        self.held.iter_mut().for_each(|held| held.work.let_output_flow());
-        let due = self.held.extract_if(.., |held| !held.work.is_busy());
+    pub fn deliver_due_signals(&mut self) -> bool {
+        self.held
+            .iter_mut()
+            .for_each(|held| held.command.flush_job_output());
+        let due = self.held.extract_if(.., |held| !held.command.is_busy());
         due.for_each(HeldSignal::deliver);
         !self.held.is_empty()
     }
@@ -145,6 +149,6 @@ impl Forwarder {
 impl HeldSignal {
     fn deliver(self) {
         send_signal(self.process, self.signal);
-        self.work.release(self.signal);
+        self.command.resume(self.signal);
     }
 }

@@ -4,15 +4,14 @@
 //! standalone store in its volume. If another container with that volume runs the store already, this one runs an agent
 //! that follows it.
 //!
-//! An agent publishes a *mirror*, a copy of the store in shared memory from which programs read. It also keeps a copy
-//! in the volume, for a start during an outage. To *claim* a directory is to take the lock for running its server.
+//! An agent also keeps a copy of the store in the volume, for a start during an outage.
 
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::host::{HostPaths, default_data_dir};
 use cfgstore_client::join_token::{self, FILE_VARIABLE, VARIABLE};
-use cfgstore_client::{Address, Options, RequireEndpoints, cause, container};
+use cfgstore_client::{Address, Options, RequireEndpoints, container};
 use cfgstore_join::{IdentityFolder, Kind, Token};
 use cfgstore_mirror::Snapshot;
 
@@ -20,6 +19,7 @@ use super::directory::ContainerDirectory;
 use super::reader::VariableReader;
 use super::server::{Server, Upstream};
 use super::volume::Volume;
+use super::wording::{Notice, StartError, missing_token_hint};
 use crate::arguments::Connection;
 use crate::failure::Failure;
 use crate::steps::local::failed;
@@ -28,12 +28,12 @@ use crate::{clients, stderr};
 
 /// The names of the connection variables, without the prefix `CFGSTORE_`. A program that inherited them would bypass
 /// the container's agent, or start another.
-const MEMBER_VARIABLES: &str = "ENDPOINTS USER PASSWORD PASSWORD_FILE CACERT CERT KEY SERVER_NAME";
+const CONNECTION_VARIABLES: &str = "ENDPOINTS USER PASSWORD PASSWORD_FILE CACERT CERT KEY SERVER_NAME";
 
 /// The store as the container's programs see it.
 pub struct ContainerStore {
     /// Where the container's programs find the socket and the mirror.
-    pub place: HostPaths,
+    pub runtime_paths: HostPaths,
     pub socket: PathBuf,
     pub is_standalone: bool,
     /// The revision of the copy that the agent has kept in the volume, or 0 if it has none.
@@ -48,7 +48,7 @@ pub struct ContainerStore {
 impl ContainerStore {
     fn at(socket: PathBuf, is_standalone: bool) -> ContainerStore {
         ContainerStore {
-            place: HostPaths::new(socket.with_file_name("")),
+            runtime_paths: HostPaths::new(socket.with_file_name("")),
             socket,
             is_standalone,
             revision_in_volume: 0,
@@ -70,16 +70,16 @@ impl ContainerStore {
         let cluster = take_upstream(options)?;
         let is_standalone = cluster.is_none();
         let mut servers = Vec::new();
-        let scratch = directory.path.join("data");
-        let mut volume = Volume::open(&wanted_dir, is_standalone, &scratch)?;
+        let scratch_dir = directory.path.join("data");
+        let mut volume = Volume::open(&wanted_dir, is_standalone, &scratch_dir)?;
 
         // Find what the agent follows. The first container of a standalone store needs no agent.
-        let (upstream, mut agent) = if let Some((upstream, source)) = cluster {
-            let agent = claim_agent(&volume, &upstream, &source, &scratch)?;
+        let (upstream, mut agent) = if let Some((upstream, source_id)) = cluster {
+            let agent = prepare_agent(&volume, &upstream, &source_id, &scratch_dir)?;
             (upstream, agent)
         } else {
             let mut server = standalone_server(&mut volume, group)?;
-            let is_first = server.try_claim()?;
+            let is_first = server.try_lock_data_dir()?;
             let socket = server.paths.socket();
             // A later container keeps this server too, and starts it when the first one has ended.
             servers.push(server);
@@ -98,7 +98,7 @@ impl ContainerStore {
                 address: Address::Unix(socket),
                 ..Options::default()
             };
-            let agent = Server::new(Volume::at(scratch)?.path, None);
+            let agent = Server::new(Volume::at(scratch_dir)?.path, None);
             (Upstream::Members(options.into()), agent)
         };
 
@@ -109,21 +109,21 @@ impl ContainerStore {
             Snapshot::open_file(&agent.paths.last_copy()).map_or(0, |copy| copy.revision());
         let socket = if revision_in_volume == 0
             && !is_standalone
-            && let Some(socket) = cut_off_agent(&upstream)
+            && let Some(socket) = disconnected_host_agent_socket(&upstream)
         {
             socket
         } else {
-            let place = HostPaths::new(directory.for_agent(agent.owner, group)?);
-            agent.agent = Some((upstream, place.clone()));
+            let runtime_paths = HostPaths::new(directory.create_agent_dir(agent.owner, group)?);
+            agent.agent = Some((upstream, runtime_paths.clone()));
             servers.insert(0, agent);
-            place.socket()
+            runtime_paths.socket()
         };
         directory.write_settings(&format!("endpoints = unix://{}\n", socket.display()), &wanted_dir)?;
 
         let has_copy = |folder: &PathBuf| HostPaths::new(folder).last_copy().exists();
-        let has_other_copy = revision_in_volume == 0 && volume.folders().iter().any(has_copy);
+        let has_other_copy = revision_in_volume == 0 && volume.agent_folders().iter().any(has_copy);
         let other_user_hint = if is_standalone {
-            advise_same_user(&volume)
+            same_user_hint(&volume)
         } else {
             None
         };
@@ -141,21 +141,18 @@ impl ContainerStore {
 fn standalone_server(volume: &mut Volume, group: Option<&str>) -> Result<Server, Failure> {
     check_standalone(volume)?;
     if group.is_some() {
-        return Err(Failure::invalid(
-            cause!("--group needs a cluster")
-                .hint("give a standalone store's volume to the user that may use it"),
-        ));
+        return Err(StartError::GroupWithoutCluster.into());
     }
 
-    let is_open = volume.admit_pools();
+    let admits_all_users = volume.grant_access_to_pools();
     let mut server = Server::new(volume.path.clone(), volume.owner);
-    server.is_open = is_open;
+    server.admits_all_users = admits_all_users;
     Ok(server)
 }
 
 /// Returns the upstream's socket if that is the agent of the container's machine, such as a Kubernetes node, and has
 /// lost its cluster. A second agent could copy nothing from it, but programs can still read its mirror.
-fn cut_off_agent(upstream: &Upstream) -> Option<PathBuf> {
+fn disconnected_host_agent_socket(upstream: &Upstream) -> Option<PathBuf> {
     let Upstream::Members(options) = upstream else {
         return None;
     };
@@ -164,53 +161,57 @@ fn cut_off_agent(upstream: &Upstream) -> Option<PathBuf> {
     };
     let reader = VariableReader::new(socket.clone(), None).ok()?;
     let is_cut_off = !reader.status()?.last_error.is_empty();
-    let is_current = false;
-    (is_cut_off && reader.read(is_current).is_ok()).then(|| socket.clone())
+    let is_connected = false;
+    (is_cut_off && reader.read(is_connected).is_ok()).then(|| socket.clone())
 }
 
 /// Returns a hint if the standalone store's lock file belongs to a user other than root and this container's.
-fn advise_same_user(volume: &Volume) -> Option<String> {
+fn same_user_hint(volume: &Volume) -> Option<String> {
     let user = HostPaths::new(&volume.path).lock().metadata().ok()?.uid();
     if user == 0 || user == volume.owner.unwrap_or_else(cfgstore_os::effective_user_id) {
         return None;
     }
-    Some(format!(
-        "another container runs this store as user {user}; run both as the same user, or give the volume to that one with `chown {user} {}`",
-        volume.path.display()
-    ))
+    Some(
+        Notice::StoreOfOtherUser {
+            user,
+            volume: &volume.path,
+        }
+        .to_string(),
+    )
 }
 
-/// Returns the agent, with a claimed folder in the volume, or in a temporary directory if that fails, as on a full
-/// volume. `source` is the name from [`take_upstream`].
-fn claim_agent(
+/// Returns the agent, with a locked folder in the volume, or in a temporary directory if that fails, as on a full
+/// volume. `source_id` is the name from [`take_upstream`].
+fn prepare_agent(
     volume: &Volume,
     upstream: &Upstream,
-    source: &str,
-    scratch: &Path,
+    source_id: &str,
+    scratch_dir: &Path,
 ) -> Result<Server, Failure> {
     let mut agent = Server::new(volume.path.clone(), volume.owner);
     // Reuse the top of the volume if an agent has already joined there with this token.
-    if has_joined_with(volume, upstream) && agent.try_claim()? {
+    if has_joined_with(volume, upstream) && agent.try_lock_data_dir()? {
         return Ok(agent);
     }
 
     let full_volume = None;
-    let (folder, claim) = match volume.claim_folder(source, full_volume) {
-        Ok(claimed) => claimed,
+    let (folder, start_lock) = match volume.lock_agent_folder(source_id, full_volume) {
+        Ok(locked) => locked,
         Err(error) => {
-            let path = volume.path.display();
-            stderr::say(&format!(
-                "warning: no copy is kept for an outage in {path}: {error}"
-            ));
-            let temporary = Volume::temporary(scratch)?;
+            Notice::VolumeUnusable {
+                volume: &volume.path,
+                error,
+            }
+            .log();
+            let temporary = Volume::temporary(scratch_dir)?;
             agent.owner = temporary.owner;
             temporary
-                .claim_folder(source, Some(volume))
+                .lock_agent_folder(source_id, Some(volume))
                 .map_err(failed(&temporary.path))?
         }
     };
     agent.paths = HostPaths::new(folder);
-    agent.claim = Some(claim);
+    agent.start_lock = Some(start_lock);
     Ok(agent)
 }
 
@@ -229,7 +230,7 @@ fn take_upstream(options: Options) -> Result<Option<(Upstream, String)>, Failure
         if urls.is_empty() {
             return Ok(None);
         }
-        for name in MEMBER_VARIABLES.split(' ') {
+        for name in CONNECTION_VARIABLES.split(' ') {
             erase_variable(&format!("CFGSTORE_{name}"));
         }
         let user = options.credentials.as_ref().map(|credentials| &credentials.user);
@@ -237,16 +238,12 @@ fn take_upstream(options: Options) -> Result<Option<(Upstream, String)>, Failure
         return Ok(Some((Upstream::Members(options.into()), format!("{hash:016x}"))));
     };
 
-    let refuse = |problem: &str, hint| Err(Failure::invalid(cause!("{VARIABLE} {problem}").hint(hint)));
     if !urls.is_empty() {
-        return refuse("and endpoints are both set", "remove one of them");
+        return Err(StartError::TokenAndEndpoints.into());
     }
     let token = Token::parse(token_text.expose().as_bytes()).map_err(|error| error.explained(VARIABLE))?;
     if token.kind != Kind::Host {
-        return refuse(
-            "is not a token for hosts",
-            "get one with `cfgctl token create host`",
-        );
+        return Err(StartError::NotHostToken.into());
     }
 
     let id = token.id();
@@ -280,13 +277,11 @@ fn check_standalone(volume: &Volume) -> Result<(), Failure> {
         return Ok(());
     }
 
-    let hint = format!("set {VARIABLE}, or CFGSTORE_REQUIRE_ENDPOINTS=0 for a standalone store");
     // Only agents have folders in the volume.
-    if !volume.folders().is_empty() {
-        let message = cause!("{VARIABLE} is not set, but containers with this volume have used a cluster");
-        return Err(Failure::invalid(message.hint(hint)));
+    if !volume.agent_folders().is_empty() {
+        return Err(StartError::TokenMissing.into());
     }
     stderr::say(&format!("warning: {}", RequireEndpoints::WARNING));
-    stderr::hint(&hint);
+    stderr::hint(&missing_token_hint());
     Ok(())
 }

@@ -5,29 +5,29 @@ use std::fs;
 use cfgstore_os::{lineage, parent_process};
 
 /// Lists the ids of all visible processes. Whatever cannot be read is skipped.
-fn all() -> impl Iterator<Item = u32> {
+fn all_pids() -> impl Iterator<Item = u32> {
     let listing = fs::read_dir("/proc").into_iter().flatten();
     let entries = listing.filter_map(Result::ok);
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
 pub fn descendants(process: u32) -> Vec<u32> {
-    all()
+    all_pids()
         .filter(|id| lineage(*id).skip(1).any(|ancestor| ancestor == process))
         .collect()
 }
 
 /// Lists this process's descendants, except the servers and theirs. Process 1 also lists the commands of `docker exec`,
 /// which end with it.
-pub fn remaining(servers: &[u32]) -> Vec<u32> {
-    let own = std::process::id();
+pub fn application_pids(servers: &[u32]) -> Vec<u32> {
+    let own_pid = std::process::id();
     // The parent of a command of `docker exec` is outside the container, and shows as 0.
-    let counts_as_own = |ancestor: u32| ancestor == own || (ancestor == 0 && own == 1);
+    let counts_as_own = |ancestor: u32| ancestor == own_pid || (ancestor == 0 && own_pid == 1);
     let is_remaining = |id: &u32| {
         let mut ancestors = lineage(*id).take_while(|ancestor| !servers.contains(ancestor));
-        *id != own && ancestors.any(counts_as_own)
+        *id != own_pid && ancestors.any(counts_as_own)
     };
-    all().filter(is_remaining).collect()
+    all_pids().filter(is_remaining).collect()
 }
 
 /// Returns a process's arguments, separated by NUL bytes. It is empty if the process is gone.
@@ -36,7 +36,7 @@ pub fn command_line(process: u32) -> String {
 }
 
 /// Returns a process, its only child, the only child of that, and so on.
-pub fn only_children(process: u32) -> Vec<u32> {
+pub fn single_child_chain(process: u32) -> Vec<u32> {
     let below = descendants(process);
     let only_child = |parent: &u32| {
         let mut children = below.iter().filter(|id| parent_process(**id) == Some(*parent));

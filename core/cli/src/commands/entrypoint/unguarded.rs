@@ -16,16 +16,17 @@ use cfgstore_links::frameworks::laravel::{
 use cfgstore_os::{lineage, parent_process};
 use libc::{SIGCONT, SIGSTOP};
 
-use super::tree::{command_line, descendants, is_stopped_or_ended, only_children, program_name};
+use super::tree::{command_line, descendants, is_stopped_or_ended, program_name, single_child_chain};
 use crate::sys::send_signal;
 
 const SHELLS: [&str; 4] = ["ash", "bash", "dash", "sh"];
-/// How often a suspended listener is resumed for a [`MOMENT`]. Otherwise its job would block once its output has filled
-/// the pipe.
-const RESUME_EVERY: Duration = Duration::from_millis(250);
-const MOMENT: Duration = Duration::from_millis(2);
+/// How often a suspended listener is resumed for [`SIGNAL_DELAY`]. Otherwise its job would block once its output has
+/// filled the pipe.
+const RESUME_INTERVAL: Duration = Duration::from_millis(250);
+/// The time that a process gets to act on a signal.
+const SIGNAL_DELAY: Duration = Duration::from_millis(2);
 /// How long to wait for SIGSTOP to take effect.
-const MAX_SUSPENSION_DELAY: Duration = Duration::from_millis(500);
+const SUSPEND_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, PartialEq)]
 enum LaravelCommand {
@@ -53,28 +54,29 @@ impl LaravelCommand {
 }
 
 /// A running command without a signal handler, which has been kept from beginning further work.
-pub struct UnguardedCommand {
+pub struct DrainingCommand {
     process: u32,
     kind: LaravelCommand,
     /// When it was last suspended.
-    suspended: Instant,
+    suspended_at: Instant,
 }
 
-impl UnguardedCommand {
-    /// If the process `outer` is such a command, or wraps one as `tini` and `su` do, holds that command and returns it.
-    pub fn hold(outer: u32) -> Option<UnguardedCommand> {
-        // A shell is not held, because it would begin its next command meanwhile. If it dies of the signal, its
-        // commands get the signal in turn, and are held then.
-        if SHELLS.contains(&program_name(outer).as_str()) {
+impl DrainingCommand {
+    /// If the process `outer_process` is such a command, or wraps one as `tini` and `su` do, keeps that command from
+    /// beginning further work, and returns it.
+    pub fn start_draining(outer_process: u32) -> Option<DrainingCommand> {
+        // A shell is not drained, because it would begin its next command meanwhile. If it dies of the signal, its
+        // commands get the signal in turn, and are drained then.
+        if SHELLS.contains(&program_name(outer_process).as_str()) {
             return None;
         }
 
-        let mut inner = only_children(outer).into_iter();
+        let mut inner = single_child_chain(outer_process).into_iter();
         let (process, kind) = inner.find_map(|process| Some((process, LaravelCommand::of(process)?)))?;
-        let mut command = UnguardedCommand {
+        let mut command = DrainingCommand {
             process,
             kind,
-            suspended: Instant::now(),
+            suspended_at: Instant::now(),
         };
         // A loop would start further work, which the grace period does not allow for.
         if kind != LaravelCommand::OneRun {
@@ -99,11 +101,13 @@ impl UnguardedCommand {
     }
 
     /// Resumes a suspended listener for a moment, so that it passes on the output of its job.
-    pub fn let_output_flow(&mut self) {
-        if self.kind == LaravelCommand::Listener && self.suspended.elapsed() >= RESUME_EVERY && self.is_busy()
+    pub fn flush_job_output(&mut self) {
+        if self.kind == LaravelCommand::Listener
+            && self.suspended_at.elapsed() >= RESUME_INTERVAL
+            && self.is_busy()
         {
             send_signal(self.process, SIGCONT);
-            sleep(MOMENT);
+            sleep(SIGNAL_DELAY);
             self.suspend();
         }
     }
@@ -111,15 +115,15 @@ impl UnguardedCommand {
     /// Suspends the process, and returns once it can fork no more.
     fn suspend(&mut self) {
         send_signal(self.process, SIGSTOP);
-        self.suspended = Instant::now();
-        while !is_stopped_or_ended(self.process) && self.suspended.elapsed() < MAX_SUSPENSION_DELAY {
-            sleep(MOMENT);
+        self.suspended_at = Instant::now();
+        while !is_stopped_or_ended(self.process) && self.suspended_at.elapsed() < SUSPEND_TIMEOUT {
+            sleep(SIGNAL_DELAY);
         }
     }
 
     /// Resumes a suspended loop, so that the stop `signal` can end it. The caller has sent that signal to the outermost
     /// process. The wrappers are resumed too, because `su` suspends itself together with its child.
-    pub fn release(self, signal: c_int) {
+    pub fn resume(self, signal: c_int) {
         if self.kind == LaravelCommand::OneRun {
             return;
         }

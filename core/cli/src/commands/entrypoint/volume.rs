@@ -1,11 +1,10 @@
 //! Chooses the data directory of a container's server, in a volume that other containers may use too.
 //!
 //! A standalone store uses the volume itself. Each agent gets a numbered folder in it, where it keeps a copy of the
-//! store for a start during an outage. The folder's name has the unix user and the agent's *source*, which stands for
-//! its token or its members and credentials.
+//! store for a start during an outage. The folder's name has the unix user and the agent's *source id*, which stands
+//! for its token or its members and credentials.
 //!
-//! An *agent* is a server that follows a cluster. To *claim* a directory is to lock a file in it, so that only one
-//! container runs a server there.
+//! A container locks a file in the directory, so that no other runs a server there.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -26,7 +25,7 @@ use cfgstore_site::access::{Account, is_fixed_by_root};
 
 /// How many unused folders of other sources are kept. A rollback to an earlier token, or another service with the same
 /// volume, may need them again.
-const MAX_UNUSED: usize = 16;
+const MAX_UNUSED_FOLDERS: usize = 16;
 
 pub struct Volume {
     pub path: PathBuf,
@@ -35,20 +34,21 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// Opens the `wanted` directory. If that is not writable, falls back to a temporary one, unless that would lose the
+    /// Opens `wanted_dir`. If that is not writable, falls back to a temporary one, unless that would lose the
     /// only copy of a standalone store.
-    pub fn open(wanted: &Path, is_standalone: bool, last_resort: &Path) -> Result<Volume, Failure> {
-        let error = match Volume::at(wanted.to_owned()) {
+    pub fn open(wanted_dir: &Path, is_standalone: bool, fallback_dir: &Path) -> Result<Volume, Failure> {
+        let error = match Volume::at(wanted_dir.to_owned()) {
             Ok(volume) => return Ok(volume),
             Err(error) => error,
         };
         let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());
         // A directory on another device than its parent is a mounted volume, which was meant to last.
-        let is_mounted = device(wanted).is_some_and(|own| Some(own) != wanted.parent().and_then(device));
+        let is_mounted =
+            device(wanted_dir).is_some_and(|own| Some(own) != wanted_dir.parent().and_then(device));
         let user = effective_user_id();
-        let problem = format!("user {user} cannot write {}: {error}", wanted.display());
+        let problem = format!("user {user} cannot write {}: {error}", wanted_dir.display());
         let remedy = "give the volume to that user, or give it mode 1777";
-        if is_standalone && (is_mounted || role(wanted).has_store) {
+        if is_standalone && (is_mounted || role(wanted_dir).has_store) {
             return Err(Failure::invalid(cause!("{problem}").hint(remedy)));
         }
         if is_mounted {
@@ -56,14 +56,14 @@ impl Volume {
                 "warning: no copy is kept for an outage, because {problem}; {remedy}"
             ));
         }
-        Volume::temporary(last_resort)
+        Volume::temporary(fallback_dir)
     }
 
-    /// Opens a directory in `/tmp`, or else `last_resort`.
-    pub fn temporary(last_resort: &Path) -> Result<Volume, Failure> {
+    /// Opens a directory in `/tmp`, or else `fallback_dir`.
+    pub fn temporary(fallback_dir: &Path) -> Result<Volume, Failure> {
         Volume::at(format!("/tmp/cfgstore-{}", effective_user_id()).into())
-            .or_else(|_| Volume::at(last_resort.to_owned()))
-            .map_err(failed(last_resort))
+            .or_else(|_| Volume::at(fallback_dir.to_owned()))
+            .map_err(failed(fallback_dir))
     }
 
     /// Creates the directory if needed. Fails if it cannot be trusted or written.
@@ -87,7 +87,7 @@ impl Volume {
     ///
     /// Returns `true` if the server is to admit all users, which is done only in the image's own directory. Any other
     /// new volume is given to `www-data` if possible, and the result is `false`.
-    pub fn admit_pools(&mut self) -> bool {
+    pub fn grant_access_to_pools(&mut self) -> bool {
         let set_mode = |mode| fs::set_permissions(&self.path, Permissions::from_mode(mode)).is_ok();
         let mut files = self.entries();
         let is_new = files.all(|file| file.file_name() == AUTOSTART_LOCK || file.file_name() == "lost+found");
@@ -126,58 +126,62 @@ impl Volume {
     }
 
     /// Lists the folders of agents.
-    pub fn folders(&self) -> Vec<PathBuf> {
+    pub fn agent_folders(&self) -> Vec<PathBuf> {
         let folders = self
             .entries()
             .filter(|entry| entry.file_name().to_string_lossy().starts_with(CONTAINER));
         folders.map(|entry| entry.path()).collect()
     }
 
-    /// Returns the start of the names of this user's folders for `source`. A number follows.
-    fn stem(&self, source: &str) -> String {
+    /// Returns the start of the names of this user's folders for `source_id`. A number follows.
+    fn folder_name_prefix(&self, source_id: &str) -> String {
         let user = self.owner.unwrap_or_else(effective_user_id);
-        format!("{CONTAINER}{user}-{source}-")
+        format!("{CONTAINER}{user}-{source_id}-")
     }
 
-    /// Returns the trustworthy folders of agents: those of this user and `source`, and the others.
-    fn own_and_other_folders(&self, source: &str) -> (Vec<PathBuf>, Vec<PathBuf>) {
-        let stem = self.stem(source);
-        let mut folders = self.folders();
+    /// Returns the trustworthy folders of agents: those of this user and `source_id`, and the others.
+    fn partition_folders(&self, source_id: &str) -> (Vec<PathBuf>, Vec<PathBuf>) {
+        let name_prefix = self.folder_name_prefix(source_id);
+        let mut folders = self.agent_folders();
         folders.retain(|folder| !folder.is_symlink() && trust::check(folder).is_ok());
         folders
             .into_iter()
-            .partition(|folder| folder.to_string_lossy().contains(&stem))
+            .partition(|folder| folder.to_string_lossy().contains(&name_prefix))
     }
 
-    /// Claims a folder for an agent, and returns it with its lock. Only agents of this `source` have used the folder,
+    /// Locks a folder for an agent, and returns it with its lock. Only agents of this `source_id` have used the folder,
     /// so that no container gets another's cluster or rights.
     ///
-    /// The folder gets the newest copy of that source. If this volume is a temporary substitute for a `full` one, the
+    /// The folder gets the newest copy of that source. If this volume is a temporary substitute for a full one, the
     /// copy may come from there too.
-    pub fn claim_folder(&self, source: &str, full: Option<&Volume>) -> io::Result<(PathBuf, File)> {
-        let stem = self.stem(source);
+    pub fn lock_agent_folder(
+        &self,
+        source_id: &str,
+        full_volume: Option<&Volume>,
+    ) -> io::Result<(PathBuf, File)> {
+        let name_prefix = self.folder_name_prefix(source_id);
         cfgstore_client::autostart::as_owner_of(&self.path, || {
-            let (mut own, others) = self.own_and_other_folders(source);
-            if let Some(full) = full {
-                let (own_in_full, _) = full.own_and_other_folders(source);
+            let (mut own, others) = self.partition_folders(source_id);
+            if let Some(full) = full_volume {
+                let (own_in_full, _) = full.partition_folders(source_id);
                 own.extend(own_in_full);
             }
             remove_oldest_unused(others);
 
-            // Take the first folder that no running container has claimed.
+            // Take the first folder that no running container has locked.
             let mut number = 0;
             loop {
                 number += 1;
-                let folder = self.path.join(format!("{stem}{number}"));
+                let folder = self.path.join(format!("{name_prefix}{number}"));
                 // Other users may enter the folder, because a program that holds one of the store's locks records that
                 // in a file there. The other files are private.
                 create_dirs(&folder, 0o711)?;
                 trust::check(&folder)?;
-                let Some(claim) = claim(&folder)? else {
+                let Some(start_lock) = try_lock_dir(&folder)? else {
                     continue;
                 };
 
-                if let Err(error) = take_newest_copy(&folder, &own) {
+                if let Err(error) = import_newest_copy(&folder, &own) {
                     stderr::say(&format!(
                         "warning: cannot take the newest copy in the volume: {error}"
                     ));
@@ -186,17 +190,18 @@ impl Volume {
                 if !role(&folder).has_joined {
                     check_room(&folder).map_err(|data_dir::Error(_, error)| error)?;
                 }
-                return Ok((folder, claim));
+                return Ok((folder, start_lock));
             }
         })
     }
 }
 
-/// Removes all but the newest [`MAX_UNUSED`] of these folders, except those that a running container has claimed.
+/// Removes all but the newest [`MAX_UNUSED_FOLDERS`] of these folders, except those that a running container has
+/// locked.
 fn remove_oldest_unused(mut folders: Vec<PathBuf>) {
     folders.sort_by_cached_key(|folder| folder.metadata().and_then(|metadata| metadata.modified()).ok());
-    for old in folders.iter().rev().skip(MAX_UNUSED) {
-        if let Ok(Some(_claim)) = claim(old) {
+    for old in folders.iter().rev().skip(MAX_UNUSED_FOLDERS) {
+        if let Ok(Some(_lock)) = try_lock_dir(old) {
             let _ = fs::remove_dir_all(old);
         }
     }
@@ -204,7 +209,7 @@ fn remove_oldest_unused(mut folders: Vec<PathBuf>) {
 
 /// Gives `folder` the newest copy of the store among `candidates`. The folder may be new, or unused since a deployment
 /// long ago, and the cluster may be down.
-fn take_newest_copy(folder: &Path, candidates: &[PathBuf]) -> io::Result<()> {
+fn import_newest_copy(folder: &Path, candidates: &[PathBuf]) -> io::Result<()> {
     // A join moves the copy that it finds into `set-aside`. Delete the one from last time, so that they do not pile up.
     let _ = fs::remove_dir_all(folder.join(SET_ASIDE));
 
@@ -240,15 +245,15 @@ fn take_newest_copy(folder: &Path, candidates: &[PathBuf]) -> io::Result<()> {
 
 /// Takes the right to start the server of a directory, or returns `None` if somebody else has it. Clients then wait for
 /// that server instead of starting one.
-pub fn claim(dir: &Path) -> io::Result<Option<File>> {
+pub fn try_lock_dir(dir: &Path) -> io::Result<Option<File>> {
     let mut options = File::options();
     options
         .write(true)
         .create(true)
         .mode(0o600)
         .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
-    let claim = options.open(dir.join(AUTOSTART_LOCK))?;
-    if !try_lock(&claim)? {
+    let start_lock = options.open(dir.join(AUTOSTART_LOCK))?;
+    if !try_lock(&start_lock)? {
         return Ok(None);
     }
 
@@ -258,5 +263,5 @@ pub fn claim(dir: &Path) -> io::Result<Option<File>> {
     {
         return Ok(None);
     }
-    Ok(Some(claim))
+    Ok(Some(start_lock))
 }

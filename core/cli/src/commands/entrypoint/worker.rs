@@ -22,7 +22,7 @@ use super::wording::Notice;
 const MAX_BACKGROUND_DELAY: Duration = Duration::from_secs(2);
 /// The longest time from a worker's exit to the command's exit for which the worker still counts as the cause. A script
 /// or supervisor that runs on for longer has ended for another reason.
-const MAX_EPILOGUE: Duration = Duration::from_secs(30);
+const MAX_DELAY_AFTER_WORKER: Duration = Duration::from_secs(30);
 
 /// How the container's command has ended.
 pub struct CommandExit {
@@ -38,21 +38,21 @@ pub struct CommandExit {
 pub struct WorkerPolicy {
     environment: Option<Name>,
     /// Whether the container has asked for its worker to be restarted after a change.
-    restarts: bool,
+    restarts_workers: bool,
 }
 
 impl WorkerPolicy {
-    pub fn new(environment: Option<Name>, restarts: bool) -> WorkerPolicy {
+    pub fn new(environment: Option<Name>, restarts_workers: bool) -> WorkerPolicy {
         WorkerPolicy {
             environment,
-            restarts,
+            restarts_workers,
         }
     }
 
     /// Announces that the command starts, and whether a worker is still expected. If the command is PHP, the extension
     /// announces the worker at once. A start script, however, may run for seconds, and fail on a changed value before
     /// it starts any worker.
-    pub fn announce_launch(&self, line: &[OsString]) {
+    pub fn announce_launch(&self, command_line: &[OsString]) {
         let is_php = |word: &OsString| {
             let name = Path::new(word).file_name();
             name.is_some_and(|name| name.as_encoded_bytes().starts_with(b"php"))
@@ -60,40 +60,40 @@ impl WorkerPolicy {
 
         let launched = ContainerFact::Launched {
             entrypoint: std::process::id(),
-            expects_worker: self.restarts && !line.iter().any(is_php),
+            expects_worker: self.restarts_workers && !command_line.iter().any(is_php),
         };
         let _ = announce(self.environment.as_ref(), launched);
     }
 
     /// Announces a failed worker for a command that could not start, if that is meant to be a worker.
     pub fn announce_failure(&self, stored: Fingerprint) {
-        if self.restarts {
+        if self.restarts_workers {
             self.announce_end(stored, |values| ContainerFact::WorkerFailed { values });
         }
     }
 
     /// Returns whether to start the command again. If not, announces what has become of its worker, for the agent's last
     /// report.
-    pub fn handle_exit(&self, exit: &CommandExit) -> bool {
-        let stage = decisive_stage(exit.command);
+    pub fn should_restart_after(&self, exit: &CommandExit) -> bool {
+        let stage = stage_of_last_worker(exit.command);
         if stage == Some(Stage::Left) && exit.status.success() {
-            if !self.restarts {
+            if !self.restarts_workers {
                 Notice::WorkerNotRestarted.log();
                 self.announce_end(exit.stored, |values| ContainerFact::WorkerLeft { values });
             }
-            return self.restarts;
+            return self.restarts_workers;
         }
 
         // A worker that ends soon after its start has probably failed on its values. The exit code does not suffice,
         // because Laravel's worker exits with 0 if its database refuses the login.
-        let has_given_up = self.restarts && matches!(stage, Some(Stage::Starting | Stage::Failed));
-        let is_worker = self.restarts || stage.is_some();
+        let has_given_up = self.restarts_workers && matches!(stage, Some(Stage::Starting | Stage::Failed));
+        let is_worker = self.restarts_workers || stage.is_some();
         let has_ended_early = exit.lifetime < TRIAL;
         if is_worker && has_ended_early && (!exit.status.success() || has_given_up) {
             self.announce_end(exit.stored, |values| ContainerFact::WorkerFailed { values });
         }
 
-        if self.restarts && stage.is_none() && exit.status.success() {
+        if self.restarts_workers && stage.is_none() && exit.status.success() {
             Notice::NoKnownWorker.log();
         }
         false
@@ -111,7 +111,7 @@ impl WorkerPolicy {
 
 /// Returns the stage of the worker that explains why the process `command` has ended, or `None` if there is none. That
 /// is a worker which has just left, or else the foreground worker with the newest note.
-fn decisive_stage(command: u32) -> Option<Stage> {
+fn stage_of_last_worker(command: u32) -> Option<Stage> {
     let notes = Notes::read();
     let all = notes
         .0
@@ -129,7 +129,7 @@ fn decisive_stage(command: u32) -> Option<Stage> {
     let awaited = own.iter().filter(|(_, worker)| !worker.is_in_background);
     let (age, last) = awaited.min_by_key(|(age, _)| *age)?;
     // This worker left too long ago to be the cause, so the command's end counts as an ordinary one.
-    if last.stage == Stage::Left && *age >= MAX_EPILOGUE {
+    if last.stage == Stage::Left && *age >= MAX_DELAY_AFTER_WORKER {
         return Some(Stage::Working);
     }
     Some(last.stage)
