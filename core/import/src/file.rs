@@ -13,19 +13,21 @@ use crate::{Assignment, DUMP, DotenvFiles, Reader};
 pub const MAX_FILE_BYTES: usize = 4 * MAX_ENVIRONMENT_BYTES;
 const MAX_FILE_LINES: usize = 2 * MAX_VARIABLES;
 /// Begins a comment with the names of secrets, which commas separate.
-const SECRETS_MARK: &str = "# cfgstore secrets: ";
+const SECRETS_COMMENT_PREFIX: &str = "# cfgstore secrets: ";
 
 /// Returns the lines with which an export names secrets. An empty line follows the comment, so that it does not
 /// become the description of the next variable.
-pub fn mark_secrets(names: &[String]) -> String {
-    format!("{SECRETS_MARK}{}\n\n", names.join(","))
+pub fn secrets_comment(names: &[String]) -> String {
+    format!("{SECRETS_COMMENT_PREFIX}{}\n\n", names.join(","))
 }
 
-/// Returns the names in the comments that [`mark_secrets`] has written.
-fn marked_secrets(bytes: &[u8]) -> Vec<String> {
+/// Returns the names in the comments that [`secrets_comment`] has written.
+fn parse_secrets_comments(bytes: &[u8]) -> Vec<String> {
     let decoded = cfgstore_common::text::decode_or_keep(bytes);
     let text = String::from_utf8_lossy(&decoded);
-    let lists = text.lines().filter_map(|line| line.strip_prefix(SECRETS_MARK));
+    let lists = text
+        .lines()
+        .filter_map(|line| line.strip_prefix(SECRETS_COMMENT_PREFIX));
     let names = lists.flat_map(|list| list.split(','));
     names.map(|name| name.trim().to_owned()).collect()
 }
@@ -68,7 +70,7 @@ impl DotenvFiles<'_> {
             let comments = env_comments(bytes, dialect).map_err(|error| error.to_string())?;
             self.comments.extend(comments);
         }
-        self.marked_secrets.extend(marked_secrets(bytes));
+        self.marked_secrets.extend(parse_secrets_comments(bytes));
 
         // With Symfony, `.env` is committed, and has only the defaults for all machines.
         let has_defaults = source == ".env" && dialect == Dialect::Symfony;

@@ -19,12 +19,12 @@ pub use cfgstore_links::app_env::APP_ENV;
 pub use cfgstore_links::frameworks::symfony::DUMP;
 pub use choices::{Choices, Reader, Tool};
 pub use comments::Comments;
-pub use file::{MAX_FILE_BYTES, mark_secrets, precedence};
+pub use file::{MAX_FILE_BYTES, precedence, secrets_comment};
 pub use plan::ImportPlan;
 pub use values::{Assignment, DotenvFiles, SeenVariable, Values};
 
 use cfgstore_client::{Error, ErrorKind, Message};
 
-fn invalid(message: Message) -> Error {
+fn invalid_argument(message: Message) -> Error {
     Error::new(ErrorKind::InvalidArgument, message)
 }

@@ -17,11 +17,11 @@ use cfgstore_client::{Error, cause};
 
 use crate::values::ImportedVariable;
 use crate::wording;
-use crate::{ABOVE_FILES, Choices, DUMP, DotenvFiles, SeenVariable, Tool, Values, invalid};
+use crate::{ABOVE_FILES, Choices, DUMP, DotenvFiles, SeenVariable, Tool, Values, invalid_argument};
 
 /// The variables that Symfony's Dotenv sets for its own use, which are never imported. `SYMFONY_DOTENV_VARS` lists the
 /// variables that the files may overwrite, so storing it would let the files override the store.
-const BOOKKEEPING: [&str; 2] = ["SYMFONY_DOTENV_VARS", "SYMFONY_DOTENV_PATH"];
+const SYMFONY_INTERNAL_VARIABLES: [&str; 2] = ["SYMFONY_DOTENV_VARS", "SYMFONY_DOTENV_PATH"];
 
 /// The variables of an import.
 pub struct ImportPlan {
@@ -33,7 +33,7 @@ pub struct ImportPlan {
     /// The variables to store.
     imports: Imports,
     /// The variables that would be stored if the environment were still empty.
-    without_store: Imports,
+    imports_without_store: Imports,
     /// The reserved names that the environment allows nevertheless.
     allowed: Vec<String>,
     /// The names of the environment's present variables.
@@ -45,7 +45,7 @@ type Imports = BTreeMap<String, ImportedVariable>;
 /// Why a variable is left out, or may not be stored as its author meant it. The dump is Symfony's `.env.local.php`,
 /// which has the resolved values of all other files.
 #[derive(Clone, Copy)]
-pub(crate) enum Remark {
+pub(crate) enum ImportWarning {
     /// It is left out, and refers to an imported variable. But the application reads its resolved text from the dump.
     StaysInDump,
     InvalidName,
@@ -59,9 +59,9 @@ pub(crate) enum Remark {
     /// The shell of `cfgctl` has another value for it.
     DiffersInShell,
     /// One of its references is stored as text.
-    Detached,
+    ReferenceInlined,
     /// It refers to a variable that the files do not define.
-    LacksTarget,
+    UndefinedReference,
     /// It has `${NAME:-text}` or `${NAME:?text}`, which the chosen library takes for text.
     UnknownSyntax,
 }
@@ -72,7 +72,7 @@ impl ImportPlan {
         let choices = files.choices;
         let allowed = declared.allowed;
         let mut values = files.values()?;
-        values.retain(|name, _| !BOOKKEEPING.contains(&name.as_str()));
+        values.retain(|name, _| !SYMFONY_INTERNAL_VARIABLES.contains(&name.as_str()));
         check_chosen_names(choices, &values, files.stored)?;
         // Only `cfgctl` searches Symfony's dump (`.env.local.php`) for secrets. The search takes quadratic time, and
         // the web console runs in a server, where a file that is merely named like the dump must not trigger it.
@@ -85,7 +85,7 @@ impl ImportPlan {
                 && !is_reserved(name, &allowed)
                 && !choices.except.contains(name)
         };
-        let imports = files.imports(&values, is_wanted);
+        let imports = files.variables_to_import(&values, is_wanted);
         check_chosen_secrets(choices, &imports, files.stored)?;
 
         // Repeating an import must not change a variable. Example: `A=${B}` comes before the line for `B`, so the
@@ -94,26 +94,28 @@ impl ImportPlan {
         //
         // To detect that, plan again as if the store were empty. If a stored variable's references (`uses`) match only
         // that second plan, `finish` needs the variable's text to decide.
-        let files_alone = DotenvFiles {
+        let files_only = DotenvFiles {
             stored: &Variables::new(),
             ..files.clone()
         };
-        let without_store = files_alone.imports(&files_alone.values().unwrap_or_default(), is_wanted);
+        let imports_without_store =
+            files_only.variables_to_import(&files_only.values().unwrap_or_default(), is_wanted);
         let mut to_reveal = files.stored.clone();
         to_reveal.retain(|name, stored| {
-            let (Some(alone), Some(import)) = (without_store.get(name), imports.get(name)) else {
+            let (Some(file_only_import), Some(import)) = (imports_without_store.get(name), imports.get(name))
+            else {
                 return false;
             };
-            let fits_only_alone =
-                alone.text.uses().eq(stored.uses()) && !import.text.uses().eq(stored.uses());
-            fits_only_alone && !choices.overwrite && (declared.may_reveal || !stored.is_secret())
+            let matches_only_file_import =
+                file_only_import.text.uses().eq(stored.uses()) && !import.text.uses().eq(stored.uses());
+            matches_only_file_import && !choices.overwrite && (declared.may_reveal || !stored.is_secret())
         });
 
         Ok(ImportPlan {
             values,
             to_reveal,
             imports,
-            without_store,
+            imports_without_store,
             allowed,
             stored_names: files.stored.keys().cloned().collect(),
         })
@@ -129,22 +131,22 @@ impl ImportPlan {
         // Keep a variable as it is if the files alone give exactly its stored text. See the example in `new`: a
         // reference that found nothing in the first import must not start to find a stored secret.
         for (name, stored_text) in revealed {
-            if let Some(alone) = self.without_store.remove(&name)
-                && alone.text == stored_text
+            if let Some(file_only_import) = self.imports_without_store.remove(&name)
+                && file_only_import.text == stored_text
             {
-                self.imports.insert(name, alone);
+                self.imports.insert(name, file_only_import);
             }
         }
 
-        let warnings = wording::remarks(self.remarks(choices), choices.tool);
-        let left_out = self.left_out(choices);
-        (request(choices, self.imports, left_out), warnings)
+        let warnings = wording::format_warnings(self.collect_warnings(choices), choices.tool);
+        let left_out = self.left_out_variables(choices);
+        (build_request(choices, self.imports, left_out), warnings)
     }
 
     /// Lists the valid names that are not imported. The server remembers each with a *precedence*, the rank of a
     /// source: `.env.local` outranks `.env`, for example. A later import cannot add the name from a source of a lower
     /// rank. `ABOVE_FILES` outranks every file.
-    fn left_out(&self, choices: &Choices) -> Vec<LeftOutVariable> {
+    fn left_out_variables(&self, choices: &Choices) -> Vec<LeftOutVariable> {
         let mut left_out = Vec::new();
         for name in self.values.keys().chain(&choices.except) {
             if self.imports.contains_key(name) || check_name(name.as_bytes()).is_err() {
@@ -165,62 +167,62 @@ impl ImportPlan {
         left_out
     }
 
-    /// Returns the remarks about the variables, each with its variable's name.
-    fn remarks(&self, choices: &Choices) -> Vec<(Remark, &str)> {
-        let mut remarks = Vec::new();
+    /// Returns the warnings about the variables, each with its variable's name.
+    fn collect_warnings(&self, choices: &Choices) -> Vec<(ImportWarning, &str)> {
+        let mut warnings = Vec::new();
         for (name, seen) in &self.values {
             if choices.except.contains(name) {
                 continue;
             }
             if let Some(import) = self.imports.get(name) {
-                let remark = remark_on_import(name, seen, import, choices.tool);
-                remarks.extend(remark.map(|remark| (remark, name.as_str())));
+                let warning = warning_for_imported(name, seen, import, choices.tool);
+                warnings.extend(warning.map(|warning| (warning, name.as_str())));
                 continue;
             }
 
             let mut references = seen.line.references();
             if seen.has_dumped_references && references.any(|(target, _)| self.imports.contains_key(target)) {
-                remarks.push((Remark::StaysInDump, name));
+                warnings.push((ImportWarning::StaysInDump, name));
             }
-            remarks.push((self.why_left_out(name), name));
+            warnings.push((self.reason_for_leaving_out(name), name));
         }
-        remarks
+        warnings
     }
 
-    fn why_left_out(&self, name: &str) -> Remark {
+    fn reason_for_leaving_out(&self, name: &str) -> ImportWarning {
         if check_name(name.as_bytes()).is_err() {
-            Remark::InvalidName
+            ImportWarning::InvalidName
         } else if is_reserved(name, &self.allowed) {
-            Remark::ReservedName
+            ImportWarning::ReservedName
         } else if self.stored_names.contains(name) {
-            Remark::OutrankedByStore
+            ImportWarning::OutrankedByStore
         } else {
-            Remark::Unresolvable
+            ImportWarning::Unresolvable
         }
     }
 }
 
 /// Returns the first reason why an imported variable may not be what its author meant.
-fn remark_on_import(
+fn warning_for_imported(
     name: &str,
     seen: &SeenVariable,
     import: &ImportedVariable,
     tool: Tool,
-) -> Option<Remark> {
+) -> Option<ImportWarning> {
     let differs_in_shell = || {
         tool.shell_variable(name)
             .is_some_and(|value| value != *seen.value())
     };
     if seen.has_dumped_references && seen.line.source == DUMP {
-        Some(Remark::TextFromDump)
+        Some(ImportWarning::TextFromDump)
     } else if differs_in_shell() && seen.line.precedence < ABOVE_FILES {
-        Some(Remark::DiffersInShell)
-    } else if import.is_detached {
-        Some(Remark::Detached)
-    } else if seen.lacks_target {
-        Some(Remark::LacksTarget)
+        Some(ImportWarning::DiffersInShell)
+    } else if import.has_inlined_reference {
+        Some(ImportWarning::ReferenceInlined)
+    } else if seen.has_undefined_reference {
+        Some(ImportWarning::UndefinedReference)
     } else if has_unresolved_default(&import.text) {
-        Some(Remark::UnknownSyntax)
+        Some(ImportWarning::UnknownSyntax)
     } else {
         None
     }
@@ -240,12 +242,14 @@ fn check_chosen_names(choices: &Choices, values: &Values, stored: &Variables) ->
     for name in choices.secret.iter().chain(&choices.plain) {
         check_name(name.as_bytes())?;
         if !values.contains_key(name) && !stored.contains_key(name) {
-            return Err(invalid(
+            return Err(invalid_argument(
                 cause!("the files have no variable {name}").hint("correct --secret or --plain"),
             ));
         }
         if choices.secret.contains(name) && choices.plain.contains(name) {
-            return Err(invalid(cause!("{name} cannot be both --secret and --plain")));
+            return Err(invalid_argument(cause!(
+                "{name} cannot be both --secret and --plain"
+            )));
         }
     }
     Ok(())
@@ -256,7 +260,7 @@ fn check_chosen_secrets(choices: &Choices, imports: &Imports, stored: &Variables
     for name in &choices.secret {
         let is_stored_plain = stored.get(name).is_some_and(|variable| !variable.is_secret());
         if is_stored_plain && !imports.contains_key(name) {
-            return Err(invalid(
+            return Err(invalid_argument(
                 cause!("{name} is not part of this import, and would stay in plaintext")
                     .hint("encrypt it with `cfgctl env set --secret`"),
             ));
@@ -266,7 +270,11 @@ fn check_chosen_secrets(choices: &Choices, imports: &Imports, stored: &Variables
 }
 
 /// Builds the write. The user's choice of secret or plain comes first, and the server decides where nothing is known.
-fn request(choices: &Choices, imports: Imports, left_out: Vec<LeftOutVariable>) -> WriteVariablesRequest {
+fn build_request(
+    choices: &Choices,
+    imports: Imports,
+    left_out: Vec<LeftOutVariable>,
+) -> WriteVariablesRequest {
     let variables = imports.into_iter().map(|(name, import)| {
         let secrecy = if choices.plain.contains(&name) {
             Secrecy::Plain

@@ -8,7 +8,7 @@ use cfgstore_client::environment::{Name, Stored};
 use cfgstore_documents::Dialect;
 use cfgstore_links::app_env::{APP_ENV, DEVELOPMENT, PRODUCTION};
 
-use crate::{DUMP, DotenvFiles, Reader, SeenVariable, Values, invalid, precedence, wording};
+use crate::{DUMP, DotenvFiles, Reader, SeenVariable, Values, invalid_argument, precedence, wording};
 
 impl DotenvFiles<'_> {
     /// Returns the environment's present `APP_ENV`, if that is plain text.
@@ -40,18 +40,18 @@ impl DotenvFiles<'_> {
         let value_of = |name| values.get(name).map(SeenVariable::value).unwrap_or_default();
         let app_env = value_of(APP_ENV);
         let is_settled = self.is_settled(&app_env);
-        let is_production = has_word_from(environment, &PRODUCTION);
+        let is_production = name_contains_word(environment, &PRODUCTION);
         let mut warnings = Vec::new();
 
         // The files are for development, but the environment's name does not say so.
-        if !is_settled && DEVELOPMENT.contains(&&*app_env) && !has_word_from(environment, &DEVELOPMENT) {
+        if !is_settled && DEVELOPMENT.contains(&&*app_env) && !name_contains_word(environment, &DEVELOPMENT) {
             let message = wording::development_app_env(environment, &app_env, tool);
             // Symfony's committed .env says dev on every server.
             let is_symfony = Reader::dialect(self.reader) == Dialect::Symfony;
             let is_default = is_symfony && values[APP_ENV].line.precedence <= precedence(".env");
             // For production, this is an error if there is any sign that the real `APP_ENV` is another one.
             if is_production && (is_default || self.stored.contains_key(APP_ENV) || has_production_file) {
-                return Err(invalid(message));
+                return Err(invalid_argument(message));
             }
             warnings.push(message.to_string());
         }
@@ -62,7 +62,7 @@ impl DotenvFiles<'_> {
             && !self.choices.overwrite
             && let Some(stored) = self.stored_app_env()
         {
-            return Err(invalid(wording::other_app_env(
+            return Err(invalid_argument(wording::other_app_env(
                 environment,
                 &app_env,
                 &stored,
@@ -80,7 +80,7 @@ impl DotenvFiles<'_> {
 }
 
 /// Returns whether one of the `words` is a part of an environment's name, as `prod` is of `shop/prod-eu`.
-fn has_word_from(environment: &Name, words: &[&str]) -> bool {
+fn name_contains_word(environment: &Name, words: &[&str]) -> bool {
     let mut parts = environment.as_str().split(['/', '-', '_', '.']);
     parts.any(|part| words.contains(&part))
 }

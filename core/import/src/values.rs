@@ -1,8 +1,8 @@
 //! Works out what an application sees in its `.env` files, and how to store the same in an environment.
 //!
 //! A line such as `URL=https://${HOST}/` has a reference, whose target is `HOST`. Each dotenv library (a [`Reader`])
-//! resolves references in its own way, which [`DotenvFiles::values`] imitates. `DotenvFiles::imports` then keeps each
-//! reference that gives the same text in the store, and turns the others into text.
+//! resolves references in its own way, which [`DotenvFiles::values`] imitates. `DotenvFiles::variables_to_import` then
+//! keeps each reference that gives the same text in the store, and turns the others into text.
 //!
 //! The dump is Symfony's `.env.local.php`. It has the resolved values of all files, and outranks them.
 
@@ -15,11 +15,11 @@ use cfgstore_client::{Error, cause};
 use cfgstore_documents::{IfEmpty, ValuePiece};
 use cfgstore_write_warnings::is_secret_variable;
 
-use crate::{ABOVE_FILES, APP_ENV, Choices, DUMP, MAX_FILE_BYTES, Reader, invalid, precedence};
+use crate::{ABOVE_FILES, APP_ENV, Choices, DUMP, MAX_FILE_BYTES, Reader, invalid_argument, precedence};
 
 /// A placeholder for text that only the running application knows, such as the output of `$(command)`. No file contains
 /// this character. A variable whose value has the placeholder is not imported.
-const UNKNOWN: &str = "\0";
+const UNKNOWN_VALUE: &str = "\0";
 /// The shortest secret that is searched for in other values. A shorter one, such as `root`, occurs there by chance.
 const MIN_SECRET_BYTES: usize = 6;
 
@@ -46,7 +46,7 @@ pub struct SeenVariable {
     /// Whether its origin was encrypted.
     pub is_secret: bool,
     /// Whether one of its references found no variable.
-    pub(crate) lacks_target: bool,
+    pub(crate) has_undefined_reference: bool,
     /// Whether the application reads it from a dump, in which its references have become text.
     pub(crate) has_dumped_references: bool,
 }
@@ -127,7 +127,7 @@ pub struct DotenvFiles<'a> {
     pub lines: Vec<Assignment>,
     /// The last comment above each name, if the choices ask for descriptions.
     pub(crate) comments: BTreeMap<String, String>,
-    /// The names that an export has [marked](crate::mark_secrets) in the files.
+    /// The names that an export has [marked](crate::secrets_comment) in the files.
     pub marked_secrets: BTreeSet<String>,
     /// The variables that exist before the files are read, and so outrank them.
     pub given: Values,
@@ -164,7 +164,7 @@ impl<'a> DotenvFiles<'a> {
             let seen = self.resolve(line, &mut values)?;
             size_bytes += seen.value().len();
             if size_bytes > MAX_FILE_BYTES {
-                return Err(refusal(Problem::Full, "the environment"));
+                return Err(variable_error(Problem::Full, "the environment"));
             }
 
             match self.given.get(&line.name) {
@@ -196,16 +196,16 @@ impl<'a> DotenvFiles<'a> {
         }
 
         let mut order = Vec::new();
-        let mut waiting = BTreeMap::from_iter(self.lines.iter().map(|line| (&line.name, line)));
-        while let Some(first_name) = waiting.keys().next() {
+        let mut pending = BTreeMap::from_iter(self.lines.iter().map(|line| (&line.name, line)));
+        while let Some(first_name) = pending.keys().next() {
             let is_ready = |line: &&Assignment| {
                 line.references()
-                    .all(|(target, _)| *target == line.name || !waiting.contains_key(target))
+                    .all(|(target, _)| *target == line.name || !pending.contains_key(target))
             };
-            let Some(next) = waiting.values().copied().find(is_ready) else {
-                return Err(refusal(Problem::Cycle, first_name));
+            let Some(next) = pending.values().copied().find(is_ready) else {
+                return Err(variable_error(Problem::Cycle, first_name));
             };
-            waiting.remove(&next.name);
+            pending.remove(&next.name);
             order.push(next);
         }
         Ok(order)
@@ -226,18 +226,18 @@ impl<'a> DotenvFiles<'a> {
                 .is_some_and(|previous| previous.text.ends_with('$'));
             let resolved = match piece {
                 ValuePiece::Text(text) => ResolvedPiece::plain(text),
-                ValuePiece::Command => ResolvedPiece::plain(UNKNOWN),
+                ValuePiece::Command => ResolvedPiece::plain(UNKNOWN_VALUE),
                 // In `$$NAME`, Symfony's next pass takes `$` and the value of `NAME` for another reference.
                 ValuePiece::Reference(name, _)
                     if self.reader == Some(Reader::Symfony)
                         && follows_dollar
                         && (name.is_empty() || values.contains_key(name)) =>
                 {
-                    ResolvedPiece::plain(UNKNOWN)
+                    ResolvedPiece::plain(UNKNOWN_VALUE)
                 }
                 ValuePiece::Reference(name, if_empty) => {
                     let target_value = self.value_of_target(line, name, if_empty, values);
-                    seen.lacks_target |= target_value.is_none();
+                    seen.has_undefined_reference |= target_value.is_none();
                     let text = self.substitute(line, name, if_empty, target_value, values)?;
                     let is_secret = values
                         .get(name)
@@ -248,7 +248,7 @@ impl<'a> DotenvFiles<'a> {
 
             size_bytes += resolved.text.len();
             if size_bytes > MAX_VARIABLE_BYTES {
-                return Err(refusal(Problem::TooLarge, &line.name));
+                return Err(variable_error(Problem::TooLarge, &line.name));
             }
             seen.resolved.push(resolved);
         }
@@ -291,8 +291,8 @@ impl<'a> DotenvFiles<'a> {
         }
     }
 
-    /// Returns the value that a reference in `line` finds under `name`. It is [`UNKNOWN`] if only the application can
-    /// tell, and `None` if there is no such variable.
+    /// Returns the value that a reference in `line` finds under `name`. It is [`UNKNOWN_VALUE`] if only the application
+    /// can tell, and `None` if there is no such variable.
     fn value_of_target(
         &self,
         line: &Assignment,
@@ -301,13 +301,13 @@ impl<'a> DotenvFiles<'a> {
         values: &Values,
     ) -> Option<String> {
         if self.choices.except.contains(name) {
-            return Some(UNKNOWN.to_owned());
+            return Some(UNKNOWN_VALUE.to_owned());
         }
 
         let target = values.get(name);
         if self.reader == Some(Reader::Symfony) && !self.given.contains_key(name) {
             if self.depends_on_symfony_passes(name, if_empty, target) {
-                return Some(UNKNOWN.to_owned());
+                return Some(UNKNOWN_VALUE.to_owned());
             }
             if *name == line.name {
                 return self.value_in_first_file(line);
@@ -322,7 +322,7 @@ impl<'a> DotenvFiles<'a> {
             || is_reserved(name, &[])
             || self.choices.tool.shell_variable(name).is_some();
         if may_be_set_elsewhere && !self.lines.iter().any(|other| other.name == *name) {
-            return Some(UNKNOWN.to_owned());
+            return Some(UNKNOWN_VALUE.to_owned());
         }
         None
     }
@@ -362,8 +362,8 @@ impl<'a> DotenvFiles<'a> {
     }
 
     /// Returns the value that Symfony finds for a line that refers to its own name, such as `A=${A}x`. That value comes
-    /// from the first file that defines the name. The result is `None` if that is the line's own file, and [`UNKNOWN`]
-    /// unless the value is simple text.
+    /// from the first file that defines the name. The result is `None` if that is the line's own file, and
+    /// [`UNKNOWN_VALUE`] unless the value is simple text.
     fn value_in_first_file(&self, line: &Assignment) -> Option<String> {
         let mut definitions = self.lines.iter().filter(|other| other.name == line.name);
         let first_file = &definitions.clone().next()?.source;
@@ -375,7 +375,7 @@ impl<'a> DotenvFiles<'a> {
         match last_in_first_file.pieces() {
             [] => Some(String::new()),
             [ValuePiece::Text(text)] if !text.contains('\\') => Some(text.clone()),
-            _ => Some(UNKNOWN.to_owned()),
+            _ => Some(UNKNOWN_VALUE.to_owned()),
         }
     }
 
@@ -390,7 +390,7 @@ impl<'a> DotenvFiles<'a> {
     ) -> Result<String, Error> {
         // An error does not name the target, because what looks like a reference may be the end of a password.
         let refuse = |what: &str, hint: &str| {
-            Err(invalid(
+            Err(invalid_argument(
                 cause!("{}: {} {what}", line.source, line.name).hint(hint),
             ))
         };
@@ -418,14 +418,14 @@ impl<'a> DotenvFiles<'a> {
 
     /// Returns the variables to store. These are the names that `is_wanted` accepts, without those whose value only the
     /// application can compute.
-    pub(crate) fn imports(
+    pub(crate) fn variables_to_import(
         &self,
         values: &Values,
         is_wanted: impl Fn(&String) -> bool,
     ) -> BTreeMap<String, ImportedVariable> {
         let mut names = BTreeSet::from_iter(values.keys().filter(|name| is_wanted(name)));
-        // A variable with an `UNKNOWN` value is dropped, and can then no longer be the target of a reference. That may
-        // make other values unknown, so the loop repeats until nothing is dropped.
+        // A variable that contains `UNKNOWN_VALUE` is dropped, and can then no longer be the target of a reference.
+        // That may make other values unknown, so the loop repeats until nothing is dropped.
         loop {
             let mut imports = BTreeMap::new();
             for &name in &names {
@@ -441,7 +441,7 @@ impl<'a> DotenvFiles<'a> {
                 imports.insert(name.clone(), import);
             }
 
-            names.retain(|name| !imports[*name].text.template().contains(UNKNOWN));
+            names.retain(|name| !imports[*name].text.template().contains(UNKNOWN_VALUE));
             if names.len() == imports.len() {
                 return imports;
             }
@@ -449,33 +449,33 @@ impl<'a> DotenvFiles<'a> {
     }
 }
 
-/// Decides between a line of the files (`of_line`) and a variable of the same name that is `given` before the files are
-/// read, as by the dump or --app-env. The given variable wins, with the two exceptions below.
-fn combine_with_given(mut of_line: SeenVariable, given: &SeenVariable) -> SeenVariable {
-    let line = &of_line.line;
+/// Decides between a line of the files (`from_line`) and a variable of the same name that is `given` before the files
+/// are read, as by the dump or --app-env. The given variable wins, with the two exceptions below.
+fn combine_with_given(mut from_line: SeenVariable, given: &SeenVariable) -> SeenVariable {
+    let line = &from_line.line;
     let is_dumped = line.name != APP_ENV && given.line.source == DUMP;
-    of_line.has_dumped_references = is_dumped && line.references().any(|(target, _)| *target != line.name);
+    from_line.has_dumped_references = is_dumped && line.references().any(|(target, _)| *target != line.name);
 
     // If the line says the same, it is the better source, because it may have references.
-    if given.value() == of_line.value() {
-        of_line.is_secret = given.is_secret;
+    if given.value() == from_line.value() {
+        from_line.is_secret = given.is_secret;
         // Somebody has chosen this value explicitly. So it gets at least the rank of `.env`, even if the equal line is
         // in a file of defaults.
         if given.line.precedence == ABOVE_FILES {
-            of_line.line.precedence = of_line.line.precedence.max(precedence(".env"));
+            from_line.line.precedence = from_line.line.precedence.max(precedence(".env"));
         }
-        return of_line;
+        return from_line;
     }
 
     // Only the application can compute this line. The dump has the result of one machine at one time, perhaps from
     // Symfony's vault. Storing that would outrank the next dump, so the unknown value stays, and is not imported.
-    if is_dumped && of_line.value().contains(UNKNOWN) {
-        return of_line;
+    if is_dumped && from_line.value().contains(UNKNOWN_VALUE) {
+        return from_line;
     }
 
     let mut given = given.clone();
-    given.is_secret |= is_dumped && of_line.refers_to_secret();
-    given.has_dumped_references = of_line.has_dumped_references;
+    given.is_secret |= is_dumped && from_line.refers_to_secret();
+    given.has_dumped_references = from_line.has_dumped_references;
     given
 }
 
@@ -486,7 +486,7 @@ pub(crate) struct ImportedVariable {
     pub precedence: u32,
     pub is_secret: bool,
     /// Whether a reference to another variable of the files became text.
-    pub is_detached: bool,
+    pub has_inlined_reference: bool,
 }
 
 impl ImportedVariable {
@@ -506,7 +506,7 @@ impl ImportedVariable {
                 // an earlier one. The reference is kept only if both give the same text.
                 let target = values.get(name);
                 let default = if_empty.text().to_owned();
-                let final_value = target.map_or(UNKNOWN.to_owned(), SeenVariable::value);
+                let final_value = target.map_or(UNKNOWN_VALUE.to_owned(), SeenVariable::value);
                 let text_in_store = if final_value.is_empty() {
                     &default
                 } else {
@@ -522,7 +522,7 @@ impl ImportedVariable {
 
                 import.is_secret |= resolved.is_secret;
                 if let Some(target) = target {
-                    import.is_detached |= *name != seen.line.name;
+                    import.has_inlined_reference |= *name != seen.line.name;
                     // The text comes from the target's file, so the variable gets at least that file's rank. Otherwise
                     // a later import without that file would replace the text with a reference, and change the value.
                     import.precedence = import.precedence.max(target.line.precedence);
@@ -539,18 +539,18 @@ impl ImportedVariable {
 /// Returns whether `from` is `to`, or refers to it through any chain of references.
 fn refers_through_chain(imports: &BTreeMap<String, ImportedVariable>, from: &str, to: &str) -> bool {
     let mut visited = BTreeSet::from([from]);
-    let mut waiting = vec![from];
-    while let Some(name) = waiting.pop() {
+    let mut pending = vec![from];
+    while let Some(name) = pending.pop() {
         let Some(import) = imports.get(name) else { continue };
         for target in import.text.uses() {
             if visited.insert(target) {
-                waiting.push(target);
+                pending.push(target);
             }
         }
     }
     visited.contains(to)
 }
 
-fn refusal(problem: Problem, name: &str) -> Error {
+fn variable_error(problem: Problem, name: &str) -> Error {
     problem.of(name).into()
 }

@@ -1,5 +1,4 @@
-//! Puts the findings of an import into sentences. A hint may differ between `cfgctl` and the console. The console is
-//! cfgstore's web interface. A [`Remark`] says why a variable is left out, or is stored in an unexpected form.
+//! Puts the findings of an import into sentences. A hint may differ between `cfgctl` and the web console.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +6,14 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::{Message, cause};
 
 use crate::Tool;
-use crate::plan::Remark;
+use crate::plan::ImportWarning;
 
-/// Returns one warning for each kind of remark, which lists its variables. The warnings are in alphabetical order.
-pub(crate) fn remarks(remarks: Vec<(Remark, &str)>, tool: Tool) -> Vec<String> {
+/// Returns one message for each kind of warning, which lists its variables. The messages are in alphabetical order.
+pub(crate) fn format_warnings(warnings: Vec<(ImportWarning, &str)>, tool: Tool) -> Vec<String> {
     let mut names_by_text = BTreeMap::<_, Vec<&str>>::new();
-    for (remark, name) in remarks {
+    for (warning, name) in warnings {
         names_by_text
-            .entry(cause_and_hint(remark, tool))
+            .entry(cause_and_hint(warning, tool))
             .or_default()
             .push(name);
     }
@@ -24,48 +23,48 @@ pub(crate) fn remarks(remarks: Vec<(Remark, &str)>, tool: Tool) -> Vec<String> {
         .collect()
 }
 
-fn cause_and_hint(remark: Remark, tool: Tool) -> (&'static str, &'static str) {
-    match remark {
-        Remark::StaysInDump => (
+fn cause_and_hint(warning: ImportWarning, tool: Tool) -> (&'static str, &'static str) {
+    match warning {
+        ImportWarning::StaysInDump => (
             "these variables will not follow the stored ones that they refer to, because .env.local.php has their resolved text",
             "store them with `cfgctl env set`, or stop using that file",
         ),
-        Remark::InvalidName => (
+        ImportWarning::InvalidName => (
             "these names are not valid, and stay in the file",
             "keep their lines",
         ),
-        Remark::ReservedName => (
+        ImportWarning::ReservedName => (
             "these names are reserved, and stay in the file",
             "keep their lines, or run `cfgctl env allow` and import again",
         ),
-        Remark::OutrankedByStore => (
+        ImportWarning::OutrankedByStore => (
             "only the application can resolve the lines of these variables, but their stored values outrank them",
             tool.hint(
                 "run `cfgctl env unset` to use a line, or keep the stored value with --except NAME",
                 "delete a stored variable to use its line",
             ),
         ),
-        Remark::Unresolvable => (
+        ImportWarning::Unresolvable => (
             "only the application can resolve the $(command) or reference in these variables, so they stay in the file",
             "keep their lines, or use `cfgctl env set`",
         ),
-        Remark::TextFromDump => (
+        ImportWarning::TextFromDump => (
             "these variables keep the text in .env.local.php, and will not follow the variables in that text",
             "`cfgctl env set` can store a reference",
         ),
-        Remark::DiffersInShell => (
+        ImportWarning::DiffersInShell => (
             "this shell has other values for these variables",
             "if the application gets those too, store them with `cfgctl env set`",
         ),
-        Remark::Detached => (
+        ImportWarning::ReferenceInlined => (
             "these variables keep today's text, because they refer to a later, overridden or reserved one",
             "`cfgctl env set` can store a reference",
         ),
-        Remark::LacksTarget => (
+        ImportWarning::UndefinedReference => (
             "these variables refer to one that the files do not define, and are stored as if it were unset",
             "if the web server sets it, correct them with `cfgctl env set`",
         ),
-        Remark::UnknownSyntax => (
+        ImportWarning::UnknownSyntax => (
             "${NAME:-text} or ${NAME:?text} stays text in these variables",
             tool.hint(
                 "if Docker Compose reads the file, --reader symfony-legacy resolves both",

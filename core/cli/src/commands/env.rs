@@ -34,7 +34,7 @@ pub async fn run(
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     let swapped_hint = swapped::hint(&command);
-    let done = match command {
+    let result = match command {
         EnvCommand::Files(FilesCommand::Run { environment, running }) => {
             return run::run(&connect(connection)?, &environment, &running, output).await;
         }
@@ -54,8 +54,8 @@ pub async fn run(
         EnvCommand::Variables(command) => variables::run(&connect(connection)?, command, output).await,
     };
 
-    match (done, swapped_hint) {
+    match (result, swapped_hint) {
         (Err(failure), Some(hint)) => Err(failure.with_hint(hint)),
-        (done, _) => done.map(|()| ExitCode::SUCCESS),
+        (result, _) => result.map(|()| ExitCode::SUCCESS),
     }
 }

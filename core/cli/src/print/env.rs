@@ -9,7 +9,7 @@ use cfgstore_join::pb::UsageFinding;
 use serde_json::json;
 
 /// Returns the JSON of a finding about a host or a process that may have old values.
-pub fn usage_json(finding: &UsageFinding) -> serde_json::Value {
+pub fn usage_finding_json(finding: &UsageFinding) -> serde_json::Value {
     json!({
         "state": finding.state,
         "cause": finding.cause,
@@ -19,6 +19,6 @@ pub fn usage_json(finding: &UsageFinding) -> serde_json::Value {
     })
 }
 
-fn sentences(findings: &[impl ToString]) -> Vec<String> {
+fn to_strings(findings: &[impl ToString]) -> Vec<String> {
     findings.iter().map(ToString::to_string).collect()
 }

@@ -3,8 +3,7 @@
 //! There are two rights. A host or an agent that may *decrypt* gets the encryption keys, so that its programs can open
 //! the secrets themselves. A user who may *reveal* can ask the store for the plaintext.
 //!
-//! An environment is a named set of variables and secrets, and a *grant* gives one of these rights for one environment.
-//! An agent is a server that follows a cluster. An *access rule* gives roles to unix users of a host.
+//! A *grant* gives one of these rights for one environment. An *access rule* gives roles to unix users of a host.
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Client, ErrorKind, cause};
@@ -14,12 +13,12 @@ use cfgstore_links::file::readable_links;
 use pb::local_reader::Kind;
 use serde_json::{Value, json};
 
+use super::wording::access::{AccessNote, AccessWarning};
 use crate::arguments::env::Grants;
 use crate::failure::Failure;
 use crate::joined::JoinedHost;
 use crate::output::Output;
 use crate::print::tokens;
-use crate::steps::check;
 use cfgstore_site::host_server::HostServer;
 
 /// Who has which right to the secrets. It is built both as a table and as JSON, and printed as one of them.
@@ -43,16 +42,16 @@ impl AccessList {
             .collect();
 
         let mut list = AccessList::default();
-        list.add("hosts", "decrypt", "host", hosts);
-        list.add("agents", "decrypt", "agents of the user", agents);
-        list.add(
+        list.add_holders("hosts", "decrypt", "host", hosts);
+        list.add_holders("agents", "decrypt", "agents of the user", agents);
+        list.add_holders(
             "roles",
             "decrypt",
             "access rules with the role",
             grants.rule_roles,
         );
-        list.add("reveal_users", "reveal", "user", grants.reveal_users);
-        list.add("reveal_roles", "reveal", "role", grants.reveal_roles);
+        list.add_holders("reveal_users", "reveal", "user", grants.reveal_users);
+        list.add_holders("reveal_roles", "reveal", "role", grants.reveal_roles);
         list
     }
 
@@ -60,9 +59,9 @@ impl AccessList {
         self.rows.push([right.to_owned(), who]);
     }
 
-    /// Adds holders of one `right`. For example, `add("hosts", "decrypt", "host", ["web1"])` adds the row `decrypt
-    /// host web1`, and the JSON field `"hosts": ["web1"]`.
-    fn add(&mut self, field: &str, right: &str, kind: &str, names: Vec<String>) {
+    /// Adds holders of one `right`. For example, `add_holders("hosts", "decrypt", "host", ["web1"])` adds the row
+    /// `decrypt host web1`, and the JSON field `"hosts": ["web1"]`.
+    fn add_holders(&mut self, field: &str, right: &str, kind: &str, names: Vec<String>) {
         for name in &names {
             self.add_row(right, format!("{kind} {name}"));
         }
@@ -71,14 +70,14 @@ impl AccessList {
 
     /// Adds those who can get at the secrets without a grant of their own.
     fn add_readers(&mut self, readers: pb::SecretReaders) {
-        self.add(
+        self.add_holders(
             "administrators",
             "reveal",
             "administrator",
             readers.administrators,
         );
-        self.add("members", "decrypt", "member", readers.members);
-        self.add(
+        self.add_holders("members", "decrypt", "member", readers.members);
+        self.add_holders(
             "unreported_hosts",
             "unknown",
             "the unix users of the silent, older or crowded host",
@@ -119,7 +118,7 @@ impl AccessList {
             let host = unix_reader.host;
             let reader = unix_reader.reader.unwrap_or_default();
             let right = if unix_reader.decrypts { "decrypt" } else { "reveal" };
-            self.add_row(right, format!("{} on {host}", describe(&reader)));
+            self.add_row(right, format!("{} on {host}", describe_reader(&reader)));
 
             let kind = reader.kind().as_str_name().to_lowercase();
             objects.push(json!({
@@ -142,13 +141,13 @@ impl AccessList {
         output.table("", [head].into_iter().chain(self.rows))?;
 
         if !client.identity().await?.auth_enabled {
-            output.warn("warning: authentication is disabled, so users of a member's socket need no grant, and others get no key");
+            output.warn(&AccessNote::AuthDisabled.to_string());
         }
         Ok(())
     }
 }
 
-fn describe(reader: &pb::LocalReader) -> String {
+fn describe_reader(reader: &pb::LocalReader) -> String {
     let name = &reader.name;
     match reader.kind() {
         Kind::User | Kind::Owner => format!("unix user {name}"),
@@ -177,28 +176,31 @@ async fn update_grants(
         grants,
         revoke,
     };
-    let done = client.grant_secrets(&request).await?;
+    let response = client.grant_secrets(&request).await?;
 
-    if !done.linking_hosts.is_empty() {
-        check::print(&[format!(
-            "{environment} is linked on {}, whose sites fail without its secrets; `cfgctl env grant` undoes this",
-            listed(done.linking_hosts)
-        )]);
+    if !response.linking_hosts.is_empty() {
+        AccessWarning::RevokedWhileLinked {
+            environment,
+            hosts: response.linking_hosts,
+        }
+        .print();
     }
-    Ok(AccessList::of_grants(done.grants.unwrap_or_default()))
+    Ok(AccessList::of_grants(response.grants.unwrap_or_default()))
 }
 
 /// `cfgctl env access ENV`.
-pub async fn list(client: &Client, environment: &Name, output: &mut Output) -> Result<(), Failure> {
+pub async fn print_access_list(
+    client: &Client,
+    environment: &Name,
+    output: &mut Output,
+) -> Result<(), Failure> {
     let mut listing = read_grants(client, environment).await?;
     let request = pb::ListReadersRequest {
         environment: environment.to_string(),
     };
     match client.secret_readers(&request).await {
         Err(error) if error.kind == ErrorKind::Unsupported => {
-            output.warn(
-                "warning: this server is too old to list administrators, members, unix users and tokens",
-            );
+            output.warn(&AccessNote::ServerTooOld.to_string());
         }
         readers => listing.add_readers(readers?),
     }
@@ -215,7 +217,7 @@ pub async fn list(client: &Client, environment: &Name, output: &mut Output) -> R
 
 /// Warns of the grants, tokens and old secrets that a new environment has inherited. These outlive a deleted
 /// environment, and so apply to a new one of the same name. Errors are ignored, because this only warns.
-pub async fn warn_of_inheritance(client: &Client, environment: &Name) {
+pub async fn warn_of_inherited_grants(client: &Client, environment: &Name) {
     let granted = read_grants(client, environment).await;
     let mut rows = granted.unwrap_or_default().rows;
 
@@ -236,9 +238,7 @@ pub async fn warn_of_inheritance(client: &Client, environment: &Name) {
 
     if !rows.is_empty() {
         let grants = listed(rows.into_iter().map(|[right, who]| format!("{who} may {right}")));
-        check::print(&[format!(
-            "{environment} has the grants of a deleted environment of this name: {grants}; remove them with `cfgctl env revoke`"
-        )]);
+        AccessWarning::InheritedGrants { environment, grants }.print();
     }
     warn_of_old_secrets(client, environment).await;
 }
@@ -255,37 +255,43 @@ pub async fn warn_of_old_secrets(client: &Client, environment: &Name) {
     };
     let preview = client.redact(&request, "").await;
     if preview.is_ok_and(|preview| preview.kept_secrets.is_some() && preview.values > 0) {
-        check::print(&[format!(
-            "the history has the secrets of the deleted {environment}, for whoever may reveal an environment of this name; `cfgctl redact {folder} --secrets` destroys them"
-        )]);
+        AccessWarning::OldSecretsInHistory { environment, folder }.print();
     }
 }
 
 /// `cfgctl env grant`.
-pub async fn grant(client: &Client, asked: Grants, output: &mut Output) -> Result<(), Failure> {
+pub async fn grant(client: &Client, arguments: Grants, output: &mut Output) -> Result<(), Failure> {
     let revoke = false;
-    change(client, asked, revoke, output).await
+    change_grants(client, arguments, revoke, output).await
 }
 
 /// `cfgctl env revoke`.
-pub async fn revoke(client: &Client, asked: Grants, output: &mut Output) -> Result<(), Failure> {
+pub async fn revoke(client: &Client, arguments: Grants, output: &mut Output) -> Result<(), Failure> {
     let revoke = true;
-    change(client, asked, revoke, output).await
+    change_grants(client, arguments, revoke, output).await
 }
 
 /// Adds or revokes the grants that the arguments name, and prints all grants.
-async fn change(client: &Client, asked: Grants, revoke: bool, output: &mut Output) -> Result<(), Failure> {
-    let environment = &asked.environment;
-    let host_users = asked.host.iter().map(|host| format!("{HOST_USER_PREFIX}{host}"));
+async fn change_grants(
+    client: &Client,
+    arguments: Grants,
+    revoke: bool,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let environment = &arguments.environment;
+    let host_users = arguments
+        .host
+        .iter()
+        .map(|host| format!("{HOST_USER_PREFIX}{host}"));
     let mut grants = pb::SecretGrants {
-        agents: host_users.chain(asked.agent).collect(),
-        rule_roles: asked.role,
-        reveal_users: asked.reveal,
-        reveal_roles: asked.reveal_role,
+        agents: host_users.chain(arguments.agent).collect(),
+        rule_roles: arguments.role,
+        reveal_users: arguments.reveal,
+        reveal_roles: arguments.reveal_role,
     };
     // Without any names in the arguments, the grant is for this host.
     if grants == pb::SecretGrants::default() {
-        grants.agents.push(own_host_user(client).await?);
+        grants.agents.push(local_host_user(client).await?);
     }
     let concerns_decryption = !grants.agents.is_empty() || !grants.rule_roles.is_empty();
 
@@ -293,15 +299,14 @@ async fn change(client: &Client, asked: Grants, revoke: bool, output: &mut Outpu
     list.print(client, output).await?;
 
     if revoke && concerns_decryption {
-        output.warn(&format!("warning: a program may have kept the keys. Run `cfgctl env rotate {environment}`, change the passwords, and \
-             check `cfgctl env access {environment}` for tokens that still grant them"));
+        output.warn(&AccessNote::KeysMayBeKept { environment }.to_string());
     }
     Ok(())
 }
 
 /// Returns the user for a grant that names nobody. On a member of a cluster, that is the member's own host. Elsewhere
 /// such a grant is an error.
-async fn own_host_user(client: &Client) -> Result<String, Failure> {
+async fn local_host_user(client: &Client) -> Result<String, Failure> {
     if let Some(joined) = JoinedHost::of(client).await
         && joined.is_member()
         && let Ok(node) = joined.folder.node()

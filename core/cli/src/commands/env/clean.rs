@@ -11,7 +11,7 @@ use crate::arguments::Connection;
 use crate::arguments::env::Clean;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::print::env::clean as print;
+use crate::print::env::clean::{print_plan, print_unchecked_readers};
 use crate::print::warnings;
 use crate::steps::recoverable::{self, BACKUPS_STAY_HERE, Recoverable, advice_on_backups, backups_stay_here};
 use crate::time::seconds;
@@ -22,7 +22,7 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
     let client = clients::connect(connection)?;
     let cleaning = Cleaning::plan(&site, &client, seconds(connection.timeout)).await?;
 
-    print::plan(&cleaning, output)?;
+    print_plan(&cleaning, output)?;
     warnings(&cleaning.leftovers());
     if backups_stay_here(&client).await {
         output.warn(&format!("note: {BACKUPS_STAY_HERE}; {}", advice_on_backups()));
@@ -52,7 +52,7 @@ pub async fn run(connection: &Connection, arguments: &Clean, output: &mut Output
             output.warn(&format!("warning: {exposure}"));
         }
     }
-    print::other_readers(&cleaning, output)?;
+    print_unchecked_readers(&cleaning, output)?;
     if arguments.dry_run {
         return Ok(());
     }

@@ -9,10 +9,11 @@ use cfgstore_site::explain::{Question, RequestOptions};
 
 use crate::arguments::Connection;
 use crate::arguments::env::Explain;
+use crate::clients;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::print::env::explain::print_answer;
 use crate::time::seconds;
-use crate::{clients, print};
 
 pub fn run(connection: &Connection, arguments: &Explain, output: &mut Output) -> Result<(), Failure> {
     let timeout = seconds(connection.timeout);
@@ -43,5 +44,5 @@ pub fn run(connection: &Connection, arguments: &Explain, output: &mut Output) ->
 
     let autostart = false;
     let answer = question.answer(name, || clients::options(connection, autostart).ok());
-    print::env::explain::answer(&answer, output)
+    print_answer(&answer, output)
 }

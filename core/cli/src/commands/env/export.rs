@@ -15,16 +15,16 @@ use cfgstore_client::environment::{Name, Stored, Text, resolve};
 use cfgstore_client::{Client, Error, cause};
 use cfgstore_common::listed;
 use cfgstore_documents::{Dialect, env_entries, is_symfony_name};
-use cfgstore_import::{MAX_FILE_BYTES, Reader, mark_secrets};
+use cfgstore_import::{MAX_FILE_BYTES, Reader, secrets_comment};
 use cfgstore_link_fallback::ExportedCopy;
 use cfgstore_write_warnings::is_secret_variable;
 use serde_json::json;
 
-use super::reading::ReadVariables;
+use super::reading::EncryptedVariables;
+use super::wording::export::{ExportError, ExportWarning};
 use crate::arguments::env::ExportVariables;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::steps::check;
 use crate::steps::local::failed;
 use cfgstore_site::application::Destination;
 use cfgstore_site::application::printing::{is_for_symfony, line_for, targets_first};
@@ -32,9 +32,9 @@ use cfgstore_site::application::printing::{is_for_symfony, line_for, targets_fir
 pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Output) -> Result<(), Failure> {
     let environment = &arguments.environment;
     if arguments.outage_copy {
-        let copy = outage_copy::read(client, environment).await?;
+        let copy = outage_copy::read_copy(client, environment).await?;
         write_outage_copy(&copy, arguments, output)?;
-        outage_copy::note(client, environment, &copy).await;
+        outage_copy::record_export(client, environment, &copy).await;
         return Ok(());
     }
 
@@ -56,11 +56,11 @@ pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Outp
     // An import encrypts variables such as DB_PASSWORD by itself, because they look like secrets. Keep only the other
     // secrets, which a later import would store in plaintext unless it is told.
     secrets.retain(|name| !is_secret_variable(name, &texts[name]));
-    let heading = announce_secrets(&secrets, arguments, output);
+    let header = secrets_header(&secrets, arguments, output);
 
     let dialect = Reader::dialect(arguments.reader);
     let values = resolve(environment, &texts).map_err(Error::from)?;
-    let content = heading + &dotenv_lines(&texts, &values, &omitted, dialect)?;
+    let content = header + &dotenv_lines(&texts, &values, &omitted, dialect)?;
 
     match target_file(arguments) {
         Some(path) => {
@@ -88,13 +88,13 @@ async fn read_variables<'a>(
     client: &'a Client,
     environment: &'a Name,
     arguments: &ExportVariables,
-) -> Result<ReadVariables<'a>, Failure> {
+) -> Result<EncryptedVariables<'a>, Failure> {
     let variables = if arguments.before_restore {
-        let displaced = before_restore::read(client.options(), environment).await?;
-        ReadVariables::of_host(client, environment, displaced)
+        let displaced = before_restore::read_displaced(client.options(), environment).await?;
+        EncryptedVariables::from_local(client, environment, displaced)
     } else {
         let newest_revision = 0;
-        ReadVariables::read(client, environment, newest_revision, arguments.host_copy).await?
+        EncryptedVariables::read(client, environment, newest_revision, arguments.host_copy).await?
     };
 
     if arguments.host_copy {
@@ -125,26 +125,29 @@ fn dotenv_lines(
         if omitted.contains(name) {
             lines += "# This secret was not exported.\n";
         }
-        lines += &line.ok_or_else(|| inexpressible(name, dialect))?;
+        lines += &line.ok_or_else(|| Failure::from(ExportError::Inexpressible { name, dialect }))?;
     }
 
     let mut refused_names = Vec::new();
     if is_for_symfony(dialect) {
         refused_names.extend(texts.keys().filter(|name| !is_symfony_name(name)).cloned());
     }
-    warn_of_names("these secrets are empty in the file", omitted);
-    warn_of_names(
-        "the file cannot express the references of these variables, and has their present values",
-        &without_references,
-    );
-    warn_of_names("Symfony refuses a file with these names", &refused_names);
-    Ok(lines)
-}
-
-fn warn_of_names(what: &str, names: &[String]) {
-    if !names.is_empty() {
-        check::print(&[format!("{what}: {}", listed(names.to_vec()))]);
+    if !omitted.is_empty() {
+        ExportWarning::OmittedSecrets { names: omitted }.print();
     }
+    if !without_references.is_empty() {
+        ExportWarning::ResolvedReferences {
+            names: &without_references,
+        }
+        .print();
+    }
+    if !refused_names.is_empty() {
+        ExportWarning::RefusedBySymfony {
+            names: &refused_names,
+        }
+        .print();
+    }
+    Ok(lines)
 }
 
 fn write_dotenv_file(
@@ -152,44 +155,46 @@ fn write_dotenv_file(
     content: &str,
     values: &BTreeMap<String, String>,
     dialect: Dialect,
-    replaces: bool,
+    overwrite: bool,
 ) -> Result<(), Failure> {
-    let unwritable = |error: io::Error| {
+    let write_error = |error: io::Error| {
         Failure::invalid(cause!("cannot write {}", path.display()).because(error.to_string()))
     };
 
-    let destination = Destination::of(path).map_err(unwritable)?;
+    let destination = Destination::of(path).map_err(write_error)?;
     if destination.exists {
         check_replaceable(path, &destination, values, dialect)?;
     }
-    save(&destination, content, replaces).map_err(unwritable)
+    write_destination(&destination, content, overwrite).map_err(write_error)
 }
 
 /// Keeps a later import from storing the secrets `names` in plaintext, and returns the file's first lines.
 ///
 /// For an export with --host-copy or --before-restore, these lines are a comment with the names, which `env import
 /// --before-restore` reads. For any other export, the result is empty, and the user is warned instead.
-fn announce_secrets(names: &[String], arguments: &ExportVariables, output: &Output) -> String {
+fn secrets_header(names: &[String], arguments: &ExportVariables, output: &Output) -> String {
     if names.is_empty() {
         return String::new();
     }
 
-    let listed = names.join(",");
+    let secret_list = names.join(",");
     let has_file = target_file(arguments).is_some();
     let can_mark = (arguments.before_restore || arguments.host_copy) && (has_file || !output.is_json());
     if !can_mark {
-        check::print(&[format!(
-            "the file does not say what was encrypted; if you import it, add --secret {listed}"
-        )]);
+        ExportWarning::SecretsUnmarked {
+            secret_list: &secret_list,
+        }
+        .print();
         return String::new();
     }
 
     if arguments.host_copy {
-        check::print(&[format!(
-            "only `env import --before-restore` reads what was encrypted; in any other import, add --secret {listed}"
-        )]);
+        ExportWarning::SecretsMarkedForRestore {
+            secret_list: &secret_list,
+        }
+        .print();
     }
-    mark_secrets(names)
+    secrets_comment(names)
 }
 
 fn write_outage_copy(
@@ -203,7 +208,7 @@ fn write_outage_copy(
     match target_file(arguments) {
         Some(path) => {
             let destination = Destination::of(path).map_err(failed(path))?;
-            save(&destination, &text, arguments.force).map_err(failed(path))?;
+            write_destination(&destination, &text, arguments.force).map_err(failed(path))?;
             output.print(
                 format!("{count} variables in {}", path.display()),
                 json!({ "count": count, "revision": copy.revision }),
@@ -214,22 +219,6 @@ fn write_outage_copy(
         }
         None => Ok(output.styled_line(text.trim_end())?),
     }
-}
-
-/// The failure for a variable that no line in this dialect can express.
-fn inexpressible(name: &str, dialect: Dialect) -> Failure {
-    Failure::invalid(match dialect {
-        Dialect::Common | Dialect::Phpdotenv | Dialect::Symfony => cause!(
-            "nothing is exported, because phpdotenv and Symfony would not read the value of {name} alike"
-        )
-        .hint("choose one with --reader"),
-        Dialect::Codeigniter => cause!("nothing is exported, because CodeIgniter would not read {name} back")
-            .hint("give it a value of one line, without the text ${NAME}, and of at most 6000 bytes"),
-        Dialect::Compose => cause!("nothing is exported, because Compose would not read {name} back")
-            .hint("remove the control characters from its value"),
-        Dialect::Cakephp => cause!("nothing is exported, because CakePHP would not read {name} back")
-            .hint("avoid dots and a leading digit in its name, and backslashes and CR in its value"),
-    })
 }
 
 /// Fails if the existing file has variables that the environment lacks. An import leaves some variables in the file,
@@ -250,10 +239,7 @@ fn check_replaceable(
         .into_iter()
         .find_map(|dialect| env_entries(&bytes, dialect).ok())
     else {
-        let cause = cause!("{path} is not replaced, because it is not a valid .env file");
-        return Err(Failure::invalid(
-            cause.hint("export to another file, or delete this one"),
-        ));
+        return Err(ExportError::InvalidFile { path }.into());
     };
 
     // An entry without `pieces` is a name without a value.
@@ -265,19 +251,18 @@ fn check_replaceable(
         return Ok(());
     }
 
-    let cause = cause!("{path} is not replaced, because it has variables that the environment lacks: {lost}");
-    Err(Failure::invalid(cause.hint(
-        "export to another file and merge the two, or delete those lines if nothing needs them",
-    )))
+    Err(ExportError::WouldLoseVariables { path, lost }.into())
 }
 
-fn save(destination: &Destination, content: &str, replaces: bool) -> io::Result<()> {
-    if destination.exists && !replaces {
+fn write_destination(destination: &Destination, content: &str, overwrite: bool) -> io::Result<()> {
+    if destination.exists && !overwrite {
         return Err(io::Error::other("it exists; add --force"));
     }
     if destination.is_public {
-        let file = destination.real.display();
-        check::print(&[format!("{file} stays readable for all users of this machine")]);
+        ExportWarning::PublicFile {
+            file: &destination.real,
+        }
+        .print();
     }
     destination.write(content)
 }

@@ -2,10 +2,9 @@
 //! an environment.
 //!
 //! This file finds the sources and talks to the store and the user. `cfgstore_import` works out what the application
-//! sees in them, and what to encrypt. `env setup` imports through [`prepare`] too.
+//! sees in them, and what to encrypt. `env setup` imports through [`prepare_import`] too.
 //!
-//! An *environment* is a named set of variables in the store. The *documents* are keys with JSON objects, which PHP's
-//! setting `cfgstore.env` turns into variables. A *link* gives an environment's variables to a site's directory.
+//! The *documents* are keys with JSON objects, which PHP's setting `cfgstore.env` turns into variables.
 
 mod documents;
 
@@ -29,7 +28,7 @@ use cfgstore_site::wording::name_of_framework;
 use serde_json::json;
 
 use super::wording::{Hint, Warning};
-use super::write::write;
+use super::write::write_and_report;
 use crate::arguments::Connection;
 use crate::arguments::env::ImportVariables;
 use crate::clients::connect;
@@ -51,14 +50,14 @@ pub struct PreparedImport {
     /// The names of the files that were read.
     files: Vec<String>,
     /// Whether the environment has no variables yet.
-    is_first: bool,
+    is_first_import: bool,
     /// Whether some variables come from the JSON documents of PHP's setting `cfgstore.env`.
     converts_documents: bool,
 }
 
 /// Reads the sources and builds the request, but writes nothing. If `chosen_files` is empty, the files of a directory
 /// are chosen as the application's dotenv library would.
-pub async fn prepare(
+pub async fn prepare_import(
     client: &Client,
     connection: &Connection,
     arguments: &ImportVariables,
@@ -72,20 +71,20 @@ pub async fn prepare(
         Err(error) if error.kind == ErrorKind::NotFound => Default::default(),
         declared => (declared?, client.variables(environment, 0).await?),
     };
-    let is_first = stored.is_empty();
+    let is_first_import = stored.is_empty();
     let path = arguments.path.as_deref().unwrap_or(Path::new("."));
     let is_directory = path.is_dir();
 
     // Read the documents, which outrank the files, and then the files. Documents that the user has named are always
     // read. The usual ones are looked for in two cases: at the first import of a directory, or if no path is given and
     // the working directory has no `.env`.
-    let choices = choices_of(arguments);
+    let choices = import_choices(arguments);
     let mut dotenv = DotenvFiles::new(&choices, &stored);
     let mut converts_documents = false;
     let may_have_documents =
-        (is_directory && is_first) || (arguments.path.is_none() && !application::has(path, ".env"));
+        (is_directory && is_first_import) || (arguments.path.is_none() && !application::has(path, ".env"));
     if (may_have_documents && !arguments.no_documents) || !arguments.documents.is_empty() {
-        for (name, seen) in documents::read(client, connection, arguments).await? {
+        for (name, seen) in documents::read_variables(client, connection, arguments).await? {
             dotenv.given.entry(name).or_insert(seen);
             converts_documents = true;
         }
@@ -93,7 +92,7 @@ pub async fn prepare(
     let files = load_files(site, &mut dotenv, path, chosen_files)?;
 
     // Warn where Docker Compose would read the files differently.
-    if is_first || dotenv.reader != Some(Reader::Compose) {
+    if is_first_import || dotenv.reader != Some(Reader::Compose) {
         let imported = Imported {
             site,
             reading: &dotenv,
@@ -134,7 +133,7 @@ pub async fn prepare(
         imported.check_link(environment)?;
         warnings.extend(imported.surprises(&plan.values).iter().map(ToString::to_string));
     }
-    if is_first && !vault.left_out.is_empty() {
+    if is_first_import && !vault.left_out.is_empty() {
         let names = vault.left_out.join(", ");
         warnings.push(Warning::LeftInVault { names }.to_string());
     }
@@ -150,8 +149,8 @@ pub async fn prepare(
         .map(|(name, seen)| (name.clone(), seen.line.source.clone()));
     let sources = HashMap::from_iter(source_of_each);
     let revealed = client.reveal(environment, plan.to_reveal.clone()).await?;
-    let (mut request, remarks) = plan.finish(&choices, revealed);
-    warnings.extend(remarks);
+    let (mut request, plan_warnings) = plan.finish(&choices, revealed);
+    warnings.extend(plan_warnings);
     if arguments.before_restore {
         check_complete(arguments, &sources, &request)?;
     }
@@ -159,7 +158,7 @@ pub async fn prepare(
     // --before-restore brings back the values that restoring a backup has reverted. They are written as `env set` would
     // write them, because an import has two unwanted effects: it skips each value that equals the last import's, and
     // its values would outrank the application's files in later imports.
-    if arguments.before_restore && !is_first {
+    if arguments.before_restore && !is_first_import {
         request.import = false;
         request.overwrite = false;
         request.left_out.clear();
@@ -172,12 +171,12 @@ pub async fn prepare(
         comments,
         sources,
         files,
-        is_first,
+        is_first_import,
         converts_documents,
     })
 }
 
-fn choices_of(arguments: &ImportVariables) -> Choices {
+fn import_choices(arguments: &ImportVariables) -> Choices {
     Choices {
         tool: Tool::Cfgctl,
         reader: arguments.reader,
@@ -276,11 +275,11 @@ pub async fn run(
     }
 
     let chosen_files = &[];
-    let import = prepare(
+    let import = prepare_import(
         client,
         connection,
         arguments,
-        &reader_for(path),
+        &site_reader_for(path),
         chosen_files,
         output,
     )
@@ -288,7 +287,7 @@ pub async fn run(
     check::refuse_if(arguments.writing.intent.strict, &import.warnings)?;
     if import.request.variables.is_empty() {
         check::print(&import.warnings);
-        if import.is_first {
+        if import.is_first_import {
             return Err(Failure::invalid(cause!(
                 "{} has no variable to import",
                 path.display()
@@ -296,11 +295,11 @@ pub async fn run(
         }
         return output.print("nothing to change".to_owned(), json!({ "variables": [] }));
     }
-    if import.is_first {
+    if import.is_first_import {
         warn_of_saved_copy(client, environment, &import.sources, is_dry_run)?;
     }
 
-    let results = write(
+    let results = write_and_report(
         client,
         environment,
         import.request,
@@ -315,7 +314,7 @@ pub async fn run(
     if has_secrets {
         warn_of_other_users(client, environment, path, output).await;
     }
-    if import.is_first && !is_dry_run && !output.is_json() {
+    if import.is_first_import && !is_dry_run && !output.is_json() {
         let directory = (is_directory && !import.files.is_empty()).then_some(path);
         suggest_link(environment, directory, import.converts_documents);
         if has_secrets {
@@ -391,7 +390,7 @@ pub async fn store_descriptions(
 
 /// Returns the reader for the files at `path`. A linked directory may have files that only the users of its link can
 /// read.
-fn reader_for(path: &Path) -> SiteReader {
+fn site_reader_for(path: &Path) -> SiteReader {
     let links = Links::new(readable_links());
     let place = std::path::absolute(path)
         .ok()

@@ -2,7 +2,7 @@
 //!
 //! A link gives an environment's variables to the PHP scripts in one directory of this host. `cfgstore_site::link`
 //! checks and writes the links, and `print::env::links` prints the results. This file adds what needs the command's
-//! connection. An *environment* is a named set of variables in the store, such as `shop/prod`.
+//! connection.
 
 use std::path::Path;
 
@@ -25,13 +25,15 @@ use crate::clients;
 use crate::failure::Failure;
 use crate::joined::JoinedHost;
 use crate::output::Output;
-use crate::print::env::links::{self as print, ListedLink};
+use crate::print::env::links::{
+    LinkRow, print_linked, print_links, print_restored_files, print_unlinked, report_refusal,
+};
 use crate::steps::way_back;
 use crate::time::seconds;
 
 pub async fn run(connection: &Connection, command: LinksCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
-        LinksCommand::Link(arguments) => link(connection, arguments, output).await,
+        LinksCommand::Link(arguments) => run_link(connection, arguments, output).await,
         LinksCommand::Unlink {
             directory,
             force,
@@ -39,20 +41,20 @@ pub async fn run(connection: &Connection, command: LinksCommand, output: &mut Ou
         } => {
             let mut restored = None;
             if restore_files {
-                restored = Some(restore(connection, &directory, force, output)?);
+                restored = Some(restore_dotenv_files(connection, &directory, force, output)?);
             }
-            unlink(connection, &directory, force, restored, output).await
+            run_unlink(connection, &directory, force, restored, output).await
         }
-        LinksCommand::Links => list(connection, output),
+        LinksCommand::Links => list_links(connection, output),
     }
 }
 
-async fn link(connection: &Connection, arguments: NewLink, output: &mut Output) -> Result<(), Failure> {
+async fn run_link(connection: &Connection, arguments: NewLink, output: &mut Output) -> Result<(), Failure> {
     // A site that `env setup` has moved may have several links. Its root directory stands for all of them.
-    let present = readable_links();
+    let existing_links = readable_links();
     let mut directories = Vec::new();
     for named in &arguments.directories {
-        match SiteRecord::find_linked(named, &present)? {
+        match SiteRecord::find_linked(named, &existing_links)? {
             Some(site) => directories.extend(site.directories),
             None => directories.push(named.clone()),
         }
@@ -83,32 +85,38 @@ async fn link(connection: &Connection, arguments: NewLink, output: &mut Output) 
 
     // `way_back::watch` runs the future, and warns if the store can then no longer be downgraded to an older cfgstore.
     // Adding unix users can have that effect.
-    let proof = None;
-    let making = make(connection, &options, proof, output);
+    let final_check = None;
+    let create_future = create_links(connection, &options, final_check, output);
     let adds_users = !options.users.is_empty() || !options.writers.is_empty();
-    let made = if adds_users && !options.force {
-        way_back::watch(&clients::connect(connection)?, making).await?
+    let written_links = if adds_users && !options.force {
+        way_back::watch(&clients::connect(connection)?, create_future).await?
     } else {
-        making.await?
+        create_future.await?
     };
 
-    let covered = Vec::from_iter(made.lines.new.iter().map(|link| link::covered(link, &made.all)));
-    print::linked(&made, &covered, lists_covered_folders, output)?;
+    let covered = Vec::from_iter(
+        written_links
+            .lines
+            .new
+            .iter()
+            .map(|link| link::covered(link, &written_links.all)),
+    );
+    print_linked(&written_links, &covered, lists_covered_folders, output)?;
     if !options.no_cache_config
         && !options.force
-        && let Some(advice) = made.lines.new.iter().find_map(CacheAdvice::of)
+        && let Some(advice) = written_links.lines.new.iter().find_map(CacheAdvice::of)
     {
         output.warn(&advice.to_string());
     }
     Ok(())
 }
 
-/// Checks and writes the links. `env setup` passes a `proof`, which tries the application before they are written. With
-/// --force, the variables are not read.
-pub async fn make(
+/// Checks and writes the links. `env setup` passes a `final_check`, which tries the application before they are
+/// written. With --force, the variables are not read.
+pub async fn create_links(
     connection: &Connection,
     options: &LinkOptions,
-    proof: Option<FinalCheck<'_>>,
+    final_check: Option<FinalCheck<'_>>,
     output: &mut Output,
 ) -> Result<WrittenLinks, Failure> {
     let store = clients::store_access(connection);
@@ -118,8 +126,8 @@ pub async fn make(
     if !options.force {
         variables = Some(read_with_grant(connection, &options.environment, output).await?);
     }
-    let made = links.make(variables.as_ref(), proof).await;
-    made.map_err(|refused| print::refusal(refused, output))
+    let written_links = links.make(variables.as_ref(), final_check).await;
+    written_links.map_err(|refused| report_refusal(refused, output))
 }
 
 /// Reads the environment as this host's sites would. A host in a cluster needs a *grant* to decrypt the secrets. If it
@@ -164,7 +172,7 @@ async fn read_with_grant(
 }
 
 /// `--restore-files`: writes the stored variables back into the site's dotenv files, and returns them.
-fn restore(
+fn restore_dotenv_files(
     connection: &Connection,
     directory: &Path,
     is_forced: bool,
@@ -183,7 +191,7 @@ fn restore(
 
     // Print the files that were written, even if a later one has failed.
     let written = restoring.write();
-    print::restored(&restoring.restored, output)?;
+    print_restored_files(&restoring.restored, output)?;
     written?;
     if !is_forced {
         // PHP's opcache may still have Symfony's `.env.local.php` from before the variables were written back.
@@ -193,7 +201,7 @@ fn restore(
 }
 
 /// Removes a link. `restored` has the variables that --restore-files has just written into the site's files.
-async fn unlink(
+async fn run_unlink(
     connection: &Connection,
     directory: &Path,
     is_forced: bool,
@@ -206,39 +214,39 @@ async fn unlink(
         clients::options(connection, autostart)?;
     }
     match link::unlink(&clients::store_access(connection), directory, is_forced, restored).await {
-        Ok(unlinked) => print::unlinked(&unlinked, output),
-        Err(refused) => Err(print::refusal(refused, output)),
+        Ok(unlinked) => print_unlinked(&unlinked, output),
+        Err(refused) => Err(report_refusal(refused, output)),
     }
 }
 
 /// Prints each link with two kinds of problems: running processes that keep old values after a change, and reasons why
 /// PHP may not get the variables at all.
-fn list(connection: &Connection, output: &mut Output) -> Result<(), Failure> {
-    let all = LinksFile::read()?;
-    if all.is_empty() {
-        return print::list(&[], output);
+fn list_links(connection: &Connection, output: &mut Output) -> Result<(), Failure> {
+    let all_links = LinksFile::read()?;
+    if all_links.is_empty() {
+        return print_links(&[], output);
     }
 
     let store = clients::store_access(connection);
-    let commands = link::running(&all);
+    let commands = link::running(&all_links);
     let servers = HostServers::find(store.options.as_ref(), store.timeout);
     let usage = store
         .options
         .and_then(|options| HostUsage::find(&options, &commands));
 
-    let mut listed = Vec::new();
-    for link in all.lines() {
+    let mut rows = Vec::new();
+    for link in all_links.lines() {
         let obstacles = servers.serving(link).obstacles.into_iter();
         let mut findings =
             Vec::from_iter(obstacles.map(|obstacle| without_extension(&link.directory, obstacle)));
         if let Some((usage, name)) = usage.as_ref().zip(link::environment_of(link)) {
-            findings.extend(usage.findings(&name, all.lines()));
+            findings.extend(usage.findings(&name, all_links.lines()));
         }
-        listed.push(ListedLink {
+        rows.push(LinkRow {
             link,
             not_following: link::not_following(&commands, link),
             findings,
         });
     }
-    print::list(&listed, output)
+    print_links(&rows, output)
 }

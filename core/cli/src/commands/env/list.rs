@@ -11,7 +11,7 @@ use cfgstore_client::{Client, Error, ErrorKind};
 use serde::Serialize;
 use serde_json::json;
 
-use super::reading::{ReadVariables, suggest_host_copy};
+use super::reading::{EncryptedVariables, suggest_host_copy};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::stderr;
@@ -31,19 +31,19 @@ struct ListedVariable {
 }
 
 /// The variables of one environment.
-struct Column {
+struct EnvironmentColumn {
     environment: String,
     variables: BTreeMap<String, ListedVariable>,
 }
 
-pub async fn environments(client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let all = client.environments().await?;
-    if all.is_empty() && !output.is_json() {
+pub async fn print_environments(client: &Client, output: &mut Output) -> Result<(), Failure> {
+    let environments = client.environments().await?;
+    if environments.is_empty() && !output.is_json() {
         stderr::hint(
             "there is no environment that you may use; `cfgctl env setup` or `cfgctl env create` makes one",
         );
     }
-    for environment in all {
+    for environment in environments {
         let json = json!({
             "environment": environment.name, "allowed": environment.allowed, "may_reveal": environment.may_reveal,
         });
@@ -54,14 +54,14 @@ pub async fn environments(client: &Client, output: &mut Output) -> Result<(), Fa
 
 /// Prints the variables of the environment `name`, or of all environments below it. `reveals` asks for the secrets in
 /// plaintext, and `from_host_copy` reads this host's copy instead of the store.
-pub async fn variables(
+pub async fn print_variables(
     client: &Client,
     name: &Name,
     reveals: bool,
     from_host_copy: bool,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let all = if from_host_copy {
+    let environments = if from_host_copy {
         vec![name.clone()]
     } else {
         let declared = client.environments().await.map_err(suggest_host_copy)?;
@@ -72,18 +72,19 @@ pub async fn variables(
     };
 
     let mut columns = Vec::new();
-    for environment in &all {
+    for environment in &environments {
         if environment.prefix().starts_with(&name.prefix()) {
             let newest_revision = 0;
-            let variables = ReadVariables::read(client, environment, newest_revision, from_host_copy).await?;
-            columns.push(Column {
+            let variables =
+                EncryptedVariables::read(client, environment, newest_revision, from_host_copy).await?;
+            columns.push(EnvironmentColumn {
                 environment: environment.to_string(),
-                variables: listed_variables(&variables, reveals).await?,
+                variables: describe_variables(&variables, reveals).await?,
             });
         }
     }
     if columns.is_empty() {
-        let message = undeclared(name, all.iter().map(Name::as_str));
+        let message = undeclared(name, environments.iter().map(Name::as_str));
         return Err(Error::new(ErrorKind::NotFound, message).into());
     }
 
@@ -93,29 +94,29 @@ pub async fn variables(
         }
         return Ok(());
     }
-    let cuts_values = columns.len() > 1 && !reveals;
-    Ok(output.table("", rows(&columns, cuts_values))?)
+    let truncates_values = columns.len() > 1 && !reveals;
+    Ok(output.table("", table_rows(&columns, truncates_values))?)
 }
 
-/// Returns the table's head, and a row for each name that any of the environments has.
-fn rows(columns: &[Column], cuts_values: bool) -> Vec<Vec<String>> {
-    let mut head = vec!["NAME".to_owned()];
-    head.extend(columns.iter().map(|column| column.environment.clone()));
+/// Returns the table's header, and a row for each name that any of the environments has.
+fn table_rows(columns: &[EnvironmentColumn], truncates_values: bool) -> Vec<Vec<String>> {
+    let mut header = vec!["NAME".to_owned()];
+    header.extend(columns.iter().map(|column| column.environment.clone()));
 
-    let mut rows = vec![head];
+    let mut rows = vec![header];
     for name in BTreeSet::from_iter(columns.iter().flat_map(|column| column.variables.keys())) {
         let mut row = vec![name.clone()];
         row.extend(
             columns
                 .iter()
-                .map(|column| cell(column.variables.get(name), cuts_values)),
+                .map(|column| format_cell(column.variables.get(name), truncates_values)),
         );
         rows.push(row);
     }
     rows
 }
 
-fn cell(variable: Option<&ListedVariable>, cuts_values: bool) -> String {
+fn format_cell(variable: Option<&ListedVariable>, truncates_values: bool) -> String {
     let Some(variable) = variable else {
         return "<missing>".to_owned();
     };
@@ -123,7 +124,7 @@ fn cell(variable: Option<&ListedVariable>, cuts_values: bool) -> String {
         None if variable.empty => "<empty secret>".to_owned(),
         None if variable.uses.is_empty() => "<secret>".to_owned(),
         None => format!("<secret, uses {}>", variable.uses.join(" ")),
-        Some(text) if cuts_values && text.chars().count() > MAX_CELL_CHARS => {
+        Some(text) if truncates_values && text.chars().count() > MAX_CELL_CHARS => {
             format!("{text:.MAX_CELL_CHARS$}…")
         }
         Some(text) => text.to_owned(),
@@ -131,8 +132,8 @@ fn cell(variable: Option<&ListedVariable>, cuts_values: bool) -> String {
 }
 
 /// Prepares the variables for printing. Secrets are decrypted only with `reveals`.
-async fn listed_variables(
-    variables: &ReadVariables<'_>,
+async fn describe_variables(
+    variables: &EncryptedVariables<'_>,
     reveals: bool,
 ) -> Result<BTreeMap<String, ListedVariable>, Error> {
     let mut shown = variables.stored.clone();
@@ -141,7 +142,7 @@ async fn listed_variables(
 
     // References such as `${DB_HOST}` are shown unresolved.
     let as_written = |text: &Text| text.as_literal().map_or_else(|| text.template(), str::to_owned);
-    let mut listed = BTreeMap::new();
+    let mut described = BTreeMap::new();
     for (name, stored) in &variables.stored {
         let variable = ListedVariable {
             secret: stored.is_secret(),
@@ -149,7 +150,7 @@ async fn listed_variables(
             value: texts.get(name).map(as_written),
             uses: stored.uses().into_iter().map(str::to_owned).collect(),
         };
-        listed.insert(name.clone(), variable);
+        described.insert(name.clone(), variable);
     }
-    Ok(listed)
+    Ok(described)
 }

@@ -8,13 +8,12 @@
 //! waits until the host's copy equals the store, and is refused if it would change a value.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::environment::{Name, Stored, Text, resolve};
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::seal::Keyring;
-use cfgstore_client::{Client, Error, ErrorKind, Options, cause};
+use cfgstore_client::{Client, Error, ErrorKind, Options};
 use cfgstore_common::listed;
 use cfgstore_link_fallback::{Overrides, SavedFolder, SealedOverrides};
 use cfgstore_links::Links;
@@ -24,7 +23,8 @@ use cfgstore_local::environment::Variables;
 use cfgstore_write_warnings::{TypedVariable, is_secret_variable};
 use serde_json::json;
 
-use super::variables::{Assignment, assignments, require};
+use super::variables::{Assignment, check_variable_exists, parse_assignments};
+use super::wording::overrides::{OverrideError, missing_keys_error, write_error};
 use super::wording::{Hint, Warning};
 use crate::arguments::Connection;
 use crate::arguments::env::Override;
@@ -39,12 +39,12 @@ use cfgstore_site::php::Php;
 
 /// The time that running processes need to notice a changed file: their polling interval, plus a margin for their
 /// coarse clock.
-const READ_TIME: Duration = Duration::from_millis(CHECK_EVERY_MS + 20);
+const RELOAD_DELAY: Duration = Duration::from_millis(CHECK_EVERY_MS + 20);
 /// The timeout for the question to the store in [`warn_of_changed_values`]. It is short, because the answer only
 /// chooses the wording of a warning.
-const WARNING_TIMEOUT: Duration = Duration::from_secs(2);
+const STORE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause between two comparisons for `--when-current`.
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub async fn run(connection: &Connection, arguments: &Override, output: &mut Output) -> Result<(), Failure> {
     let environment = &arguments.environment;
@@ -58,21 +58,21 @@ pub async fn run(connection: &Connection, arguments: &Override, output: &mut Out
         let variables = read_without_overrides(&options, environment)?;
         let present =
             SealedOverrides::read(&paths, environment)?.open(environment, variables.keyring.as_ref())?;
-        return print(environment, &present, output);
+        return print_overrides(environment, &present, output);
     }
 
     if arguments.when_current {
         wait_until_current(&options, environment).await?;
-        let names = changed_by_removal(&options, &paths, environment, &arguments.variables)?;
+        let names = names_changed_by_removal(&options, &paths, environment, &arguments.variables)?;
         if !names.is_empty() {
-            return Err(Failure::unconfirmed(cause!("the overrides stay, because the store has another value for {names}").hint("store this host's values with `cfgctl env set`, or leave out --when-current to return to the stored ones")));
+            return Err(OverrideError::DiffersFromStore { names }.into());
         }
     }
 
     let overrides = update_file(arguments, &options, &paths)?;
     // Report success only once the running processes have had time to read the file.
-    std::thread::sleep(READ_TIME);
-    print(environment, &overrides, output)?;
+    std::thread::sleep(RELOAD_DELAY);
+    print_overrides(environment, &overrides, output)?;
 
     warn_of_old_processes(&options, environment);
     if !arguments.remove {
@@ -91,10 +91,10 @@ fn update_file(arguments: &Override, options: &Options, paths: &HostPaths) -> Re
     let assigned = if arguments.remove {
         Vec::new()
     } else {
-        assignments(&arguments.variables)?
+        parse_assignments(&arguments.variables)?
     };
 
-    let _lock = SealedOverrides::lock(paths).map_err(|error| unwritable(paths, &error))?;
+    let _lock = SealedOverrides::lock(paths).map_err(|error| write_error(paths, &error))?;
     let removes_all = arguments.remove && arguments.variables.is_empty();
     let (overrides, sealed) = if removes_all {
         // Removing all overrides needs no decryption. So it works even if the file is damaged, or if the host has lost
@@ -103,12 +103,12 @@ fn update_file(arguments: &Override, options: &Options, paths: &HostPaths) -> Re
         warn_of_changed_values(options, paths, environment, all_overrides);
         (Overrides::default(), SealedOverrides::default())
     } else {
-        changed_overrides(arguments, assigned, options, paths)?
+        apply_changes(arguments, assigned, options, paths)?
     };
 
     sealed
         .write(paths, environment)
-        .map_err(|error| unwritable(paths, &error))?;
+        .map_err(|error| write_error(paths, &error))?;
     Ok(overrides)
 }
 
@@ -135,13 +135,9 @@ async fn wait_until_current(options: &Options, environment: &Name) -> Result<(),
             Err(error) => return Err(error.into()),
         };
         if Instant::now() >= deadline {
-            return Err(Failure::unconfirmed(
-                cause!("the overrides stay, because this host is not current")
-                    .because(cause)
-                    .hint("repeat this command once `sudo cfgctl doctor` finds no problem"),
-            ));
+            return Err(OverrideError::HostNotCurrent { cause }.into());
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -158,22 +154,8 @@ fn read_without_overrides(options: &Options, environment: &Name) -> Result<Varia
     }
 }
 
-fn unwritable(paths: &HostPaths, error: &io::Error) -> Failure {
-    let message = cause!(
-        "cannot change the overrides in {}: {error}",
-        paths.data_dir().display()
-    );
-    match error.kind() {
-        io::ErrorKind::PermissionDenied => Error::new(ErrorKind::Denied, message.hint("use sudo")).into(),
-        io::ErrorKind::NotFound => Failure::invalid(message.hint(
-            "overrides need a host whose socket is in its data directory, which rules out a container",
-        )),
-        _ => Failure::invalid(message.hint("it needs a writable disk with a little space")),
-    }
-}
-
 /// Returns the overrides after the command's additions or removals, both as they are and encrypted for the file.
-fn changed_overrides(
+fn apply_changes(
     arguments: &Override,
     assigned: Vec<Assignment<'_>>,
     options: &Options,
@@ -187,18 +169,15 @@ fn changed_overrides(
     if arguments.remove {
         for name in &arguments.variables {
             if overrides.remove(name).is_none() {
-                return Err(Failure::invalid(
-                    cause!("nothing was removed, because one of these is not the name of an override")
-                        .hint(format!("`sudo cfgctl env override {environment}` lists them")),
-                ));
+                return Err(OverrideError::UnknownOverride { environment }.into());
             }
         }
         warn_of_changed_values(options, paths, environment, &arguments.variables);
     } else {
         for assignment in assigned {
             let name = assignment.name;
-            let text = checked_text(assignment, arguments, &variables)?;
-            let stored = stored_form(environment, name, text, &variables, &overrides, keyring)?;
+            let text = parse_and_check_value(assignment, arguments, &variables)?;
+            let stored = encode_override(environment, name, text, &variables, &overrides, keyring)?;
             overrides.insert(name.to_owned(), stored);
         }
     }
@@ -228,17 +207,11 @@ fn shared_keyring<'a>(
         return Ok(keyring);
     }
 
-    let message = cause!(
-        "an override is encrypted, and this host or one of its access rules lacks the keys of {environment}"
-    );
-    Err(Error::new(
-        ErrorKind::Denied,
-        message.hint("an administrator gives them with `cfgctl env grant`"),
-    ))
+    Err(missing_keys_error(environment))
 }
 
 /// Refuses an unknown name and the likely mistakes in a value, and parses the value's references.
-fn checked_text(
+fn parse_and_check_value(
     assignment: Assignment<'_>,
     arguments: &Override,
     variables: &Variables,
@@ -248,11 +221,12 @@ fn checked_text(
         value,
         is_from_input,
     } = assignment;
-    require(name, &arguments.environment, &variables.stored).map_err(|error| match error.kind {
-        ErrorKind::NotFound => {
-            error.with_hint("only a stored variable can be overridden, so put a new one into the site's .env")
+    check_variable_exists(name, &arguments.environment, &variables.stored).map_err(|error| {
+        match error.kind {
+            ErrorKind::NotFound => error
+                .with_hint("only a stored variable can be overridden, so put a new one into the site's .env"),
+            _ => error,
         }
-        _ => error,
     })?;
     if arguments.literal {
         return Ok(Text::literal(value));
@@ -264,15 +238,13 @@ fn checked_text(
         stored: &variables.stored,
     };
     if let Some(cause) = typed.emptied_secret() {
-        return Err(Failure::invalid(
-            cause!("{cause}, as an undefined variable of the shell does")
-                .hint("if that is meant, add --literal"),
-        ));
+        return Err(OverrideError::EmptiedSecret {
+            cause: cause.to_string(),
+        }
+        .into());
     }
     if let Some(cause) = typed.broken_url() {
-        return Err(Failure::invalid(
-            cause.hint("choose another value, percent-encode it, or add --literal"),
-        ));
+        return Err(OverrideError::BrokenUrl { cause }.into());
     }
 
     // A generated password from standard input may contain `${` by chance.
@@ -287,7 +259,7 @@ fn checked_text(
 ///
 /// A reference such as `${DB_HOST}` is replaced by its present value. The store does not know of overrides, so it would
 /// not keep anybody from deleting `DB_HOST`.
-fn stored_form(
+fn encode_override(
     environment: &Name,
     name: &str,
     text: Text,
@@ -305,9 +277,7 @@ fn stored_form(
     texts.insert(name.to_owned(), text);
     let text = Text::literal(resolve(environment, &texts)?.remove(name).unwrap_or_default());
     if has_references {
-        check::print(&[format!(
-            "{name} takes the present values of its references, and does not follow them"
-        )]);
+        Warning::OverrideResolvesReferences { name }.print();
     }
     if !is_secret {
         return Ok(Stored::Plain(text));
@@ -317,7 +287,7 @@ fn stored_form(
 
 /// Returns the names of the variables whose values would change on this host if the overrides in `removed` were gone,
 /// as a list for a message. The text is empty if there are none. An empty `removed` stands for all overrides.
-fn changed_by_removal(
+fn names_changed_by_removal(
     options: &Options,
     paths: &HostPaths,
     environment: &Name,
@@ -338,13 +308,13 @@ fn changed_by_removal(
 /// Warns if removing these overrides changes any values, and says whether the host's copy is known to equal the store.
 /// An empty `removed` stands for all overrides.
 fn warn_of_changed_values(options: &Options, paths: &HostPaths, environment: &Name, removed: &[String]) {
-    let names = changed_by_removal(options, paths, environment, removed).unwrap_or_default();
+    let names = names_changed_by_removal(options, paths, environment, removed).unwrap_or_default();
     if names.is_empty() {
         return;
     }
 
     let ask_store = |source: &mut Source| {
-        let client = source.client(WARNING_TIMEOUT).ok()?;
+        let client = source.client(STORE_CHECK_TIMEOUT).ok()?;
         client
             .run(async |client| client.variables(environment, 0).await)
             .ok()
@@ -368,7 +338,7 @@ fn warn_of_old_extensions(timeout: Duration) {
     }
 }
 
-fn print(environment: &Name, overrides: &Overrides, output: &mut Output) -> Result<(), Failure> {
+fn print_overrides(environment: &Name, overrides: &Overrides, output: &mut Output) -> Result<(), Failure> {
     let shown = BTreeMap::from_iter(overrides.iter().map(|(name, stored)| match stored {
         Stored::Plain(text) => (name, text.as_literal()),
         Stored::Secret { .. } => (name, None),

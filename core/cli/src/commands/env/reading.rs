@@ -1,7 +1,7 @@
 //! Reads an environment for `env get`, `list`, `export` and `run`, either from the store or from this host's copy.
 //!
-//! An environment is a named set of variables. The host's copy has the values that its sites get, and can be read while
-//! the store is down. It includes the *overrides*, which are values that outrank the stored ones on this host alone.
+//! The host's copy has the values that its sites get, and can be read while the store is down. It includes the
+//! *overrides*, which are values that outrank the stored ones on this host alone.
 
 use std::collections::BTreeMap;
 
@@ -17,26 +17,26 @@ use crate::steps::{check, way_back};
 use cfgstore_site::host_server::{no_copy, with_source};
 
 /// An environment's variables, whose secrets are still encrypted, and the means to decrypt them.
-pub struct ReadVariables<'a> {
+pub struct EncryptedVariables<'a> {
     pub stored: Variables,
     client: &'a Client,
     environment: &'a Name,
     /// The host's copy with its encryption keys, or `None` if the variables come from the store.
-    on_host: Option<local::Variables>,
+    host_copy: Option<local::Variables>,
 }
 
-impl<'a> ReadVariables<'a> {
+impl<'a> EncryptedVariables<'a> {
     /// Reads the variables, and warns if this host overrides some. A `revision` of 0 is the newest.
     pub async fn read(
         client: &'a Client,
         environment: &'a Name,
         revision: i64,
         from_host_copy: bool,
-    ) -> Result<ReadVariables<'a>> {
+    ) -> Result<EncryptedVariables<'a>> {
         if from_host_copy {
-            let (variables, _) = read_host(client.options(), environment)?;
+            let (variables, _) = read_host_copy(client.options(), environment)?;
             warn_of_overrides(&variables);
-            return Ok(ReadVariables::of_host(client, environment, variables));
+            return Ok(EncryptedVariables::from_local(client, environment, variables));
         }
 
         let is_newest = revision == 0;
@@ -48,40 +48,40 @@ impl<'a> ReadVariables<'a> {
         // those in a warning, so a failure to read it is ignored.
         if is_newest
             && has_overrides(client.options(), environment)
-            && let Ok((variables, _)) = read_host(client.options(), environment)
+            && let Ok((variables, _)) = read_host_copy(client.options(), environment)
         {
             let names = listed(variables.overridden);
             Warning::OverriddenHere { names }.print();
         }
 
-        Ok(ReadVariables {
+        Ok(EncryptedVariables {
             stored,
             client,
             environment,
-            on_host: None,
+            host_copy: None,
         })
     }
 
     /// Takes variables from this host, which come with their encryption keys.
-    pub fn of_host(
+    pub fn from_local(
         client: &'a Client,
         environment: &'a Name,
         variables: local::Variables,
-    ) -> ReadVariables<'a> {
-        ReadVariables {
+    ) -> EncryptedVariables<'a> {
+        EncryptedVariables {
             stored: variables.stored.clone(),
             client,
             environment,
-            on_host: Some(variables),
+            host_copy: Some(variables),
         }
     }
 
     /// Decrypts the `wanted` part of the variables, with the host's keys or else by asking the store.
     pub async fn reveal(&self, wanted: Variables) -> Result<BTreeMap<String, Text>> {
-        if let Some(on_host) = &self.on_host {
+        if let Some(host_copy) = &self.host_copy {
             return wanted
                 .into_iter()
-                .map(|(name, stored)| on_host.open(&name, stored).map(|text| (name, text)))
+                .map(|(name, stored)| host_copy.open(&name, stored).map(|text| (name, text)))
                 .collect();
         }
 
@@ -119,7 +119,7 @@ pub fn suggest_override(error: Error) -> Error {
 }
 
 /// Reads this host's copy with its overrides. The [`Basis`] says whether it comes from shared memory or from a file.
-pub fn read_host(options: &Options, environment: &Name) -> Result<(local::Variables, Basis)> {
+pub fn read_host_copy(options: &Options, environment: &Name) -> Result<(local::Variables, Basis)> {
     match with_source(options.clone(), |source| source.environment(environment)) {
         None => Err(no_copy(environment)),
         Some(Err(error)) if is_outage(&error) => Err(no_copy(environment)),

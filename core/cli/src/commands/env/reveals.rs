@@ -13,9 +13,10 @@ use cfgstore_common::person::readable;
 use cfgstore_join::pb;
 use serde_json::{Value, json};
 
+use super::wording::Hint;
+use super::wording::reveals::{LogNote, describe_gap};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::stderr;
 use crate::time::utc;
 
 pub async fn run(
@@ -29,11 +30,11 @@ pub async fn run(
         environment: environment.iter().map(Name::as_str).collect(),
         person: person.unwrap_or_default(),
     };
-    let found = client.reveals(&request).await?;
+    let response = client.reveals(&request).await?;
     // If the record has nothing for the environment, check that it exists. Otherwise a misspelt name would look as if
     // nobody had read its secrets. A missing environment is only a warning, because it may have been deleted.
     if let Some(name) = environment
-        && found
+        && response
             .reveals
             .iter()
             .all(|reveal| reveal.environment != name.as_str())
@@ -44,22 +45,20 @@ pub async fn run(
 
     if output.is_json() {
         return Ok(output.json(&json!({
-            "since": time(found.since_unix_ms),
-            "reveals": Value::from_iter(found.reveals.iter().map(reveal_json)),
-            "gaps": Value::from_iter(found.gaps.iter().map(gap_json)),
+            "since": format_time(response.since_unix_ms),
+            "reveals": Value::from_iter(response.reveals.iter().map(reveal_json)),
+            "gaps": Value::from_iter(response.gaps.iter().map(gap_json)),
         }))?);
     }
-    print_record(&found.reveals, found.since_unix_ms, &found.gaps, output)?;
+    print_reveal_log(&response.reveals, response.since_unix_ms, &response.gaps, output)?;
     if !request.person.is_empty() {
-        name_others(client, &request, &found.reveals).await;
+        hint_at_other_names(client, &request, &response.reveals).await;
     }
-    stderr::hint(
-        "programs that decrypt on their host leave no record; `cfgctl env access ENV` lists their unix users",
-    );
+    Hint::HostDecryptionIsUnrecorded.print();
     Ok(())
 }
 
-fn print_record(
+fn print_reveal_log(
     reveals: &[pb::RecordedReveal],
     since_unix_ms: i64,
     gaps: &[pb::RevealGap],
@@ -68,7 +67,7 @@ fn print_record(
     if reveals.is_empty() {
         output.line("No such reveal is recorded.")?;
     } else {
-        let head = [
+        let header = [
             "FIRST",
             "LAST",
             "TIMES",
@@ -79,25 +78,29 @@ fn print_record(
             "SECRETS",
         ]
         .map(String::from);
-        output.table("", [head].into_iter().chain(reveals.iter().map(row)))?;
+        output.table("", [header].into_iter().chain(reveals.iter().map(reveal_row)))?;
     }
 
-    match time(since_unix_ms) {
-        Some(since) => output.line(&format!("The record began at {since}. Only the members' audit logs have earlier reveals."))?,
-        None => output.line("The record has not begun, or was lost with the restore of an earlier backup. It begins with the next reveal while all members run version 0.5. See their audit logs.")?,
+    match format_time(since_unix_ms) {
+        Some(since) => output.line(&LogNote::BeganAt { since }.to_string())?,
+        None => output.line(&LogNote::NotBegun.to_string())?,
     }
     for gap in gaps {
-        output.line(&format!("Gap: {}.", describe(gap)))?;
+        output.line(&format!("Gap: {}.", describe_gap(gap)))?;
     }
     Ok(())
 }
 
 /// With `--person`, hints at the other names in the record. One person may have a unix user, a login and an account
 /// of the console, and reveals under sudo count as root's.
-async fn name_others(client: &Client, asked: &pb::ListRevealsRequest, shown: &[pb::RecordedReveal]) {
+async fn hint_at_other_names(
+    client: &Client,
+    request: &pb::ListRevealsRequest,
+    shown: &[pb::RecordedReveal],
+) {
     let everybody = pb::ListRevealsRequest {
         person: String::new(),
-        ..asked.clone()
+        ..request.clone()
     };
     let all = client.reveals(&everybody).await.unwrap_or_default().reveals;
     let others = all
@@ -107,18 +110,16 @@ async fn name_others(client: &Client, asked: &pb::ListRevealsRequest, shown: &[p
         others.map(|reveal| readable(&reveal.person).to_string()),
     ));
     if !names.is_empty() {
-        stderr::hint(&format!(
-            "the record also names {names}; if this person has used sudo or another of these names, ask again without --person"
-        ));
+        Hint::AskWithoutPerson { names }.print();
     }
 }
 
 /// Formats a time, or returns `None` for 0, which the server sends for no time.
-fn time(unix_ms: i64) -> Option<String> {
+fn format_time(unix_ms: i64) -> Option<String> {
     (unix_ms != 0).then(|| utc(unix_ms))
 }
 
-fn row(reveal: &pb::RecordedReveal) -> [String; 8] {
+fn reveal_row(reveal: &pb::RecordedReveal) -> [String; 8] {
     let (environment, names) = match reveal.environment.as_str() {
         "" => ("all", "the recovery key".to_owned()),
         name => (name, reveal.names.join(" ")),
@@ -139,28 +140,11 @@ fn row(reveal: &pb::RecordedReveal) -> [String; 8] {
     ]
 }
 
-fn describe(gap: &pb::RevealGap) -> String {
-    let from = utc(gap.from_unix_ms);
-    let until = utc(gap.until_unix_ms);
-    match gap.cause.as_str() {
-        "dropped" => format!(
-            "{} reveals by {} from {from} to {until} gave way to later ones",
-            gap.count, gap.user
-        ),
-        "unwritten" => format!(
-            "the member {} may have failed to record reveals from {from} to {until}; see its audit log",
-            gap.member
-        ),
-        "restored" => format!("the store was restored, and lacks any reveal between {from} and that restore"),
-        _ => format!("the record was full, and lacks some reveals from {from} to {until}"),
-    }
-}
-
 fn reveal_json(reveal: &pb::RecordedReveal) -> Value {
     json!({
         "person": reveal.person,
         "from": reveal.place,
-        "environment": unless_empty(&reveal.environment),
+        "environment": non_empty(&reveal.environment),
         "recovery_key": reveal.environment.is_empty(),
         "revision": reveal.revision,
         "names": reveal.names,
@@ -173,14 +157,14 @@ fn reveal_json(reveal: &pb::RecordedReveal) -> Value {
 fn gap_json(gap: &pb::RevealGap) -> Value {
     json!({
         "cause": gap.cause,
-        "from": time(gap.from_unix_ms),
-        "until": time(gap.until_unix_ms),
-        "member": unless_empty(&gap.member),
-        "user": unless_empty(&gap.user),
+        "from": format_time(gap.from_unix_ms),
+        "until": format_time(gap.until_unix_ms),
+        "member": non_empty(&gap.member),
+        "user": non_empty(&gap.user),
         "count": (gap.count > 0).then_some(gap.count),
     })
 }
 
-fn unless_empty(text: &str) -> Option<&str> {
+fn non_empty(text: &str) -> Option<&str> {
     (!text.is_empty()).then_some(text)
 }

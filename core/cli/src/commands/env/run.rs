@@ -3,8 +3,7 @@
 //! The values come from the store, together with this host's overrides. While the store is down, the program starts
 //! with the host's copy, unless `--fresh` forbids that.
 //!
-//! An *override* is a value that outranks the stored one on this host alone. A *link* makes PHP's extension give an
-//! environment's variables to the scripts in a directory, or in a whole container.
+//! An *override* is a value that outranks the stored one on this host alone.
 
 mod recording;
 
@@ -25,14 +24,14 @@ use cfgstore_links::{Command, Process, SWITCH, file, mark};
 use cfgstore_local::environment::{Basis, has_own_secret};
 use serde_json::json;
 
-use super::reading::{has_overrides, read_host, warn_of_overrides};
+use super::reading::{has_overrides, read_host_copy, warn_of_overrides};
 use crate::arguments::Running;
 use crate::failure::{Failure, is_outage};
 use crate::output::Output;
 use crate::steps::host_copy::HostCopy;
 use crate::steps::program::{ProgramWithVariables, report_start};
 use crate::steps::restart::ProcessVariables;
-use recording::Recording;
+use recording::UsageRecorder;
 
 pub async fn run(
     client: &Client,
@@ -52,9 +51,9 @@ pub async fn run(
 
     // A container's own variables, as from `docker run -e`, outrank the environment to which the container is linked.
     // If this command names another environment, they were not meant for it, and the stored values win.
-    let of_container = variables_of_container(&withheld);
-    let outranking = if is_linked_to_container(environment)? {
-        of_container.clone()
+    let container_variables = variables_of_container(&withheld);
+    let container_overrides = if is_linked_to_container(environment)? {
+        container_variables.clone()
     } else {
         BTreeMap::new()
     };
@@ -66,19 +65,19 @@ pub async fn run(
     let reader = ValueReader {
         client,
         environment,
-        outranking,
+        container_overrides,
         blanks_secrets,
     };
-    let first = match reader.read_store().await {
+    let initial_values = match reader.read_store().await {
         Err(outage) if !running.fresh && is_outage(&outage) => reader.read_host_copy(&outage, output)?,
         result => result?,
     };
     if running.dry_run {
-        let names = Vec::from_iter(first.values.into_keys());
+        let names = Vec::from_iter(initial_values.values.into_keys());
         output.print(names.join("\n"), json!({ "names": names }))?;
         return Ok(ExitCode::SUCCESS);
     }
-    warn_of_replaced(environment, of_container, &first.values, output);
+    warn_of_replaced_container_variables(environment, container_variables, &initial_values.values, output);
 
     // Links are switched off for the program, because one must not add the variables of another environment.
     let mut settings = vec![(SWITCH, "off".into())];
@@ -86,15 +85,15 @@ pub async fn run(
         settings.push((RUN_ENVIRONMENT, environment.as_str().into()));
     }
 
-    // The recording tells `env status` which values the program has.
+    // The recorder tells `env status` which values the program has.
     let is_replaced_by_program = !running.watch;
-    let recording = RefCell::new(Recording::new(
+    let recorder = RefCell::new(UsageRecorder::new(
         client.options(),
         environment,
         is_replaced_by_program,
     ));
     let program = ProgramWithVariables {
-        starting: &|variables| recording.borrow_mut().record_start(variables),
+        starting: &|variables| recorder.borrow_mut().record_start(variables),
         client,
         running,
         settings,
@@ -102,14 +101,16 @@ pub async fn run(
         watched: vec![WatchOptions::prefix(environment.folder())],
     };
 
-    let prepare = |read: ProgramValues| {
+    let to_process_variables = |read: ProgramValues| {
         let variables = variables_for_program(environment, read.values, &names_of_outer_run);
-        recording.borrow_mut().note_read(&variables, read.fingerprint);
+        recorder.borrow_mut().record_read(&variables, read.fingerprint);
         variables
     };
-    let read_again = async || Ok(prepare(reader.read_store().await?));
-    let ended = program.run(prepare(first), read_again).await;
-    Ok(ended.unwrap_or_else(|error| report_start(&program.running.command[0], &error, output)))
+    let read_again = async || Ok(to_process_variables(reader.read_store().await?));
+    let result = program
+        .run(to_process_variables(initial_values), read_again)
+        .await;
+    Ok(result.unwrap_or_else(|error| report_start(&program.running.command[0], &error, output)))
 }
 
 /// The decrypted and resolved values for the program.
@@ -124,7 +125,7 @@ struct ValueReader<'a> {
     client: &'a Client,
     environment: &'a Name,
     /// The container's own variables, which replace the stored ones.
-    outranking: BTreeMap<String, String>,
+    container_overrides: BTreeMap<String, String>,
     /// Whether the program gets empty secrets, because it would write them to a file.
     blanks_secrets: bool,
 }
@@ -132,7 +133,7 @@ struct ValueReader<'a> {
 impl ValueReader<'_> {
     /// Returns the value that the program gets in place of the stored one, if any.
     fn replacement(&self, name: &str, is_secret: bool) -> Option<String> {
-        if let Some(own) = self.outranking.get(name) {
+        if let Some(own) = self.container_overrides.get(name) {
             return Some(own.clone());
         }
         (is_secret && self.blanks_secrets).then(String::new)
@@ -147,13 +148,13 @@ impl ValueReader<'_> {
         let mut fingerprint = Fingerprint::of(&stored);
 
         if has_overrides(client.options(), environment) {
-            let (on_host, _) = read_host(client.options(), environment)?;
-            warn_of_overrides(&on_host);
-            fingerprint = fingerprint.overridden(on_host.overrides_digest);
-            let overrides = on_host
+            let (host_copy, _) = read_host_copy(client.options(), environment)?;
+            warn_of_overrides(&host_copy);
+            fingerprint = fingerprint.overridden(host_copy.overrides_digest);
+            let overrides = host_copy
                 .stored
                 .into_iter()
-                .filter(|(name, _)| on_host.overridden.contains(name));
+                .filter(|(name, _)| host_copy.overridden.contains(name));
             stored.extend(overrides);
         }
         if stored.is_empty() {
@@ -180,7 +181,7 @@ impl ValueReader<'_> {
         };
         // If the container's own variables replace a secret, the program does not run with the stored secrets. A
         // special fingerprint tells `env status` so.
-        if has_own_secret(environment, &texts, &secrets, &self.outranking) {
+        if has_own_secret(environment, &texts, &secrets, &self.container_overrides) {
             fingerprint = Fingerprint::OWN_SECRET;
         }
 
@@ -193,7 +194,7 @@ impl ValueReader<'_> {
     /// Reads this host's copy, because the store has failed with `outage`. Without a copy, that failure is returned.
     fn read_host_copy(&self, outage: &Error, output: &mut Output) -> Result<ProgramValues, Error> {
         let options = self.client.options();
-        let (variables, basis) = match read_host(options, self.environment) {
+        let (variables, basis) = match read_host_copy(options, self.environment) {
             Err(error) if is_outage(&error) => return Err(outage.clone()),
             result => result?,
         };
@@ -220,14 +221,14 @@ impl ValueReader<'_> {
 }
 
 /// Warns of the container's own variables for which the program gets other values.
-fn warn_of_replaced(
+fn warn_of_replaced_container_variables(
     environment: &Name,
-    mut of_container: BTreeMap<String, String>,
+    mut container_variables: BTreeMap<String, String>,
     values: &BTreeMap<String, String>,
     output: &mut Output,
 ) {
-    of_container.retain(|name, own| values.get(name).is_some_and(|value| value != own));
-    let replaced = listed(of_container.into_keys());
+    container_variables.retain(|name, own| values.get(name).is_some_and(|value| value != own));
+    let replaced = listed(container_variables.into_keys());
     if !replaced.is_empty() {
         output.warn(&format!(
             "warning: {environment} replaces the container's {replaced}"

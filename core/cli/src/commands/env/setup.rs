@@ -19,7 +19,7 @@ use cfgstore_site::host_server::StoreAccess;
 use cfgstore_site::link::{self, LinkOptions, LinksFile, overrides_of};
 use cfgstore_site::setup::{ConfigProof, MovePlan, SetupOptions, StoreState};
 
-use super::access::warn_of_inheritance;
+use super::access::warn_of_inherited_grants;
 use super::import::{self, PreparedImport};
 use super::links;
 use super::write::check_older_readers;
@@ -27,7 +27,9 @@ use crate::arguments::Connection;
 use crate::arguments::env::{ImportVariables, Setup, Writing};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::print::env::setup::{self as print, Foreseen, Moved};
+use crate::print::env::setup::{
+    DryRunFindings, MoveOutcome, print_dry_run_findings, print_move_outcome, print_plan,
+};
 use crate::print::warnings;
 use crate::steps::{siblings, way_back};
 use crate::{clients, question};
@@ -40,21 +42,25 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
     let name = &arguments.environment;
     let client = &clients::connect(connection)?;
     let store = clients::store_access(connection);
-    let options = options_of(arguments);
+    let options = setup_options(arguments);
 
     // Plan the move. The import is only a dry run so far.
-    let plan = MovePlan::new(&options, &store_state(client, &store, name).await?, store.timeout)?;
+    let plan = MovePlan::new(
+        &options,
+        &read_store_state(client, &store, name).await?,
+        store.timeout,
+    )?;
     let mut import = None;
     let mut imported = Vec::new();
     if plan.needs_import(&options)? {
-        let prepared = prepare_import(client, connection, arguments, &plan, output).await?;
+        let prepared = prepare_site_import(client, connection, arguments, &plan, output).await?;
         let dry_run = true;
-        imported = write(client, &plan, &prepared, dry_run).await?;
+        imported = write_import(client, &plan, &prepared, dry_run).await?;
         import = Some(prepared);
     }
     let proof = ConfigProof::new(&plan, &options)?;
 
-    print::plan(&plan, &imported, &proof.users(), output)?;
+    print_plan(&plan, &imported, &proof.users(), output)?;
     warnings(plan.other_sites().as_slice());
     warnings(overrides_of(client.options(), name).as_slice());
     if let Some(import) = &import {
@@ -68,9 +74,9 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
     }
     question::confirm_unless(arguments.yes, "Move the application?")?;
 
-    // `links::make` calls `prove` just before it writes the links, with the variables that the site would get. `prove`
-    // runs the proof, and returns amended options if the link needs them. Its other results go into `proof_results`:
-    // the outcome of the proof, and the `gaps`, which are warnings about the site's variables.
+    // `links::create_links` calls `prove` just before it writes the links, with the variables that the site would get.
+    // `prove` runs the proof, and returns amended options if the link needs them. Its other results go into
+    // `proof_results`: the outcome of the proof, and the `gaps`, which are warnings about the site's variables.
     let proof_results = RefCell::default();
     let prove = |variables: &Resolved| {
         let proven = proof.run(variables)?;
@@ -79,36 +85,36 @@ pub async fn run(connection: &Connection, arguments: &Setup, output: &mut Output
         proof_results.replace((proven, plan.gaps(variables)));
         Ok(amended)
     };
-    let moving = async {
+    let move_future = async {
         if let Some(import) = &import {
             plan.record_import()?;
             let dry_run = false;
-            write(client, &plan, import, dry_run).await?;
+            write_import(client, &plan, import, dry_run).await?;
             // The move does not depend on the descriptions, so their failure is only a warning.
             let described =
                 import::store_descriptions(client, name, &import.comments, &imported, output).await;
             warnings(described.as_ref().err().map(Failure::message).as_slice());
-            warn_of_inheritance(client, name).await;
+            warn_of_inherited_grants(client, name).await;
         }
-        links::make(connection, &plan.link, Some(&prove), output).await
+        links::create_links(connection, &plan.link, Some(&prove), output).await
     };
     // `way_back::watch` runs the move, and warns if the store can then no longer be downgraded to an older cfgstore.
-    let made = way_back::watch(client, moving).await?;
+    let written_links = way_back::watch(client, move_future).await?;
     let (proven, gaps) = proof_results.take();
 
     let has_secrets = imported.iter().any(|variable| variable.secret);
-    let moved = Moved {
+    let outcome = MoveOutcome {
         proven,
         gaps: plan
-            .turn_on_cache(&made.lines.new[0])
+            .turn_on_cache(&written_links.lines.new[0])
             .into_iter()
             .chain(gaps)
             .collect(),
-        of_siblings: siblings::warnings(client, name).await,
-        next_steps: plan.next_steps(&options, client.options(), &made.all, has_secrets),
-        made,
+        sibling_warnings: siblings::warnings(client, name).await,
+        next_steps: plan.next_steps(&options, client.options(), &written_links.all, has_secrets),
+        written_links,
     };
-    print::moved(&plan, &moved, output)
+    print_move_outcome(&plan, &outcome, output)
 }
 
 /// Ends a dry run. It prints the problems that can be found without asking PHP or running the application.
@@ -132,19 +138,19 @@ fn report_dry_run(
         (store.options.clone()).and_then(|options| link::read(options, &plan.link.environment).ok())
     };
     let Some(variables) = variables else {
-        return print::foreseen(None, output);
+        return print_dry_run_findings(None, output);
     };
 
     let verdict = link::foresee(&plan.link, store, &variables)?;
-    let foreseen = Foreseen {
+    let findings = DryRunFindings {
         verdict,
         refusal: proof.foresee(&variables),
         gaps: plan.gaps(&variables),
     };
-    print::foreseen(Some(&foreseen), output)
+    print_dry_run_findings(Some(&findings), output)
 }
 
-fn options_of(arguments: &Setup) -> SetupOptions {
+fn setup_options(arguments: &Setup) -> SetupOptions {
     let link = LinkOptions {
         environment: arguments.environment.clone(),
         directories: arguments.directories.clone(),
@@ -181,7 +187,7 @@ fn options_of(arguments: &Setup) -> SetupOptions {
 
 /// Returns the facts that the plan needs: the unix user of this host's server, the stored `APP_ENV`, and whether the
 /// environment is empty.
-async fn store_state(client: &Client, store: &StoreAccess, name: &Name) -> Result<StoreState, Failure> {
+async fn read_store_state(client: &Client, store: &StoreAccess, name: &Name) -> Result<StoreState, Failure> {
     let newest_revision = 0;
     let (is_empty, variables) = match client.variables(name, newest_revision).await {
         Ok(variables) => (variables.is_empty(), variables),
@@ -205,7 +211,7 @@ async fn store_state(client: &Client, store: &StoreAccess, name: &Name) -> Resul
     })
 }
 
-async fn prepare_import(
+async fn prepare_site_import(
     client: &Client,
     connection: &Connection,
     arguments: &Setup,
@@ -229,7 +235,7 @@ async fn prepare_import(
     };
     let chosen = plan.site.sources().files;
 
-    let prepared = import::prepare(client, connection, &import, &plan.reader, &chosen, output).await?;
+    let prepared = import::prepare_import(client, connection, &import, &plan.reader, &chosen, output).await?;
     if prepared.request.variables.is_empty() {
         return Err(plan.without_variables().into());
     }
@@ -237,7 +243,7 @@ async fn prepare_import(
 }
 
 /// Sends the import to the store, and returns what becomes of each variable.
-async fn write(
+async fn write_import(
     client: &Client,
     plan: &MovePlan,
     import: &PreparedImport,

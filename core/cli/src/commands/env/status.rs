@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::fleet::environment_status;
-use cfgstore_client::{Client, Error, ErrorKind, cause};
+use cfgstore_client::{Client, cause};
 use cfgstore_common::listed;
 use cfgstore_join::pb::{EnvironmentOnHost, EnvironmentStatus, EnvironmentStatusRequest, UsageFinding};
 use cfgstore_link_usage::wording::{CURRENT, IGNORED_EDIT, LOST, state_of_host};
@@ -19,13 +19,16 @@ use cfgstore_links::file::readable_links;
 use cfgstore_links::{Link, Links};
 use serde_json::{Value, json};
 
+use super::wording::status::{
+    NOT_CHECKED_AFTER_RESTORE_NOTE, NOT_CHECKED_NOTE, NotCurrent, with_status_hint,
+};
 use crate::arguments::Connection;
 use crate::arguments::env::Status;
 use crate::clients;
 use crate::failure::{Failure, is_outage};
 use crate::joined::JoinedHost;
 use crate::output::Output;
-use crate::print::env::usage_json;
+use crate::print::env::usage_finding_json;
 use crate::steps::hosts::cell;
 use crate::time::seconds;
 use cfgstore_local::Source;
@@ -34,85 +37,82 @@ use cfgstore_site::link::{HostServers, HostUsage, IneffectiveEdit, edits_of, env
 use cfgstore_site::wording::{other_php, without_extension};
 
 /// The pause between two questions to the cluster.
-const PAUSE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A host reports on a change within this time.
-const ARRIVAL_TIME: Duration = Duration::from_secs(5);
+const HOST_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// After this time, --wait says which hosts it waits for, because somebody may have to act.
-const QUIET_TIME: Duration = Duration::from_secs(10);
-/// The notes that follow the verdict "current", and name the places that this command cannot see.
-const UNSEEN: &str = "Not seen: exported copies, other programs that a script or a container has started, and PHP without the extension or an edit of .env by hand, unless you ask with sudo on its host.";
-const UNSEEN_AFTER_RESTORE: &str = "This store comes from a backup. Not seen either: a host that has not reported since, unless it had joined with a token and the backup knew it, or a member that was running during the restore.";
+const PROGRESS_DELAY: Duration = Duration::from_secs(10);
 
 /// Polls the cluster until there is a verdict, and prints it. The command fails unless every host is current.
 pub async fn run(connection: &Connection, arguments: &Status, output: &mut Output) -> Result<(), Failure> {
     let name = &arguments.environment;
     let client = clients::connect(connection)?;
-    let began = Instant::now();
+    let started_at = Instant::now();
     let request = EnvironmentStatusRequest {
         environment: name.to_string(),
         lost_after_secs: arguments.lost_after.unwrap_or(0),
     };
     // Even without --wait, a change that is just reaching the hosts gets the time to arrive.
-    let limit = if arguments.wait {
+    let timeout = if arguments.wait {
         seconds(arguments.wait_timeout)
     } else {
-        ARRIVAL_TIME
+        HOST_REPORT_TIMEOUT
     };
 
-    let mut may_tell_progress = !output.is_json();
-    let mut own_host = OwnHostFindings::default();
+    let mut should_print_progress = !output.is_json();
+    let mut local_findings = LocalFindings::default();
     let mut examined_at: Option<Instant> = None;
     loop {
         // This host is examined less often than the cluster is asked.
-        if examined_at.is_none_or(|time| time.elapsed() > ARRIVAL_TIME) {
-            own_host = examine_own_host(connection, name)?;
+        if examined_at.is_none_or(|time| time.elapsed() > HOST_REPORT_TIMEOUT) {
+            local_findings = examine_local_host(connection, name)?;
             examined_at = Some(Instant::now());
         }
 
-        let waited = began.elapsed();
+        let waited = started_at.elapsed();
         let mut status = match environment_status(&client, &request).await {
-            Err(error) if arguments.wait && is_outage(&error) && began.elapsed() < limit => {
-                tokio::time::sleep(PAUSE).await;
+            Err(error) if arguments.wait && is_outage(&error) && started_at.elapsed() < timeout => {
+                tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             }
-            other => other.map_err(add_hint)?,
+            other => other.map_err(with_status_hint)?,
         };
-        add_to_own_host(&client, &mut status, &own_host).await;
+        merge_local_findings(&client, &mut status, &local_findings).await;
 
         // With --wait, the hosts' reports must be newer than this command. An older report could miss a link or an
         // override that the user has made just before.
         let is_stale = arguments.wait && Duration::from_millis(status.age_ms) > waited;
-        let mut obstacle = obstacle(&status);
-        if obstacle.is_none() && is_stale {
-            obstacle = Some("some hosts have not reported since this command began".into());
+        let mut not_current = reason_not_current(&status);
+        if not_current.is_none() && is_stale {
+            not_current = Some(NotCurrent::ReportsTooOld);
         }
 
         let keeps_waiting = if arguments.wait {
-            obstacle.is_some()
+            not_current.is_some()
         } else {
             status.is_arriving
         };
-        if !keeps_waiting || waited >= limit {
+        if !keeps_waiting || waited >= timeout {
             // cfgctl treats a closed pipe as success, so an error of printing is returned only if the verdict is good.
-            let printed = print(name, &status, obstacle.is_none(), output);
-            return match obstacle {
-                Some(why) => Err(Failure::unconfirmed(cause!(
-                    "old values of {name} may still be in use: {why}"
+            let printed = print_status(name, &status, not_current.is_none(), output);
+            return match not_current {
+                Some(reason) => Err(Failure::unconfirmed(cause!(
+                    "old values of {name} may still be in use: {reason}"
                 ))),
                 None => printed,
             };
         }
 
-        if waited > QUIET_TIME && may_tell_progress {
-            let has_told = tell_awaited_hosts(&status, output);
-            may_tell_progress = !has_told;
+        if waited > PROGRESS_DELAY && should_print_progress {
+            let has_printed = print_awaited_hosts(&status, output);
+            should_print_progress = !has_printed;
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Says what the first ten hosts with findings are waiting for, and returns whether there is such a host.
-fn tell_awaited_hosts(status: &EnvironmentStatus, output: &mut Output) -> bool {
+fn print_awaited_hosts(status: &EnvironmentStatus, output: &mut Output) -> bool {
     let is_awaited = |host: &&EnvironmentOnHost| host.state != LOST && !host.findings.is_empty();
     let awaited = Vec::from_iter(status.hosts.iter().filter(is_awaited).take(10));
 
@@ -120,7 +120,7 @@ fn tell_awaited_hosts(status: &EnvironmentStatus, output: &mut Output) -> bool {
         for finding in &host.findings {
             output.warn(&format!(
                 "waiting for {}: {}; {}",
-                title(host),
+                host_title(host),
                 finding.message,
                 finding.next_step
             ));
@@ -129,22 +129,9 @@ fn tell_awaited_hosts(status: &EnvironmentStatus, output: &mut Output) -> bool {
     !awaited.is_empty()
 }
 
-fn add_hint(error: Error) -> Error {
-    match error.kind {
-        ErrorKind::Unsupported => error.with_hint("this host's server and all members need cfgstore 0.5"),
-        ErrorKind::Denied => error.with_hint(
-            "ask as somebody who may change the environment; `cfgctl env links` shows this host's processes",
-        ),
-        _ if is_outage(&error) => {
-            error.with_hint("`sudo cfgctl env links` shows this host's processes without the store")
-        }
-        _ => error,
-    }
-}
-
 /// The findings of this command on its own host, which the host's server cannot see.
 #[derive(Default)]
-struct OwnHostFindings {
+struct LocalFindings {
     /// These keep the host from being current.
     findings: Vec<UsageFinding>,
     warnings: Vec<UsageFinding>,
@@ -153,15 +140,15 @@ struct OwnHostFindings {
 }
 
 /// Looks for PHP without the extension, for edited dotenv files, and for processes that have not reported their values.
-fn examine_own_host(connection: &Connection, name: &Name) -> Result<OwnHostFindings, Failure> {
+fn examine_local_host(connection: &Connection, name: &Name) -> Result<LocalFindings, Failure> {
     // A link gives an environment to the PHP scripts in a directory. A host without a link to this environment has
     // nothing to examine.
     let all = Links::new(readable_links());
     let is_of_environment = |link: &&Link| environment_of(link).as_ref() == Some(name);
     let own = Vec::from_iter(all.lines().iter().filter(is_of_environment));
-    let mut found = OwnHostFindings::default();
+    let mut local = LocalFindings::default();
     if own.is_empty() {
-        return Ok(found);
+        return Ok(local);
     }
 
     let autostart = false;
@@ -172,43 +159,43 @@ fn examine_own_host(connection: &Connection, name: &Name) -> Result<OwnHostFindi
         variables.resolve(|_, _| None).ok()
     };
     let variables = with_source(options.clone(), read).flatten();
-    found.has_compared_files = variables.is_some();
+    local.has_compared_files = variables.is_some();
 
     for link in own {
         let serving = servers.serving(link);
         let obstacles = serving.obstacles.iter();
-        found
+        local
             .findings
             .extend(obstacles.map(|obstacle| without_extension(&link.directory, obstacle)));
         // A PHP without the extension that probably does not run this site gets only a warning.
         let others = serving.ruled_out.union(&serving.of_other_kinds);
-        found
+        local
             .warnings
             .extend(others.map(|obstacle| other_php(&link.directory, obstacle)));
 
         for edit in variables.iter().flat_map(|variables| edits_of(link, variables)) {
-            found.has_compared_files &= !matches!(edit, IneffectiveEdit::NotCompared { .. });
+            local.has_compared_files &= !matches!(edit, IneffectiveEdit::NotCompared { .. });
             let warning = edit.describe(name.as_str());
-            if !found.warnings.contains(&warning) {
-                found.warnings.push(warning);
+            if !local.warnings.contains(&warning) {
+                local.warnings.push(warning);
             }
         }
     }
 
     if let Some(usage) = HostUsage::find(&options, &running(&all)) {
-        found.findings.extend(usage.unreported(name));
+        local.findings.extend(usage.unreported(name));
     }
-    Ok(found)
+    Ok(local)
 }
 
 /// Merges this command's own findings into the cluster's entry for this host.
-async fn add_to_own_host(client: &Client, status: &mut EnvironmentStatus, own: &OwnHostFindings) {
-    if own.findings.is_empty() && own.warnings.is_empty() && !own.has_compared_files {
+async fn merge_local_findings(client: &Client, status: &mut EnvironmentStatus, local: &LocalFindings) {
+    if local.findings.is_empty() && local.warnings.is_empty() && !local.has_compared_files {
         return;
     }
 
-    let name = own_host_name(client).await;
-    if !own.findings.is_empty() && status.hosts.iter().all(|host| host.name != name) {
+    let name = local_host_name(client).await;
+    if !local.findings.is_empty() && status.hosts.iter().all(|host| host.name != name) {
         status.hosts.push(EnvironmentOnHost {
             name: name.clone(),
             ..Default::default()
@@ -216,19 +203,19 @@ async fn add_to_own_host(client: &Client, status: &mut EnvironmentStatus, own: &
     }
 
     for host in status.hosts.iter_mut().filter(|host| host.name == name) {
-        if !own.findings.is_empty() {
-            host.findings.extend_from_slice(&own.findings);
+        if !local.findings.is_empty() {
+            host.findings.extend_from_slice(&local.findings);
             host.state = state_of_host(&host.findings).into();
         }
-        if own.has_compared_files {
+        if local.has_compared_files {
             host.warnings.retain(|warning| warning.cause != IGNORED_EDIT);
         }
-        host.warnings.extend_from_slice(&own.warnings);
+        host.warnings.extend_from_slice(&local.warnings);
     }
 }
 
 /// Returns the name with which this host has joined its cluster, or else its hostname.
-async fn own_host_name(client: &Client) -> String {
+async fn local_host_name(client: &Client) -> String {
     if let Some(node) = JoinedHost::of(client)
         .await
         .and_then(|joined| joined.folder.node().ok())
@@ -241,7 +228,7 @@ async fn own_host_name(client: &Client) -> String {
 
 /// Returns a host's name for the output. A new container may reuse the identity that an earlier one has left in its
 /// volume, and so its name. The title then has both names, as in `a1b2 (container c3d4)`.
-fn title(host: &EnvironmentOnHost) -> String {
+fn host_title(host: &EnvironmentOnHost) -> String {
     // An ordinary host takes this branch too, because its `container` is empty.
     if host.name.starts_with(&host.container) {
         cell(&host.name)
@@ -251,20 +238,19 @@ fn title(host: &EnvironmentOnHost) -> String {
 }
 
 /// Says why an old password must stay valid, or returns `None` if all hosts that are not lost are current.
-fn obstacle(status: &EnvironmentStatus) -> Option<String> {
+fn reason_not_current(status: &EnvironmentStatus) -> Option<NotCurrent<'_>> {
     let counted = Vec::from_iter(status.hosts.iter().filter(|host| host.state != LOST));
     let not_current = counted.iter().filter(|host| host.state != CURRENT);
-    let not_current = listed(not_current.map(|host| format!("{} is {}", title(host), host.state)));
+    let not_current = listed(not_current.map(|host| format!("{} is {}", host_title(host), host.state)));
 
     if !not_current.is_empty() {
-        Some(not_current)
+        Some(NotCurrent::Hosts { list: not_current })
     } else if !status.incomplete.is_empty() {
-        Some(format!(
-            "the member may not know all hosts, because {}",
-            status.incomplete
-        ))
+        Some(NotCurrent::UnknownHosts {
+            reason: &status.incomplete,
+        })
     } else if counted.is_empty() {
-        Some("no running host links it, so its application has its values from elsewhere".into())
+        Some(NotCurrent::NoHosts)
     } else {
         None
     }
@@ -275,14 +261,14 @@ fn general_warnings(status: &EnvironmentStatus) -> Vec<UsageFinding> {
     let mut warnings = status.warnings.clone();
     for container in &status.ended {
         warnings.extend(container.warnings.iter().map(|warning| UsageFinding {
-            message: format!("{} has ended: {}", title(container), warning.message),
+            message: format!("{} has ended: {}", host_title(container), warning.message),
             ..warning.clone()
         }));
     }
     warnings
 }
 
-fn print(
+fn print_status(
     name: &Name,
     status: &EnvironmentStatus,
     is_current: bool,
@@ -311,10 +297,10 @@ fn print(
         let has_lost_hosts = status.hosts.iter().any(|host| host.state == LOST);
         let but = if has_lost_hosts { " but the lost ones" } else { "" };
         output.line(&format!(
-            "Every host{but} has the stored values of {name}.\n{UNSEEN}"
+            "Every host{but} has the stored values of {name}.\n{NOT_CHECKED_NOTE}"
         ))?;
         if status.is_restored {
-            output.line(UNSEEN_AFTER_RESTORE)?;
+            output.line(NOT_CHECKED_AFTER_RESTORE_NOTE)?;
         }
     }
     Ok(())
@@ -334,13 +320,13 @@ fn host_json(host: &EnvironmentOnHost) -> Value {
 }
 
 fn findings_json(findings: &[UsageFinding]) -> Value {
-    findings.iter().map(usage_json).collect()
+    findings.iter().map(usage_finding_json).collect()
 }
 
 fn host_rows(hosts: &[EnvironmentOnHost]) -> Vec<[String; 3]> {
     let mut rows = Vec::new();
     for host in hosts {
-        let mut title = title(host);
+        let mut title = host_title(host);
         let shares_name = hosts.iter().filter(|other| other.name == host.name).count() > 1;
         if shares_name {
             title = format!("{title} ({})", cell(&host.data_dir));

@@ -3,8 +3,7 @@
 //!
 //! A value may be a secret, which the store encrypts, and may refer to other variables as `${NAME}`.
 //!
-//! An environment is a named set of variables, such as `shop/prod`. To *reveal* a secret is to have it decrypted. A
-//! *template* is a value's text with its references unresolved. In calls of the store, revision 0 is the newest.
+//! A *template* is a value's text with its references unresolved. In calls of the store, revision 0 is the newest.
 
 use std::collections::HashMap;
 use std::io::{self, IsTerminal};
@@ -20,35 +19,37 @@ use cfgstore_common::{closest, listed};
 use cfgstore_write_warnings::TypedVariable;
 use serde_json::json;
 
-use super::reading::{ReadVariables, suggest_override};
-use super::write::{check_older_readers, write};
+use super::reading::{EncryptedVariables, suggest_override};
+use super::wording::variables::VariableError;
+use super::wording::{Hint, Warning};
+use super::write::{check_older_readers, write_and_report};
 use super::{access, list};
 use crate::arguments::env::{SetVariables, VariablesCommand, Writing};
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
 use crate::question::{confirm, is_interactive};
+use crate::security;
 use crate::steps::check::{self, unless_refused};
 use crate::steps::siblings;
-use crate::{security, stderr};
 
 pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
         VariablesCommand::Set(arguments) => {
             let environment = arguments.environment.clone();
-            match set(client, arguments, output).await {
+            match set_variables(client, arguments, output).await {
                 Err(failure) if failure.kind() == ErrorKind::NotFound => {
                     Err(suggest_setup(client, &environment, failure).await)
                 }
                 result => result,
             }
         }
-        VariablesCommand::List { name: None, .. } => list::environments(client, output).await,
+        VariablesCommand::List { name: None, .. } => list::print_environments(client, output).await,
         VariablesCommand::List {
             name: Some(name),
             reveal,
             host_copy,
-        } => list::variables(client, &name, reveal, host_copy, output).await,
+        } => list::print_variables(client, &name, reveal, host_copy, output).await,
         VariablesCommand::Get {
             environment,
             name,
@@ -57,27 +58,29 @@ pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output
             host_copy,
         } => {
             let revision = revision.unwrap_or(0);
-            let value = get(client, &environment, &name, unresolved, revision, host_copy).await?;
+            let value = get_variable(client, &environment, &name, unresolved, revision, host_copy).await?;
             Ok(print_value(&name, &value, output)?)
         }
         VariablesCommand::Unset {
             environment,
             names,
             writing,
-        } => unset(client, &environment, names, &writing, output).await,
+        } => unset_variables(client, &environment, names, &writing, output).await,
         VariablesCommand::Copy {
             source,
             target,
             with_secrets,
             writing,
-        } => copy(client, &source, &target, with_secrets, &writing, output).await,
-        VariablesCommand::Create { environment } => create(client, &environment, output).await,
+        } => copy_variables(client, &source, &target, with_secrets, &writing, output).await,
+        VariablesCommand::Create { environment } => create_environment(client, &environment, output).await,
         VariablesCommand::Allow {
             environment,
             names,
             remove,
-        } => allow(client, &environment, names, remove, output).await,
-        VariablesCommand::Delete { environment, yes } => delete(client, &environment, yes, output).await,
+        } => allow_reserved_names(client, &environment, names, remove, output).await,
+        VariablesCommand::Delete { environment, yes } => {
+            delete_environment(client, &environment, yes, output).await
+        }
     }
 }
 
@@ -102,13 +105,10 @@ async fn suggest_setup(client: &Client, environment: &Name, failure: Failure) ->
         return failure.with_hint("the environment comes first: `cfgctl env set ENVIRONMENT NAME=VALUE`");
     }
 
-    failure.with_hint(format!(
-        "to move an application with its .env, run `cfgctl env setup {environment} DIR`; to start without \
-         variables, run `cfgctl env create {environment}`"
-    ))
+    failure.with_hint(Hint::CreateEnvironment { environment }.to_string())
 }
 
-async fn create(client: &Client, environment: &Name, output: &mut Output) -> Result<(), Failure> {
+async fn create_environment(client: &Client, environment: &Name, output: &mut Output) -> Result<(), Failure> {
     let is_strict = false;
     check_older_readers(client, environment, is_strict).await?;
     let is_new = client.environment(environment).await.is_err();
@@ -119,14 +119,14 @@ async fn create(client: &Client, environment: &Name, output: &mut Output) -> Res
     };
     let revision = client.declare_environment(request).await?;
     if is_new {
-        access::warn_of_inheritance(client, environment).await;
+        access::warn_of_inherited_grants(client, environment).await;
     }
     Ok(output.written(revision)?)
 }
 
 /// Permits these reserved names in an environment, or with `remove` forbids them again. Reserved names are those that
 /// the store refuses by default.
-async fn allow(
+async fn allow_reserved_names(
     client: &Client,
     environment: &Name,
     names: Vec<String>,
@@ -149,7 +149,7 @@ async fn allow(
     Ok(output.written(revision)?)
 }
 
-async fn delete(
+async fn delete_environment(
     client: &Client,
     environment: &Name,
     is_confirmed: bool,
@@ -182,7 +182,7 @@ fn print_value(name: &str, value: &str, output: &mut Output) -> io::Result<()> {
 }
 
 /// Fails unless the environment has the variable `name`, and then suggests a similar name.
-pub fn require(name: &str, environment: &Name, stored: &Variables) -> Result<(), Error> {
+pub fn check_variable_exists(name: &str, environment: &Name, stored: &Variables) -> Result<(), Error> {
     if stored.contains_key(check_name(name.as_bytes())?) {
         return Ok(());
     }
@@ -195,7 +195,7 @@ pub fn require(name: &str, environment: &Name, stored: &Variables) -> Result<(),
 }
 
 /// Returns a variable's decrypted value. With `is_unresolved`, its references stay as they were written.
-async fn get(
+async fn get_variable(
     client: &Client,
     environment: &Name,
     name: &str,
@@ -203,7 +203,7 @@ async fn get(
     revision: i64,
     from_host_copy: bool,
 ) -> Result<String, Error> {
-    let variables = ReadVariables::read(client, environment, revision, from_host_copy).await?;
+    let variables = EncryptedVariables::read(client, environment, revision, from_host_copy).await?;
     let stored = &variables.stored;
     // Only this variable and the targets of its references are decrypted.
     let mut needed = needed_for(name, stored);
@@ -229,7 +229,7 @@ async fn get(
             ));
         }
     }
-    require(name, environment, stored)?;
+    check_variable_exists(name, environment, stored)?;
 
     if is_unresolved {
         needed.retain(|other, _| other == name);
@@ -244,7 +244,7 @@ async fn get(
 }
 
 /// Checks the new values for likely mistakes, and writes them. A name that looks misspelt gets only a warning.
-async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> Result<(), Failure> {
+async fn set_variables(client: &Client, arguments: SetVariables, output: &mut Output) -> Result<(), Failure> {
     let SetVariables {
         environment,
         secret,
@@ -270,7 +270,7 @@ async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> R
         name,
         value,
         is_from_input,
-    } in assignments(&arguments.variables)?
+    } in parse_assignments(&arguments.variables)?
     {
         let typed = TypedVariable {
             name,
@@ -280,15 +280,13 @@ async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> R
         if secrecy == Secrecy::Automatic
             && let Some(cause) = typed.emptied_secret()
         {
-            return Err(Failure::invalid(
-                cause!("{cause}, as an undefined variable of the shell does")
-                    .hint("if that is meant, add --secret"),
-            ));
+            return Err(VariableError::EmptiedSecret {
+                cause: cause.to_string(),
+            }
+            .into());
         }
         if !literal && let Some(cause) = typed.broken_url() {
-            return Err(Failure::invalid(
-                cause.hint("choose another value, percent-encode it, or add --literal"),
-            ));
+            return Err(VariableError::BrokenUrl { cause }.into());
         }
         typos.extend(typed.misspelt_name());
 
@@ -308,7 +306,7 @@ async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> R
     }
 
     check::refuse_if(writing.intent.strict, &typos)?;
-    write(client, environment, request, writing, &HashMap::new(), output).await?;
+    write_and_report(client, environment, request, writing, &HashMap::new(), output).await?;
     check::print(&typos);
     Ok(())
 }
@@ -322,15 +320,12 @@ pub struct Assignment<'a> {
 }
 
 /// Parses arguments of the form `NAME=VALUE`. The last one may be a bare `NAME`, whose value is then asked for.
-pub fn assignments(arguments: &[String]) -> Result<Vec<Assignment<'_>>, Failure> {
+pub fn parse_assignments(arguments: &[String]) -> Result<Vec<Assignment<'_>>, Failure> {
     // In `NAME VALUE`, the second word may be a password, so the message must not repeat it.
     let bare = Vec::from_iter(arguments.iter().filter(|argument| !argument.contains('=')));
     // The only bare name that is allowed is a single one at the end.
     if !bare.is_empty() && bare != [&arguments[arguments.len() - 1]] {
-        return Err(Failure::invalid(
-            cause!("only the last NAME can lack a value, which then comes from the prompt or standard input")
-                .hint("write NAME=VALUE, without spaces"),
-        ));
+        return Err(VariableError::NameWithoutValue.into());
     }
 
     let mut assignments = Vec::new();
@@ -368,14 +363,12 @@ fn read_value(name: &str) -> Result<String, Failure> {
         .or(text.strip_suffix('\n'))
         .unwrap_or(&text);
     if value.is_empty() {
-        return Err(Failure::invalid(
-            cause!("standard input has no value for {name}").hint(format!("for an empty one, write {name}=")),
-        ));
+        return Err(VariableError::EmptyInput { name }.into());
     }
     Ok(value.to_owned())
 }
 
-async fn unset(
+async fn unset_variables(
     client: &Client,
     environment: &Name,
     names: Vec<String>,
@@ -386,7 +379,7 @@ async fn unset(
     if let Some(stored) = unless_refused(client.variables(environment, 0).await)? {
         names
             .iter()
-            .try_for_each(|name| require(name, environment, &stored))?;
+            .try_for_each(|name| check_variable_exists(name, environment, &stored))?;
     }
 
     let variables = names
@@ -401,12 +394,12 @@ async fn unset(
         variables,
         ..Default::default()
     };
-    write(client, environment, request, writing, &HashMap::new(), output).await?;
+    write_and_report(client, environment, request, writing, &HashMap::new(), output).await?;
     Ok(())
 }
 
 /// Gives `target` those variables of `source` that it lacks. Without `with_secrets`, the secrets are added empty.
-async fn copy(
+async fn copy_variables(
     client: &Client,
     source: &Name,
     target: &Name,
@@ -419,7 +412,7 @@ async fn copy(
         Err(error) if error.kind == ErrorKind::NotFound => Variables::new(),
         present => present?,
     };
-    warn_of_empty(source, target, &unfilled_secrets(&missing, &in_target));
+    warn_of_unfilled_secrets(source, target, &unfilled_secrets(&missing, &in_target));
     missing.retain(|name, _| !in_target.contains_key(name));
     if missing.is_empty() {
         return output.print("nothing to change".to_owned(), json!({ "variables": [] }));
@@ -448,7 +441,7 @@ async fn copy(
         copy_of: source.to_string(),
         ..Default::default()
     };
-    let results = write(client, target, request, writing, &HashMap::new(), output).await?;
+    let results = write_and_report(client, target, request, writing, &HashMap::new(), output).await?;
 
     // Compare the target with the application's other environments, such as `shop/prod` for `shop/staging`. For that
     // comparison, `in_target` gets the new variables. A copied secret is entered with the source's ciphertext, so that
@@ -468,9 +461,7 @@ async fn copy(
         .filter(|variable| variable.kind() == ResultKind::Added && !texts.contains_key(&variable.name));
     let empty = listed(added_empty.map(|variable| variable.name));
     if !empty.is_empty() && !output.is_json() {
-        stderr::hint(&format!(
-            "these secrets are empty until you run `cfgctl env set {target} NAME`: {empty}"
-        ));
+        Hint::FillCopiedSecrets { target, empty }.print();
     }
     Ok(())
 }
@@ -488,12 +479,14 @@ fn unfilled_secrets(source: &Variables, target: &Variables) -> Vec<String> {
 }
 
 /// Warns of secrets that stay empty. A copy replaces no variable, because staging's secrets may be empty on purpose.
-fn warn_of_empty(source: &Name, target: &Name, secrets: &[String]) {
+fn warn_of_unfilled_secrets(source: &Name, target: &Name, secrets: &[String]) {
     if !secrets.is_empty() {
         let names = secrets.join(" ");
-        check::print(&[format!(
-            "these secrets stay empty in {target}, because a copy replaces no variable: {names}. Give each a value with `cfgctl env set {target} NAME`, or take those of {source}:\n    \
-             for name in {names}; do cfgctl env get {source} $name | cfgctl env set {target} $name --literal; done"
-        )]);
+        Warning::SecretsStayEmpty {
+            source,
+            target,
+            names,
+        }
+        .print();
     }
 }

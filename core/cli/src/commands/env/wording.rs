@@ -1,13 +1,21 @@
 //! The sentences of the warnings and hints with which `cfgctl env` reads, writes and imports variables.
 //!
 //! The commands decide whether one applies. A field called `names` is a list that is ready to be printed.
-//!
-//! An *override* is a value that outranks the stored one on one host. A *saved copy* is the file from which a host's
-//! sites get their variables while the store is down or lost.
 
+pub mod access;
+pub mod before_restore;
+pub mod export;
+pub mod keys;
+pub mod overrides;
+pub mod reveals;
+pub mod status;
+pub mod variables;
+
+use std::collections::BTreeSet;
 use std::fmt;
 
 use cfgstore_client::environment::Name;
+use cfgstore_common::listed;
 
 use crate::stderr;
 use crate::steps::check;
@@ -33,6 +41,16 @@ pub enum Warning<'a> {
     ReturnsToLastKnownValue { names: String },
     /// An installed PHP ignores overrides.
     TooOldForOverrides { php: &'a str },
+    /// The host's copy has the values of a restored backup.
+    HostCopyIsRestored { names: BTreeSet<String> },
+    /// An override has references, which are replaced by their values.
+    OverrideResolvesReferences { name: &'a str },
+    /// `env copy` does not fill the empty secrets that `target` has already.
+    SecretsStayEmpty {
+        source: &'a Name,
+        target: &'a Name,
+        names: String,
+    },
 }
 
 impl Warning<'_> {
@@ -46,25 +64,30 @@ impl fmt::Display for Warning<'_> {
         match self {
             Warning::LeftInVault { names } => write!(
                 f,
-                "these variables are in a vault in config/secrets, and are not imported: {}; keep its decryption key, and any lines for them, such as those that `secrets:decrypt-to-local` writes",
-                names
+                "these variables are in a vault in config/secrets, and are not imported: {names}; \
+                 keep its decryption key, and any lines for them, such as those that \
+                 `secrets:decrypt-to-local` writes"
             ),
             Warning::OwnDotenvReader { framework: name } => write!(
                 f,
-                "{name} has its own way to read a dotenv file, which only `sudo cfgctl env setup ENV DIR` and --reader follow"
+                "{name} has its own way to read a dotenv file, which only `sudo cfgctl env setup ENV \
+                 DIR` and --reader follow"
             ),
             Warning::ReplacesSavedCopy { environment, lost } => write!(
                 f,
-                "this import replaces the saved copy on which this host's site runs, and lacks its {lost}; instead import the file of `sudo cfgctl env export {environment} --host-copy -o last.env`"
+                "this import replaces the saved copy on which this host's site runs, and lacks its \
+                 {lost}; instead import the file of `sudo cfgctl env export {environment} --host-copy \
+                 -o last.env`"
             ),
             Warning::SkippedSecrets { skipped } => write!(
                 f,
-                "an import does not replace secrets that you may not reveal: {skipped}; empty their lines and use `cfgctl env set`, or have an administrator import them with --plain"
+                "an import does not replace secrets that you may not reveal: {skipped}; empty their \
+                 lines and use `cfgctl env set`, or have an administrator import them with --plain"
             ),
             Warning::OverriddenOnHosts { environment, hosts } => write!(
                 f,
-                "an override outranks this on {}; run `sudo cfgctl env override {environment} --remove --when-current` there",
-                hosts
+                "an override outranks this on {hosts}; run `sudo cfgctl env override {environment} \
+                 --remove --when-current` there"
             ),
             Warning::OverriddenHere { names } => write!(
                 f,
@@ -76,13 +99,33 @@ impl fmt::Display for Warning<'_> {
             ),
             Warning::ReturnsToLastKnownValue { names } => write!(
                 f,
-                "this host is not known to be current, and returns to the value for {names} that it had last, whatever the store has now; \
-             if that is wrong, override it again, and later remove it with --when-current"
+                "this host is not known to be current, and returns to the value for {names} that it \
+                 had last, whatever the store has now; if that is wrong, override it again, and later \
+                 remove it with --when-current"
             ),
             Warning::TooOldForOverrides { php } => write!(
                 f,
-                "{} has an extension that is too old for overrides, and keeps the stored values; upgrade and restart it",
-                php
+                "{php} has an extension that is too old for overrides, and keeps the stored values; \
+                 upgrade and restart it"
+            ),
+            Warning::HostCopyIsRestored { names } => write!(
+                f,
+                "this host already follows a restored backup; for the earlier values of {}, use \
+                 --before-restore in place of --host-copy",
+                listed(names.clone())
+            ),
+            Warning::OverrideResolvesReferences { name } => write!(
+                f,
+                "{name} takes the present values of its references, and does not follow them"
+            ),
+            Warning::SecretsStayEmpty {
+                source,
+                target,
+                names,
+            } => write!(
+                f,
+                "these secrets stay empty in {target}, because a copy replaces no variable: {names}. Give each a value with `cfgctl env set {target} NAME`, or take those of {source}:\n    \
+             for name in {names}; do cfgctl env get {source} $name | cfgctl env set {target} $name --literal; done"
             ),
         }
     }
@@ -98,6 +141,14 @@ pub enum Hint<'a> {
     RedactPlaintext { environment: &'a Name, name: &'a str },
     /// An override has been set, which affects one host and lasts until it is removed.
     FinishOverride { environment: &'a Name },
+    /// The record of reveals has been printed.
+    HostDecryptionIsUnrecorded,
+    /// The record of reveals has other names than the one asked for.
+    AskWithoutPerson { names: String },
+    /// `env set` has named an environment that does not exist.
+    CreateEnvironment { environment: &'a Name },
+    /// `env copy` has added secrets without their values.
+    FillCopiedSecrets { target: &'a Name, empty: String },
 }
 
 impl Hint<'_> {
@@ -109,13 +160,46 @@ impl Hint<'_> {
 impl fmt::Display for Hint<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Hint::ResolveVaultConflict { environment, names } => write!(f, "{environment} outranks Symfony's vault for {}; remove each from the vault, or with `cfgctl env unset`", names),
-            Hint::SaveRecoveryKey => f.write_str("before you delete the secrets from the files, save the store's one recovery key with `cfgctl env recovery-key FILE`"),
+            Hint::ResolveVaultConflict { environment, names } => write!(
+                f,
+                "{environment} outranks Symfony's vault for {names}; remove each from the vault, or \
+                 with `cfgctl env unset`"
+            ),
+            Hint::SaveRecoveryKey => f.write_str(
+                "before you delete the secrets from the files, save the store's one recovery key \
+                 with `cfgctl env recovery-key FILE`",
+            ),
             Hint::RedactPlaintext { environment, name } => {
                 let key = environment.key(name);
-                write!(f, "the history has earlier values of {name} in plaintext; `cfgctl redact {key}` removes them. Also encrypt it in each environment that has a copy")
+                write!(
+                    f,
+                    "the history has earlier values of {name} in plaintext; `cfgctl redact {key}` \
+                     removes them. Also encrypt it in each environment that has a copy"
+                )
             }
-            Hint::FinishOverride { environment } => write!(f, "repeat this on each host. Later, store the values with `cfgctl env set`, and run `sudo cfgctl env override {environment} --remove --when-current`"),
+            Hint::FinishOverride { environment } => write!(
+                f,
+                "repeat this on each host. Later, store the values with `cfgctl env set`, and run \
+                 `sudo cfgctl env override {environment} --remove --when-current`"
+            ),
+            Hint::HostDecryptionIsUnrecorded => f.write_str(
+                "programs that decrypt on their host leave no record; `cfgctl env access ENV` lists \
+                 their unix users",
+            ),
+            Hint::AskWithoutPerson { names } => write!(
+                f,
+                "the record also names {names}; if this person has used sudo or another of these \
+                 names, ask again without --person"
+            ),
+            Hint::CreateEnvironment { environment } => write!(
+                f,
+                "to move an application with its .env, run `cfgctl env setup {environment} DIR`; to \
+                 start without variables, run `cfgctl env create {environment}`"
+            ),
+            Hint::FillCopiedSecrets { target, empty } => write!(
+                f,
+                "these secrets are empty until you run `cfgctl env set {target} NAME`: {empty}"
+            ),
         }
     }
 }

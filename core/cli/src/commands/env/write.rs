@@ -18,7 +18,7 @@ use cfgstore_site::link::hindrances;
 use cfgstore_write_warnings::{PlannedWrite, is_secret_variable, is_written};
 use serde_json::json;
 
-use super::access::warn_of_inheritance;
+use super::access::warn_of_inherited_grants;
 use super::wording::{Hint, Warning};
 use crate::arguments::env::Writing;
 use crate::failure::Failure;
@@ -31,7 +31,7 @@ use crate::steps::wait::Waiter;
 
 /// Writes the variables of `request`, or proposes them as a change set if `writing` asks for that. The request's
 /// environment, dry run and proposal are set here. `sources` names each variable's file, for the report.
-pub async fn write(
+pub async fn write_and_report(
     client: &Client,
     environment: &Name,
     request: WriteVariablesRequest,
@@ -65,10 +65,10 @@ pub async fn write(
     };
 
     // A dry run shows what the write would do, which the checks need to know.
-    let planned = send(/* dry_run */ true)
+    let preview = send(/* dry_run */ true)
         .await
         .map_err(|error| explain_denial(error, environment))?;
-    let skipped = skipped_secrets(&request, &planned.results);
+    let skipped = skipped_secrets(&request, &preview.results);
     check::refuse_if(intent.strict, skipped.as_slice())?;
     check::print(skipped.as_slice());
 
@@ -77,34 +77,34 @@ pub async fn write(
     if request.create {
         check_older_readers(client, environment, intent.strict).await?;
     }
-    let writes = PlannedWrite::of_variables(environment, &planned.results);
+    let writes = PlannedWrite::of_variables(environment, &preview.results);
     let check = WriteCheck {
         is_change_set: intent.proposes,
         ..WriteCheck::new(client, writes, intent.strict)
     };
-    let once_plaintext = newly_encrypted(client, environment, &planned.results).await?;
+    let formerly_plaintext = find_newly_encrypted(client, environment, &preview.results).await?;
     let waiter = Waiter::prepare(client, &Range::prefix(environment.folder()), &writing.wait).await?;
 
-    let done = if writing.dry_run {
+    let response = if writing.dry_run {
         check.report().await?;
-        planned
+        preview
     } else {
         check.write(send(/* dry_run */ false)).await?
     };
 
     // A failure to print is returned last, so that it skips neither the warnings nor --wait.
-    let printed = report(&done, writing.dry_run, sources, output);
-    warn_of_unreached_sites(client, environment, &done, writing.dry_run);
+    let printed = print_report(&response, writing.dry_run, sources, output);
+    warn_of_unreached_sites(client, environment, &response, writing.dry_run);
     if creates_environment {
-        warn_of_inheritance(client, environment).await;
+        warn_of_inherited_grants(client, environment).await;
     }
     if !output.is_json() {
-        for name in &once_plaintext {
+        for name in &formerly_plaintext {
             Hint::RedactPlaintext { environment, name }.print();
         }
     }
-    if done.change_set != 0
-        && let Ok(set) = client.change_set(done.change_set).await
+    if response.change_set != 0
+        && let Ok(set) = client.change_set(response.change_set).await
     {
         check::print(&set.warnings);
         warn_of_timelines(client, &set);
@@ -113,23 +113,23 @@ pub async fn write(
     if !writing.dry_run
         && let Some(waiter) = waiter
     {
-        let revision = done.header.unwrap_or_default().revision;
+        let revision = response.header.unwrap_or_default().revision;
         waiter.wait(revision, output).await?;
     }
-    printed.map(|()| done.results)
+    printed.map(|()| response.results)
 }
 
 /// Returns a warning about the lines that an import has ignored, if the user probably expects them to have an effect.
 /// An import keeps a stored secret that the user may not reveal.
-fn skipped_secrets(request: &WriteVariablesRequest, planned: &[VariableResult]) -> Option<Warning<'static>> {
+fn skipped_secrets(request: &WriteVariablesRequest, preview: &[VariableResult]) -> Option<Warning<'static>> {
     let mut names = Vec::new();
-    for (asked, result) in request.variables.iter().zip(planned) {
+    for (requested, result) in request.variables.iter().zip(preview) {
         // A line such as `DB_PASSWORD=secret` is usually a placeholder from git, and skipping it is no surprise. But
         // the user expects an effect from an ordinary line, and from any line with --overwrite.
-        let expects_effect = request.overwrite || looks_plain(asked);
-        let has_value = !matches!(asked.template(), "" | "null");
+        let expects_effect = request.overwrite || looks_plain(requested);
+        let has_value = !matches!(requested.template(), "" | "null");
         if result.kind() == ResultKind::KeptSecret && expects_effect && has_value {
-            names.push(asked.name.clone());
+            names.push(requested.name.clone());
         }
     }
 
@@ -152,15 +152,16 @@ fn looks_plain(variable: &VariableWrite) -> bool {
 fn warn_of_unreached_sites(
     client: &Client,
     environment: &Name,
-    done: &WriteVariablesResponse,
+    response: &WriteVariablesResponse,
     is_dry_run: bool,
 ) {
-    if !done.overriding_hosts.is_empty() {
-        let hosts = listed(done.overriding_hosts.clone());
+    if !response.overriding_hosts.is_empty() {
+        let hosts = listed(response.overriding_hosts.clone());
         Warning::OverriddenOnHosts { environment, hosts }.print();
     }
 
-    let has_changed_store = !is_dry_run && done.change_set == 0 && done.results.iter().any(is_written);
+    let has_changed_store =
+        !is_dry_run && response.change_set == 0 && response.results.iter().any(is_written);
     if has_changed_store {
         // A hindrance is a problem on this host that keeps the new values from its sites.
         let hindrances = hindrances(client.options(), environment);
@@ -190,12 +191,12 @@ fn explain_denial(error: Error, environment: &Name) -> Failure {
 
 /// Returns the names of the variables that are stored in plaintext now, and that this write encrypts. Their plaintext
 /// stays in the history.
-async fn newly_encrypted(
+async fn find_newly_encrypted(
     client: &Client,
     environment: &Name,
-    planned: &[VariableResult],
+    preview: &[VariableResult],
 ) -> Result<Vec<String>, Failure> {
-    let secrets = planned
+    let secrets = preview
         .iter()
         .filter(|variable| variable.secret && variable.kind() == ResultKind::Changed);
     let mut names = Vec::from_iter(secrets.map(|variable| variable.name.clone()));
@@ -233,56 +234,62 @@ pub async fn check_older_readers(
 }
 
 /// Prints what became of each variable, and the revision or the change set.
-fn report(
-    done: &WriteVariablesResponse,
+fn print_report(
+    response: &WriteVariablesResponse,
     is_dry_run: bool,
     sources: &HashMap<String, String>,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let revision = done.header.unwrap_or_default().revision;
+    let revision = response.header.unwrap_or_default().revision;
     if output.is_json() {
-        let variables = done.results.iter().map(|variable| {
+        let variables = response.results.iter().map(|variable| {
             json!({
                 "name": variable.name,
                 "secret": variable.secret,
-                "result": result_word(variable),
+                "result": result_name(variable),
                 "source": sources.get(&variable.name),
             })
         });
         return Ok(output.json(&json!({
             "revision": revision,
-            "change_set": (done.change_set != 0).then_some(done.change_set),
+            "change_set": (response.change_set != 0).then_some(response.change_set),
             "dry_run": is_dry_run,
             "variables": Vec::from_iter(variables),
         }))?);
     }
 
-    output.table("", done.results.iter().map(|variable| row(variable, sources)))?;
+    output.table(
+        "",
+        response
+            .results
+            .iter()
+            .map(|variable| result_row(variable, sources)),
+    )?;
 
-    if !done.results.iter().any(is_written) {
+    if !response.results.iter().any(is_written) {
         output.line("nothing to change")?;
     } else if is_dry_run {
         output.line("dry run: nothing was written")?;
-    } else if done.change_set == 0 {
+    } else if response.change_set == 0 {
         output.written(revision)?;
     } else {
-        output.line(&format!("change set {}", done.change_set))?;
+        output.line(&format!("change set {}", response.change_set))?;
     }
     Ok(())
 }
 
-fn result_word(variable: &VariableResult) -> String {
+fn result_name(variable: &VariableResult) -> String {
     variable.kind().as_str_name().to_lowercase()
 }
 
-fn row(variable: &VariableResult, sources: &HashMap<String, String>) -> Vec<String> {
+fn result_row(variable: &VariableResult, sources: &HashMap<String, String>) -> Vec<String> {
     let secrecy = if variable.secret { "encrypted" } else { "plain" };
     let result = match variable.kind() {
         ResultKind::KeptEdit => "kept: it was edited in the store".to_owned(),
         ResultKind::KeptValue => "kept: the files have only a default".to_owned(),
         ResultKind::KeptOut => "left out, as in an earlier import: `cfgctl env set` adds it".to_owned(),
         ResultKind::KeptSecret => "kept: you may not compare secrets".to_owned(),
-        _ => result_word(variable),
+        _ => result_name(variable),
     };
 
     let mut row = vec![variable.name.clone(), secrecy.to_owned()];

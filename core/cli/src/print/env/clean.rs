@@ -12,9 +12,9 @@ use crate::output::Output;
 
 const NAMES_PER_LINE: usize = 5;
 
-pub fn plan(cleaning: &Cleaning<'_>, output: &mut Output) -> Result<(), Failure> {
+pub fn print_plan(cleaning: &Cleaning<'_>, output: &mut Output) -> Result<(), Failure> {
     let caches = Vec::from_iter(cleaning.caches().iter().map(|cache| cache.display().to_string()));
-    let mut lines = Vec::from_iter(cleaning.files.iter().flat_map(lines_of));
+    let mut lines = Vec::from_iter(cleaning.files.iter().flat_map(file_lines));
     lines.extend(
         caches
             .iter()
@@ -44,7 +44,7 @@ fn kept_by_reason(file: &DotenvFile) -> BTreeMap<KeptBecause, Vec<&str>> {
     kept
 }
 
-fn lines_of(file: &DotenvFile) -> Vec<String> {
+fn file_lines(file: &DotenvFile) -> Vec<String> {
     let path = file.real().display();
     if let Some(reason) = &file.spared {
         return vec![format!("{path} stays, because {reason}")];
@@ -61,7 +61,7 @@ fn lines_of(file: &DotenvFile) -> Vec<String> {
 }
 
 /// Says where the checks have looked, and reminds of the readers that none can find.
-pub fn other_readers(cleaning: &Cleaning<'_>, output: &mut Output) -> Result<(), Failure> {
+pub fn print_unchecked_readers(cleaning: &Cleaning<'_>, output: &mut Output) -> Result<(), Failure> {
     if !output.is_json() {
         output.line(&searched_by_clean(cleaning))?;
         output.line("Tests, tools that the link does not name, programs other than PHP, and unlinked applications or hosts that share these files lose these lines, so give tests their own values, such as Laravel's APP_KEY. The application's own backups keep the old files.")?;

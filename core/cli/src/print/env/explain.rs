@@ -12,22 +12,25 @@ use crate::output::Output;
 /// A title and its text.
 type Row<'a> = (&'a str, String);
 
-pub fn answer(answer: &Answer, output: &mut Output) -> Result<(), Failure> {
+pub fn print_answer(answer: &Answer, output: &mut Output) -> Result<(), Failure> {
     if output.is_json() {
         return Ok(output.json(answer)?);
     }
 
     let mut rows = vec![
         ("program", answer.program.clone()),
-        ("link", answer.link.as_ref().map_or("none".into(), origin)),
+        (
+            "link",
+            answer.link.as_ref().map_or("none".into(), describe_origin),
+        ),
         (
             "variables",
-            format!("{}, because {}", outcome(answer), answer.because),
+            format!("{}, because {}", describe_outcome(answer), answer.because),
         ),
     ];
     rows.extend(match &answer.variable {
-        Some(variable) => rows_of_variable(answer, variable),
-        None => rows_of_all(answer),
+        Some(variable) => source_rows(answer, variable),
+        None => summary_rows(answer),
     });
 
     for report in &answer.cache_config {
@@ -45,7 +48,7 @@ pub fn answer(answer: &Answer, output: &mut Output) -> Result<(), Failure> {
 }
 
 /// Describes a link, and the file and line, or else the setting, that defines it.
-fn origin(origin: &LinkOrigin) -> String {
+fn describe_origin(origin: &LinkOrigin) -> String {
     let target = format!("{} {}", origin.environment, origin.options.join(" "));
     match origin.file.as_ref().zip(origin.line) {
         Some((file, line)) => format!("{} = {}  ({file}:{line})", origin.directory, target.trim()),
@@ -53,7 +56,7 @@ fn origin(origin: &LinkOrigin) -> String {
     }
 }
 
-fn outcome(answer: &Answer) -> String {
+fn describe_outcome(answer: &Answer) -> String {
     let environment = answer.environment.as_deref().unwrap_or_default();
     match answer.outcome {
         Gets::Variables => format!("from {environment}"),
@@ -67,7 +70,7 @@ fn outcome(answer: &Answer) -> String {
 }
 
 /// Returns the rows for a question about all variables. Each row lists the names that share a source or a problem.
-fn rows_of_all(answer: &Answer) -> Vec<Row<'_>> {
+fn summary_rows(answer: &Answer) -> Vec<Row<'_>> {
     let files = answer.files.join(" and ");
     let mut rows = Vec::new();
     if answer.outcome == Gets::None && !files.is_empty() {
@@ -96,7 +99,7 @@ fn rows_of_all(answer: &Answer) -> Vec<Row<'_>> {
 }
 
 /// Returns a row for each source of one variable. The first source wins.
-fn rows_of_variable<'a>(answer: &Answer, Variable { name, sources }: &'a Variable) -> Vec<Row<'a>> {
+fn source_rows<'a>(answer: &Answer, Variable { name, sources }: &'a Variable) -> Vec<Row<'a>> {
     if sources.is_empty() {
         return vec![(name, "none of the examined sources has it".into())];
     }

@@ -14,7 +14,7 @@ use cfgstore_site::link::{Refused, Unlinked, WrittenLinks};
 use cfgstore_site::wording::list_paths;
 use serde_json::json;
 
-use super::{sentences, usage_json};
+use super::{to_strings, usage_finding_json};
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -23,16 +23,16 @@ const NAMES_PER_LINE: usize = 5;
 /// Prints the new links, of which there is at least one. `covered` has the folders to which each link applies at
 /// present, such as the releases of an application. The JSON always has them, and the text only with
 /// `lists_covered_folders`.
-pub fn linked(
-    made: &WrittenLinks,
+pub fn print_linked(
+    written_links: &WrittenLinks,
     covered: &[Vec<PathBuf>],
     lists_covered_folders: bool,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let links = &made.lines.new;
+    let links = &written_links.lines.new;
     let mut lines = Vec::new();
-    for (link, copies) in links.iter().zip(covered) {
-        let earlier = made.lines.predecessor(link).map(Link::environment);
+    for (link, folders) in links.iter().zip(covered) {
+        let earlier = written_links.lines.predecessor(link).map(Link::environment);
         let instead = match earlier {
             Some(earlier) if earlier != link.environment() => format!(" instead of {earlier}"),
             _ => String::new(),
@@ -43,18 +43,22 @@ pub fn linked(
             link.environment()
         ));
 
-        if lists_covered_folders && copies[..] != [link.directory.clone()] {
-            let copies = if copies.is_empty() {
+        if lists_covered_folders && folders[..] != [link.directory.clone()] {
+            let folders = if folders.is_empty() {
                 "no folder".into()
             } else {
-                list_paths(copies)
+                list_paths(folders)
             };
-            lines.push(format!("At present, that covers {copies}."));
+            lines.push(format!("At present, that covers {folders}."));
         }
     }
-    lines.extend(tools_and_users(&links[0]));
+    lines.extend(describe_tools_and_users(&links[0]));
 
-    let warnings = [sentences(&made.warnings), sentences(&made.exposures)].concat();
+    let warnings = [
+        to_strings(&written_links.warnings),
+        to_strings(&written_links.exposures),
+    ]
+    .concat();
     let users = links[0]
         .users()
         .map(|(name, writes)| json!({"name": name, "writes": writes}));
@@ -63,16 +67,16 @@ pub fn linked(
         "environment": links[0].environment(),
         "warnings": warnings,
         "directories": Vec::from_iter(links.iter().map(|link| &link.directory)),
-        "covers": Vec::from_iter(covered.iter().flatten().map(|copy| copy.display().to_string())),
+        "covers": Vec::from_iter(covered.iter().flatten().map(|folder| folder.display().to_string())),
         "tools": Vec::from_iter(links[0].tools()),
         "unix_users": Vec::from_iter(users),
     });
     output.print(lines.join("\n"), json)?;
-    warn_of(&warnings, output);
+    print_warnings(&warnings, output);
     Ok(())
 }
 
-fn tools_and_users(link: &Link) -> Vec<String> {
+fn describe_tools_and_users(link: &Link) -> Vec<String> {
     let mut lines = Vec::new();
     let tools = Vec::from_iter(link.tools());
     if !tools.is_empty() {
@@ -94,14 +98,14 @@ fn tools_and_users(link: &Link) -> Vec<String> {
 }
 
 /// Lists the variables that `--restore-files` has written to each file. With `--json`, it only warns, because the
-/// command's one line of output is that of [`unlinked`].
-pub fn restored(files: &Restored, output: &mut Output) -> Result<(), Failure> {
+/// command's one line of output is that of [`print_unlinked`].
+pub fn print_restored_files(files: &Restored, output: &mut Output) -> Result<(), Failure> {
     for (file, restored) in files {
         if !output.is_json() {
             output.line(&file.display().to_string())?;
             for (verb, names) in [("replace", &restored.replaced), ("add    ", &restored.added)] {
-                for some in Vec::from_iter(names.iter().cloned()).chunks(NAMES_PER_LINE) {
-                    output.line(&format!("  {verb}  {}", some.join(" ")))?;
+                for chunk in Vec::from_iter(names.iter().cloned()).chunks(NAMES_PER_LINE) {
+                    output.line(&format!("  {verb}  {}", chunk.join(" ")))?;
                 }
             }
         }
@@ -124,9 +128,9 @@ pub fn restored(files: &Restored, output: &mut Output) -> Result<(), Failure> {
 }
 
 /// Prints a removed link. The site now gets the environment of a link further up, if there is one, or its own files.
-pub fn unlinked(unlinked: &Unlinked, output: &mut Output) -> Result<(), Failure> {
+pub fn print_unlinked(unlinked: &Unlinked, output: &mut Output) -> Result<(), Failure> {
     let link = &unlinked.link;
-    warn_of(&sentences(&unlinked.warnings), output);
+    print_warnings(&to_strings(&unlinked.warnings), output);
     if link.caches_config() && unlinked.outer_environment.is_none() {
         output.warn(
             "run `php artisan config:cache` as the site's user, so that Laravel has its own cache again",
@@ -145,22 +149,22 @@ pub fn unlinked(unlinked: &Unlinked, output: &mut Output) -> Result<(), Failure>
 }
 
 /// Prints why the links were not changed, and returns the command's failure.
-pub fn refusal(refused: Refused, output: &mut Output) -> Failure {
+pub fn report_refusal(refused: Refused, output: &mut Output) -> Failure {
     for finding in &refused.failing {
         output.warn(&finding.to_string());
     }
-    warn_of(&sentences(&refused.warnings), output);
+    print_warnings(&to_strings(&refused.warnings), output);
     Failure::from(*refused.error)
 }
 
-fn warn_of(warnings: &[String], output: &mut Output) {
+fn print_warnings(warnings: &[String], output: &mut Output) {
     for warning in warnings {
         output.warn(&format!("warning: {warning}"));
     }
 }
 
 /// A link with its state on this host, for `cfgctl env links`.
-pub struct ListedLink<'a> {
+pub struct LinkRow<'a> {
     pub link: &'a Link,
     /// The running commands that keep their old values after a change, and so must be restarted.
     pub not_following: Vec<String>,
@@ -168,27 +172,27 @@ pub struct ListedLink<'a> {
     pub findings: Vec<UsageFinding>,
 }
 
-pub fn list(all: &[ListedLink<'_>], output: &mut Output) -> Result<(), Failure> {
+pub fn print_links(links: &[LinkRow<'_>], output: &mut Output) -> Result<(), Failure> {
     if output.is_json() {
-        let object = |listed: &ListedLink<'_>| {
+        let object = |entry: &LinkRow<'_>| {
             json!({
-                "directory": listed.link.directory,
-                "environment": listed.link.environment(),
-                "options": Vec::from_iter(listed.link.options()),
-                "not_following": listed.not_following,
-                "findings": Vec::from_iter(listed.findings.iter().map(usage_json)),
+                "directory": entry.link.directory,
+                "environment": entry.link.environment(),
+                "options": Vec::from_iter(entry.link.options()),
+                "not_following": entry.not_following,
+                "findings": Vec::from_iter(entry.findings.iter().map(usage_finding_json)),
             })
         };
-        return Ok(output.json(&json!({"links": Vec::from_iter(all.iter().map(object))}))?);
+        return Ok(output.json(&json!({"links": Vec::from_iter(links.iter().map(object))}))?);
     }
-    if all.is_empty() {
+    if links.is_empty() {
         return Ok(
             output.line("This host has no links. Add one with `cfgctl env setup` or `cfgctl env link`.")?
         );
     }
 
-    let head = ["DIRECTORY", "ENVIRONMENT", "OPTIONS", "RESTART AFTER A CHANGE"].map(String::from);
-    let row = |entry: &ListedLink<'_>| {
+    let header = ["DIRECTORY", "ENVIRONMENT", "OPTIONS", "RESTART AFTER A CHANGE"].map(String::from);
+    let row = |entry: &LinkRow<'_>| {
         [
             entry.link.directory.display().to_string(),
             entry.link.environment().into(),
@@ -196,11 +200,11 @@ pub fn list(all: &[ListedLink<'_>], output: &mut Output) -> Result<(), Failure> 
             listed(entry.not_following.clone()),
         ]
     };
-    output.table("", [head].into_iter().chain(all.iter().map(row)))?;
+    output.table("", [header].into_iter().chain(links.iter().map(row)))?;
 
     // Several links of one environment have the same findings, which are printed once.
     let mut paragraphs = BTreeSet::new();
-    for ListedLink { link, findings, .. } in all {
+    for LinkRow { link, findings, .. } in links {
         for UsageFinding {
             state,
             message,

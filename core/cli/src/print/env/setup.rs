@@ -16,19 +16,19 @@ use cfgstore_site::setup::{MovePlan, MoveWarning, NextStep, Proven};
 use cfgstore_site::wording::{list_paths, name_of_framework};
 use serde_json::json;
 
-use super::sentences;
+use super::to_strings;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::warnings;
 
 const WORDS_PER_LINE: usize = 5;
 
-/// Prints the plan. Before linking, the move checks the application by loading its configuration. `runners` are the
+/// Prints the plan. Before linking, the move checks the application by loading its configuration. `check_users` are the
 /// unix users as whom that check runs, and are empty if the application will not be run.
-pub fn plan(
+pub fn print_plan(
     plan: &MovePlan,
     imported: &[VariableResult],
-    runners: &BTreeSet<String>,
+    check_users: &BTreeSet<String>,
     output: &mut Output,
 ) -> Result<(), Failure> {
     let site = &plan.site;
@@ -38,17 +38,17 @@ pub fn plan(
     };
     let secret_names = names(true);
     let plain_names = names(false);
-    let check = if runners.is_empty() {
+    let check = if check_users.is_empty() {
         "compare the files with the store, without running the application".into()
     } else {
         format!(
             "load the configuration with and without the link, as {}",
-            listed(runners.clone())
+            listed(check_users.clone())
         )
     };
 
     if output.is_json() {
-        let users = users(plan)
+        let users = users_with_tasks(plan)
             .into_iter()
             .map(|(name, tasks)| json!({"name": name, "tasks": tasks}));
         return Ok(output.json(&json!({
@@ -63,26 +63,26 @@ pub fn plan(
             "tools": plan.link.tools,
             "options": plan.switches(),
             "check": check,
-            "searched": searched(plan),
+            "searched": searched_places(plan),
         }))?);
     }
 
     let plain = if site.is_importing {
-        wrapped(&plain_names)
+        wrap_words(&plain_names)
     } else {
         vec![format!("nothing, because {} has its variables", site.environment)]
     };
     let sections = [
         ("framework", vec![name_of_framework(site.framework).to_owned()]),
-        ("files", paths(&site.real_files)),
-        ("encrypt", wrapped(&secret_names)),
+        ("files", path_lines(&site.real_files)),
+        ("encrypt", wrap_words(&secret_names)),
         ("import", plain),
-        ("link", paths(&site.directories)),
-        ("users", lines_of_users(plan)),
-        ("left out", left_out(plan)),
+        ("link", path_lines(&site.directories)),
+        ("users", user_lines(plan)),
+        ("left out", left_out_servers(plan)),
         ("tools", plan.link.tools.clone()),
-        ("options", wrapped(&plan.switches())),
-        ("searched", searched(plan)),
+        ("options", wrap_words(&plan.switches())),
+        ("searched", searched_places(plan)),
         ("check", vec![check]),
     ];
 
@@ -96,7 +96,7 @@ pub fn plan(
 }
 
 /// Says where the plan has looked for the site's jobs, and for variables that its web server sets.
-fn searched(plan: &MovePlan) -> Vec<String> {
+fn searched_places(plan: &MovePlan) -> Vec<String> {
     let places = plan.searched_settings();
     let of_servers = if places.is_empty() {
         "no web server's variables, because none has its settings in a usual place".into()
@@ -107,7 +107,7 @@ fn searched(plan: &MovePlan) -> Vec<String> {
 }
 
 /// Returns the name of each unix user who needs the variables, with the tasks that this user runs for the site.
-fn users(plan: &MovePlan) -> Vec<(String, BTreeSet<String>)> {
+fn users_with_tasks(plan: &MovePlan) -> Vec<(String, BTreeSet<String>)> {
     let users = plan.users.iter();
     users
         .map(|(uid, tasks)| {
@@ -119,9 +119,9 @@ fn users(plan: &MovePlan) -> Vec<(String, BTreeSet<String>)> {
         .collect()
 }
 
-fn lines_of_users(plan: &MovePlan) -> Vec<String> {
+fn user_lines(plan: &MovePlan) -> Vec<String> {
     let describe = |(name, tasks)| format!("{name} ({})", Vec::from_iter(tasks).join(", "));
-    let mut lines = Vec::from_iter(users(plan).into_iter().map(describe));
+    let mut lines = Vec::from_iter(users_with_tasks(plan).into_iter().map(describe));
     if !lines.is_empty() {
         lines.push("Add any other with --unix-user, or its commands will fail.".into());
     }
@@ -129,7 +129,7 @@ fn lines_of_users(plan: &MovePlan) -> Vec<String> {
 }
 
 /// Names the PHP servers that the plan does not count as serving the site.
-fn left_out(plan: &MovePlan) -> Vec<String> {
+fn left_out_servers(plan: &MovePlan) -> Vec<String> {
     if plan.servers.left_out.is_empty() {
         return Vec::new();
     }
@@ -137,16 +137,16 @@ fn left_out(plan: &MovePlan) -> Vec<String> {
     vec![format!("{names}; if one serves this site, name it with --pool")]
 }
 
-fn paths(all: &[PathBuf]) -> Vec<String> {
+fn path_lines(all: &[PathBuf]) -> Vec<String> {
     all.iter().map(|path| path.display().to_string()).collect()
 }
 
-fn wrapped(words: &[&str]) -> Vec<String> {
+fn wrap_words(words: &[&str]) -> Vec<String> {
     words.chunks(WORDS_PER_LINE).map(|line| line.join(" ")).collect()
 }
 
 /// The problems that a dry run has found.
-pub struct Foreseen {
+pub struct DryRunFindings {
     /// The findings about the planned link.
     pub verdict: LinkVerdict,
     /// The error with which the check of the application would stop the move.
@@ -155,16 +155,16 @@ pub struct Foreseen {
     pub gaps: Vec<MoveWarning>,
 }
 
-/// Prints the end of a dry run. `foreseen` is `None` if this user cannot read the environment's values.
-pub fn foreseen(foreseen: Option<&Foreseen>, output: &mut Output) -> Result<(), Failure> {
+/// Prints the end of a dry run. `findings` is `None` if this user cannot read the environment's values.
+pub fn print_dry_run_findings(findings: Option<&DryRunFindings>, output: &mut Output) -> Result<(), Failure> {
     let mut unchecked = "whether PHP gets the variables, and what the application makes of them";
-    if let Some(Foreseen {
+    if let Some(DryRunFindings {
         verdict,
         refusal,
         gaps,
-    }) = foreseen
+    }) = findings
     {
-        let mut obstacles = sentences(&verdict.failing);
+        let mut obstacles = to_strings(&verdict.failing);
         let without_outcome = |error: &Error| error.message.replace("nothing was linked, because ", "");
         obstacles.extend(refusal.as_ref().map(without_outcome));
         warnings(&Vec::from_iter(
@@ -185,34 +185,38 @@ pub fn foreseen(foreseen: Option<&Foreseen>, output: &mut Output) -> Result<(), 
 }
 
 /// The result of a finished move.
-pub struct Moved {
-    pub made: WrittenLinks,
+pub struct MoveOutcome {
+    pub written_links: WrittenLinks,
     /// The result of checking the application, and of checking that a change of a variable reaches it.
     pub proven: Proven,
     pub gaps: Vec<MoveWarning>,
     /// The warnings about the application's other environments.
-    pub of_siblings: Vec<String>,
+    pub sibling_warnings: Vec<String>,
     pub next_steps: Vec<NextStep>,
 }
 
 /// Prints the warnings, the result and the numbered next steps of a finished move.
-pub fn moved(plan: &MovePlan, moved: &Moved, output: &mut Output) -> Result<(), Failure> {
+pub fn print_move_outcome(
+    plan: &MovePlan,
+    outcome: &MoveOutcome,
+    output: &mut Output,
+) -> Result<(), Failure> {
     let all_warnings = [
-        sentences(&moved.made.warnings),
-        sentences(&moved.gaps),
-        moved.of_siblings.clone(),
+        to_strings(&outcome.written_links.warnings),
+        to_strings(&outcome.gaps),
+        outcome.sibling_warnings.clone(),
     ]
     .concat();
     warnings(&all_warnings);
 
-    let exposures = moved.made.exposures.iter();
+    let exposures = outcome.written_links.exposures.iter();
     let mut steps = Vec::from_iter(
         exposures.map(|exposure| format!("Keep the sites private, and safe from changes: {exposure}")),
     );
-    steps.extend(sentences(&moved.next_steps));
+    steps.extend(to_strings(&outcome.next_steps));
 
-    let checked = moved.proven.checked.to_string();
-    let arrival = &moved.proven.arrival;
+    let checked = outcome.proven.checked.to_string();
+    let arrival = &outcome.proven.arrival;
     let mut text = format!(
         "\nLinked {} to {}. {checked}\n{arrival}",
         plan.site.root.display(),

@@ -7,42 +7,41 @@
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::host::HostPaths;
-use cfgstore_client::{Error, ErrorKind, Options, Result, cause};
-use cfgstore_common::listed;
+use cfgstore_client::{Error, Options, Result};
 use cfgstore_link_fallback::{Displaced, SavedFolder};
 use cfgstore_local::environment::Variables;
-use cfgstore_os::Machine;
 use cfgstore_site::host_server::{HostServer, with_source};
 
-use crate::steps::check;
+use crate::commands::env::wording::Warning;
+use crate::commands::env::wording::before_restore::DisplacedError;
 
 /// Returns the displaced values of an environment, or fails if this host has none.
-pub async fn read(options: &Options, environment: &Name) -> Result<Variables> {
-    let displaced = find(options, environment).await?;
-    let displaced = displaced.ok_or_else(|| nothing_kept(environment))?;
+pub async fn read_displaced(options: &Options, environment: &Name) -> Result<Variables> {
+    let displaced = find_displaced(options, environment).await?;
+    let displaced = displaced.ok_or_else(|| Error::from(DisplacedError::NothingKept { environment }))?;
     Variables::of_saved(environment, &displaced.copy)
 }
 
 /// Warns if `--host-copy` gives the values of a restored backup. The user might mistake them for the newer values from
 /// before the restore.
 pub async fn warn_if_displaced(options: &Options, environment: &Name) {
-    if let Ok(Some(displaced)) = find(options, environment).await
+    if let Ok(Some(displaced)) = find_displaced(options, environment).await
         && !displaced.missing.is_empty()
     {
-        check::print(&[format!(
-            "this host already follows a restored backup; for the earlier values of {}, use --before-restore in place of --host-copy",
-            listed(displaced.missing)
-        )]);
+        Warning::HostCopyIsRestored {
+            names: displaced.missing,
+        }
+        .print();
     }
 }
 
 /// Returns the most recently displaced values among the host's folders of saved copies.
-async fn find(options: &Options, environment: &Name) -> Result<Option<Displaced>> {
-    let (paths, followed_store) = find_host(options).await;
+async fn find_displaced(options: &Options, environment: &Name) -> Result<Option<Displaced>> {
+    let (paths, current_cluster_id) = find_host(options).await;
 
     let mut found = Vec::new();
     for folder in paths.iter().flat_map(SavedFolder::all) {
-        found.extend(in_folder(&folder, environment, followed_store)?);
+        found.extend(read_displaced_in(&folder, environment, current_cluster_id)?);
     }
 
     Ok(found.into_iter().max_by_key(|displaced| displaced.until_unix_ms))
@@ -66,37 +65,26 @@ async fn find_host(options: &Options) -> (Option<HostPaths>, Option<u64>) {
     }
 }
 
-/// Returns the displaced values in one folder of saved copies. `followed_store` is the id from [`find_host`].
-fn in_folder(
+/// Returns the displaced values in one folder of saved copies. `current_cluster_id` is the id from [`find_host`].
+fn read_displaced_in(
     folder: &SavedFolder,
     environment: &Name,
-    followed_store: Option<u64>,
+    current_cluster_id: Option<u64>,
 ) -> Result<Option<Displaced>> {
     let kept = folder.read_displaced(environment).map_err(|error| {
-        let message = cause!("cannot read the values of {environment} from before the restore")
-            .because(error.to_string())
-            .hint(Machine::this().fit("use sudo, or ask another host"));
-        Error::new(ErrorKind::Internal, message)
+        Error::from(DisplacedError::Unreadable {
+            environment,
+            reason: error.to_string(),
+        })
     })?;
 
     // On a full disk, the server cannot move the displaced values to their own file, and leaves them in the saved copy.
-    // A restored store has a new id, so that case shows as a saved copy whose id is not `followed_store`.
+    // A restored store has a new id, so that case shows as a saved copy whose id is not `current_cluster_id`.
     if let Ok(Some(saved)) = folder.read(environment)
-        && followed_store.is_some_and(|cluster_id| cluster_id != saved.cluster_id)
+        && current_cluster_id.is_some_and(|cluster_id| cluster_id != saved.cluster_id)
         && saved.is_usable()
     {
         return Displaced::of(environment, &saved, kept.as_ref()).map(Some);
     }
     Ok(kept)
-}
-
-fn nothing_kept(environment: &Name) -> Error {
-    let message =
-        cause!("this host keeps no values of {environment} from before a restore that this user may read");
-    let hint = format!(
-        "use sudo, on a host that `cfgctl env status {environment}` names. A host keeps them for {} days, and only if the \
-         restore has changed one. Until it follows the restored store, --host-copy shows them",
-        Displaced::KEPT_DAYS
-    );
-    Error::new(ErrorKind::NotFound, message.hint(Machine::this().fit(&hint)))
 }

@@ -16,10 +16,10 @@ use crate::failure::{Failure, is_outage};
 use crate::steps::check;
 
 /// Reads and decrypts the environment, and returns it as a copy that is ready to be written.
-pub async fn read(client: &Client, environment: &Name) -> Result<ExportedCopy, Failure> {
+pub async fn read_copy(client: &Client, environment: &Name) -> Result<ExportedCopy, Failure> {
     // This fails if the environment does not exist.
     client.environment(environment).await?;
-    let authorities = authorities(client).await?;
+    let authorities = fetch_ca_certificates(client).await?;
 
     // The first key of the folder declares the environment, and the others are its variables.
     let folder = environment.folder();
@@ -65,8 +65,8 @@ pub async fn read(client: &Client, environment: &Name) -> Result<ExportedCopy, F
 }
 
 /// Tells the store that the copy has been written, so that `env status` can say when its secrets are outdated. The copy
-/// works without this note, so a failure is only a warning.
-pub async fn note(client: &Client, environment: &Name, copy: &ExportedCopy) {
+/// works without this record, so a failure is only a warning.
+pub async fn record_export(client: &Client, environment: &Name, copy: &ExportedCopy) {
     match client.note_exported_copy(environment, copy.revision).await {
         // A denial gets no warning. Recording the export needs the permission to reveal secrets, which a user who
         // exports an environment without secrets may well lack.
@@ -78,7 +78,7 @@ pub async fn note(client: &Client, environment: &Name, copy: &ExportedCopy) {
 }
 
 /// Returns the certificates of the cluster's authorities.
-async fn authorities(client: &Client) -> Result<Vec<String>, Failure> {
+async fn fetch_ca_certificates(client: &Client) -> Result<Vec<String>, Failure> {
     let authorities = match client.discover(&pb::DiscoverRequest::default()).await {
         Ok(cluster) => cluster.authorities,
         Err(error) if is_outage(&error) => return Err(error.into()),

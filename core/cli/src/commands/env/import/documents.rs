@@ -16,7 +16,7 @@ use crate::steps::check::unless_refused;
 use crate::steps::sealed::check_opened;
 
 /// Returns the variables of the documents that the user has named, or else of those usual ones that exist.
-pub async fn read(
+pub async fn read_variables(
     client: &Client,
     connection: &Connection,
     arguments: &ImportVariables,
@@ -34,10 +34,10 @@ pub async fn read(
     for key in keys.iter().rev() {
         let key = key.trim();
         let mut document = if are_named {
-            get(client, key).await?
+            get_document(client, key).await?
         } else {
             // A usual key may be missing or unreadable, or hold something other than a JSON object.
-            match unless_refused(get(client, key).await)? {
+            match unless_refused(get_document(client, key).await)? {
                 Some(document) if document.value.trim_ascii_start().starts_with(b"{") => document,
                 _ => continue,
             }
@@ -46,7 +46,7 @@ pub async fn read(
         let is_secret = is_envelope(&document.value);
         if is_secret {
             // The document is encrypted, so read it again with a client that has the keyring.
-            document = get(&connect_with_keyring(connection)?, key).await?;
+            document = get_document(&connect_with_keyring(connection)?, key).await?;
             check_opened(&document)
                 .map_err(|error| Failure::from(error).with_hint("--no-documents imports only the files"))?;
         }
@@ -64,7 +64,7 @@ pub async fn read(
     Ok(values)
 }
 
-async fn get(client: &Client, key: &str) -> Result<KeyValue, Error> {
+async fn get_document(client: &Client, key: &str) -> Result<KeyValue, Error> {
     let mut found = client.range(&Range::key(key)).await?;
     found.kvs.pop().ok_or_else(|| php::missing(key))
 }

@@ -12,13 +12,13 @@ use crate::steps::restart::ProcessVariables;
 use cfgstore_site::host_server::with_source;
 
 /// Keeps the record up to date while the program starts and restarts. A [`Fingerprint`] identifies a set of values.
-pub struct Recording {
+pub struct UsageRecorder {
     /// The folder of the records, or `None` on a machine without a server.
     folder: Option<PathBuf>,
     /// Identifies the environment.
     tag: Tag,
     /// Whether the program takes the record over. Without --watch, it replaces this process.
-    is_passed_on: bool,
+    is_inherited_by_program: bool,
     /// The variables that were read last, which the program may not have yet.
     last_read: (ProcessVariables, Fingerprint),
     /// The variables with which the program was last started.
@@ -27,12 +27,12 @@ pub struct Recording {
     record: Option<Record>,
 }
 
-impl Recording {
-    pub fn new(options: &Options, environment: &Name, is_passed_on: bool) -> Recording {
-        Recording {
+impl UsageRecorder {
+    pub fn new(options: &Options, environment: &Name, is_inherited_by_program: bool) -> UsageRecorder {
+        UsageRecorder {
             folder: with_source(options.clone(), |source| source.socket_dir()),
             tag: Tag::of(environment),
-            is_passed_on,
+            is_inherited_by_program,
             last_read: (ProcessVariables::new(), Fingerprint::UNKNOWN),
             running: None,
             record: None,
@@ -40,7 +40,7 @@ impl Recording {
     }
 
     /// Remembers the variables and their fingerprint. It must be called after each read from the store.
-    pub fn note_read(&mut self, variables: &ProcessVariables, fingerprint: Fingerprint) {
+    pub fn record_read(&mut self, variables: &ProcessVariables, fingerprint: Fingerprint) {
         self.last_read = (variables.clone(), fingerprint);
         // If the same values were only encrypted anew, the program does not restart. Its record needs the new
         // fingerprint all the same.
@@ -67,7 +67,7 @@ impl Recording {
             .folder
             .as_ref()
             .and_then(|folder| Record::new(folder, values, Role::EnvRun).ok());
-        if self.is_passed_on
+        if self.is_inherited_by_program
             && let Some(record) = &self.record
         {
             // A failure to pass the record on must not keep the program from starting.

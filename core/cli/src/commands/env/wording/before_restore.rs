@@ -1,0 +1,38 @@
+//! The messages of `env/export/before_restore.rs`.
+
+use cfgstore_client::environment::Name;
+use cfgstore_client::{Error, ErrorKind, cause};
+use cfgstore_link_fallback::Displaced;
+use cfgstore_os::Machine;
+
+/// Why `--before-restore` finds no values.
+pub enum DisplacedError<'a> {
+    NothingKept { environment: &'a Name },
+    Unreadable { environment: &'a Name, reason: String },
+}
+
+impl From<DisplacedError<'_>> for Error {
+    fn from(error: DisplacedError<'_>) -> Error {
+        match error {
+            DisplacedError::NothingKept { environment } => {
+                let message = cause!(
+                    "this host keeps no values of {environment} from before a restore that this user may \
+                     read"
+                );
+                let hint = format!(
+                    "use sudo, on a host that `cfgctl env status {environment}` names. A host keeps them \
+                     for {} days, and only if the restore has changed one. Until it follows the restored \
+                     store, --host-copy shows them",
+                    Displaced::KEPT_DAYS
+                );
+                Error::new(ErrorKind::NotFound, message.hint(Machine::this().fit(&hint)))
+            }
+            DisplacedError::Unreadable { environment, reason } => {
+                let message = cause!("cannot read the values of {environment} from before the restore")
+                    .because(reason)
+                    .hint(Machine::this().fit("use sudo, or ask another host"));
+                Error::new(ErrorKind::Internal, message)
+            }
+        }
+    }
+}
