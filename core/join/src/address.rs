@@ -69,13 +69,13 @@ impl Address {
     /// Returns whether this machine once had the address, and has lost it. While the machine has the address, this
     /// records that fact in `folder`. It may wait for DNS.
     pub fn track_absence(&self, folder: &Path) -> bool {
-        let had = self.was_local(folder);
-        let has = self.is_local();
-        if has && !had {
+        let was_local = self.was_local(folder);
+        let is_local = self.is_local();
+        if is_local && !was_local {
             // A failure is ignored, because a full disk has its own alarm.
             let _ = cfgstore_os::replace_file(&folder.join(OWN_ADDRESS_FILE), self.host.as_bytes(), 0o600);
         }
-        had && !has
+        was_local && !is_local
     }
 
     fn was_local(&self, folder: &Path) -> bool {

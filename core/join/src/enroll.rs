@@ -4,8 +4,8 @@
 //! [`Cluster::join`] then sends the token with a public key, and gets a certificate. Later calls need neither the token
 //! nor a valid certificate: they carry a proof, which is the present time signed with the private key.
 //!
-//! The members are the servers that replicate the store. A proof also signs a text that says what it is for: the
-//! token's id for a join, [`LEAVE`] for leaving, and an empty text for a renewal.
+//! A proof also signs a text that says what it is for: the token's id for a join, [`LEAVE`] for leaving, and an empty
+//! text for a renewal.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -18,19 +18,20 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 
+use crate::wording::EnrollError;
 use crate::{Address, IdentityFolder, Node, Token, dial, internal, invalid, now, pb};
 
 /// The greatest difference between the clocks of a joiner and a member.
-const MAX_SKEW_SECS: u64 = 120;
+const MAX_CLOCK_SKEW_SECS: u64 = 120;
 /// The greatest age of a proof. It is as generous as the clock tolerance of TLS, so that a clock which drifts after the
 /// join does not stop renewals while TLS still works.
 const MAX_PROOF_AGE_SECS: u64 = cfgstore_tls::CLOCK_TOLERANCE.as_secs();
 /// The timeout of a call to a member. It leaves time for the election of a leader.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long [`discover`] waits for a token's first member before it also asks the others.
-const HEAD_START: Duration = Duration::from_millis(500);
+const HEDGE_DELAY: Duration = Duration::from_millis(500);
 /// How long [`working_cluster`] waits for each member.
-const QUICK_TIMEOUT: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Takes the place of a token's id in the proof of [`leave`].
 pub const LEAVE: &str = "leave";
@@ -71,7 +72,7 @@ pub fn anonymous(folder: &IdentityFolder, endpoint: &str) -> Result<Client> {
 
 /// Runs `call` for each member in turn, until one succeeds or gives a final refusal. After a transient error or a TLS
 /// error, the next member is tried. `call` gets the member's endpoint, and this host's IP address on the route to it.
-async fn ask_any<T, F: Future<Output = Result<T>>>(
+async fn try_each_member<T, F: Future<Output = Result<T>>>(
     endpoints: &[String],
     call: impl Fn(String, IpAddr) -> F,
 ) -> Result<T> {
@@ -113,19 +114,19 @@ pub fn is_unregistered(error: &Error) -> bool {
 }
 
 /// Returns the bytes that a proof signs.
-fn proof_text(time: u64, token_id: &str) -> Vec<u8> {
+fn proof_message(time: u64, token_id: &str) -> Vec<u8> {
     format!("cfgstore key proof {time} {token_id}").into_bytes()
 }
 
-fn prove(folder: &IdentityFolder, token_id: &str) -> Result<pb::KeyProof> {
-    prove_key(&folder.key()?, token_id)
+fn sign_proof(folder: &IdentityFolder, token_id: &str) -> Result<pb::KeyProof> {
+    sign_proof_with_key(&folder.key()?, token_id)
 }
 
-pub(crate) fn prove_key(key: &PrivateKey, token_id: &str) -> Result<pb::KeyProof> {
+pub(crate) fn sign_proof_with_key(key: &PrivateKey, token_id: &str) -> Result<pb::KeyProof> {
     let time = now();
     Ok(pb::KeyProof {
         public_key: key.public().0.to_vec().into(),
-        signature: key.sign(&proof_text(time, token_id)).map_err(internal)?.into(),
+        signature: key.sign(&proof_message(time, token_id)).map_err(internal)?.into(),
         time,
     })
 }
@@ -133,25 +134,21 @@ pub(crate) fn prove_key(key: &PrivateKey, token_id: &str) -> Result<pb::KeyProof
 /// Checks a proof's signature and age, on a member. Returns the public key whose private key the caller has.
 pub fn verify<'a>(proof: Option<&'a pb::KeyProof>, token_id: &str) -> Result<PublicKey<'a>> {
     let is_signed = |proof: &&pb::KeyProof| {
-        PublicKey(&proof.public_key).has_signed(&proof_text(proof.time, token_id), &proof.signature)
+        PublicKey(&proof.public_key).has_signed(&proof_message(proof.time, token_id), &proof.signature)
     };
     let Some(proof) = proof.filter(is_signed) else {
         return Err(invalid("the request lacks a valid signature of its key"));
     };
-    check_clock(proof.time, MAX_PROOF_AGE_SECS)?;
+    check_clock_skew(proof.time, MAX_PROOF_AGE_SECS)?;
     Ok(PublicKey(&proof.public_key))
 }
 
-fn check_clock(other_time: u64, limit_secs: u64) -> Result<()> {
+fn check_clock_skew(other_time: u64, limit_secs: u64) -> Result<()> {
     let secs = now().abs_diff(other_time);
     if secs <= limit_secs {
         return Ok(());
     }
-    let message = format!(
-        "the clocks of this host and the cluster differ by {secs} seconds; correct the wrong one, for example with \
-         `timedatectl set-ntp true`"
-    );
-    Err(Error::new(ErrorKind::Unavailable, message))
+    Err(EnrollError::ClockSkew { secs }.into())
 }
 
 /// A cluster whose CA matches a token.
@@ -172,29 +169,23 @@ pub fn discover(token: &Token) -> BoxFuture<'_, Result<Cluster>> {
     let ask = move |endpoint, own_ip| discover_at(token, endpoint, own_ip);
     // A frozen member accepts connections, and would delay each new container by a whole timeout. So after a moment,
     // all other members are asked at once as well.
-    let ask_others = async move {
-        tokio::time::sleep(HEAD_START).await;
+    let hedged_requests = async move {
+        tokio::time::sleep(HEDGE_DELAY).await;
         let others = token.endpoints.chunks(1).skip(1);
-        let answers = FuturesUnordered::from_iter(others.map(|one| ask_any(one, ask)));
+        let answers = FuturesUnordered::from_iter(others.map(|one| try_each_member(one, ask)));
         answers.filter_map(|answer| ready(answer.ok())).next().await
     };
     Box::pin(async move {
         tokio::select! {
-            cluster = ask_any(&token.endpoints, ask) => cluster,
-            Some(cluster) = ask_others => Ok(cluster),
+            cluster = try_each_member(&token.endpoints, ask) => cluster,
+            Some(cluster) = hedged_requests => Ok(cluster),
         }
     })
 }
 
 /// Asks one server for its CAs, and picks the one that the token names.
 async fn discover_at(token: &Token, endpoint: String, own_ip: IpAddr) -> Result<Cluster> {
-    let mismatch = || {
-        let message = format!(
-            "the server at {endpoint} does not match the token, which may be for another cluster; get one from \
-             `cfgctl token create` on a member"
-        );
-        Error::new(ErrorKind::Tls, message)
-    };
+    let mismatch = || Error::from(EnrollError::OtherCluster { endpoint: &endpoint });
 
     // The server cannot be verified before its CA is known. Its answer counts only if it matches the token.
     let unverified = TlsOptions {
@@ -208,7 +199,7 @@ async fn discover_at(token: &Token, endpoint: String, own_ip: IpAddr) -> Result<
     };
     let authority = answer.authorities.iter().find(|pem| token.names_authority(pem));
     let authority = authority.ok_or_else(mismatch)?.clone();
-    check_clock(answer.time, MAX_SKEW_SECS)?;
+    check_clock_skew(answer.time, MAX_CLOCK_SKEW_SECS)?;
 
     // Later calls begin with the member that has answered.
     let mut token = token.clone();
@@ -226,7 +217,7 @@ async fn discover_at(token: &Token, endpoint: String, own_ip: IpAddr) -> Result<
 pub async fn authorities(folder: &IdentityFolder, endpoints: &[String]) -> Result<Vec<String>> {
     let request = &pb::DiscoverRequest::default();
     let ask = |endpoint: String, _| async move { anonymous(folder, &endpoint)?.discover(request).await };
-    Ok(ask_any(endpoints, ask).await?.authorities)
+    Ok(try_each_member(endpoints, ask).await?.authorities)
 }
 
 impl Cluster {
@@ -258,48 +249,54 @@ impl Cluster {
     pub fn join<'a>(
         &'a self,
         folder: &'a IdentityFolder,
-        wish: Node,
+        requested: Node,
         checks_ports: bool,
-        present: &'a pb::JoinRequest,
+        base_request: &'a pb::JoinRequest,
     ) -> BoxFuture<'a, Result<Node>> {
         Box::pin(async move {
             folder.create_key()?;
             folder.write("ca.crt", &self.authority)?;
             let mut endpoints = self.token.endpoints.clone();
             // A machine that replaces a member may have one of these addresses, and must not ask itself.
-            endpoints.retain(|endpoint| wish.address.iter().all(|own| *endpoint != own.endpoint()));
+            endpoints.retain(|endpoint| requested.address.iter().all(|own| *endpoint != own.endpoint()));
             let is_registered = false;
             let enrolled = self
-                .use_token(folder, &wish, endpoints, checks_ports, (present, is_registered))
+                .use_token(
+                    folder,
+                    &requested,
+                    endpoints,
+                    checks_ports,
+                    (base_request, is_registered),
+                )
                 .await?;
-            folder.save_enrolled(enrolled, wish)
+            folder.save_enrolled(enrolled, requested)
         })
     }
 
     /// Sends the token to the first of `endpoints` that answers, and returns the response without saving it.
     ///
-    /// - `wish` has the name, and for a member the address, that the machine asks for.
+    /// - `requested` has the name, and for a member the address, that the machine asks for.
     /// - `checks_ports` asks for a test of a future member's ports first.
-    /// - `present` supplies the request's other fields, which describe what runs on the machine now.
+    /// - `base_request` supplies the request's other fields, which describe what runs on the machine now.
     /// - `is_registered` says that the cluster knows the key already, so that the token only changes the machine's role
     ///   and rights.
     pub async fn use_token(
         &self,
         folder: &IdentityFolder,
-        wish: &Node,
+        requested: &Node,
         mut endpoints: Vec<String>,
         checks_ports: bool,
-        (present, is_registered): (&pb::JoinRequest, bool),
+        (base_request, is_registered): (&pb::JoinRequest, bool),
     ) -> Result<pb::Enrolled> {
         let call = |endpoint: String, dry_run| async move {
             let request = &pb::JoinRequest {
                 token: self.token.expose(),
-                proof: Some(prove(folder, &self.token.id())?),
-                name: wish.name.clone(),
-                address: wish.address.clone().map(Into::into),
-                ephemeral: wish.is_ephemeral,
+                proof: Some(sign_proof(folder, &self.token.id())?),
+                name: requested.name.clone(),
+                address: requested.address.clone().map(Into::into),
+                ephemeral: requested.is_ephemeral,
                 dry_run,
-                ..present.clone()
+                ..base_request.clone()
             };
             let client = anonymous(folder, &endpoint)?;
             if is_registered {
@@ -309,30 +306,30 @@ impl Cluster {
             }
         };
 
-        if checks_ports && let Some(address) = &wish.address {
+        if checks_ports && let Some(address) = &requested.address {
             let dry_run = |endpoint, _| call(endpoint, /* dry_run */ true);
             endpoints = check_ports(folder, &endpoints, dry_run, address).await?;
         }
-        ask_any(&endpoints, |endpoint, _| call(endpoint, /* dry_run */ false)).await
+        try_each_member(&endpoints, |endpoint, _| call(endpoint, /* dry_run */ false)).await
     }
 }
 
 /// Removes the machine with the identity in `folder` from its cluster. `member_id` is 0 unless it runs a member.
 pub async fn leave(folder: &IdentityFolder, member_id: u64) -> Result<pb::RemoveNodeResponse> {
     let request = &pb::LeaveRequest {
-        proof: Some(prove(folder, LEAVE)?),
+        proof: Some(sign_proof(folder, LEAVE)?),
         member_id,
     };
     let leave = |endpoint: String, _| async move { anonymous(folder, &endpoint)?.leave(request).await };
-    ask_any(&folder.node()?.others_first(), leave).await
+    try_each_member(&folder.node()?.others_first(), leave).await
 }
 
 /// Binds the ports of a future member.
 pub async fn bind(address: &Address) -> Result<Vec<TcpListener>> {
     let bind = |socket: SocketAddr| async move {
-        TcpListener::bind(socket).await.map_err(|error| {
-            invalid(format!("cannot listen on {socket}: {error}; free that port, or choose others with --port and --peer-port"))
-        })
+        TcpListener::bind(socket)
+            .await
+            .map_err(|error| Error::from(EnrollError::CannotListen { socket, error }))
     };
     join_all(address.to_bind().map(bind)).await.into_iter().collect()
 }
@@ -354,21 +351,21 @@ async fn check_ports<F: Future<Output = Result<pb::Enrolled>>>(
             let _ = stream.write_all(key).await;
         }
     };
-    let answering = join_all(bind(own).await?.into_iter().map(answer));
+    let serve_key = join_all(bind(own).await?.into_iter().map(answer));
 
-    let checking = async {
+    let check_members = async {
         let mut reached = Vec::new();
-        let members = ask_any(endpoints, check).await?.members;
+        let members = try_each_member(endpoints, check).await?.members;
         for member in members.into_iter().map(Address::from) {
             dial(&member.with_port(member.peer_port)).await?;
-            ask_any(&[member.endpoint()], check).await?;
+            try_each_member(&[member.endpoint()], check).await?;
             reached.push(member.endpoint());
         }
         Ok(reached)
     };
     tokio::select! {
-        reached = checking => reached,
-        _ = answering => Err(internal("cannot accept the connections that check the ports")),
+        reached = check_members => reached,
+        _ = serve_key => Err(internal("cannot accept the connections that check the ports")),
     }
 }
 
@@ -419,7 +416,7 @@ pub async fn check(folder: &IdentityFolder, endpoints: &[String]) -> Result<pb::
 pub async fn working_cluster(folder: &IdentityFolder, endpoints: &[String]) -> Option<u64> {
     let asked = endpoints
         .chunks(1)
-        .map(|one| tokio::time::timeout(QUICK_TIMEOUT, check(folder, one)));
+        .map(|one| tokio::time::timeout(PROBE_TIMEOUT, check(folder, one)));
     let answers = join_all(asked).await;
     answers.into_iter().find_map(|answer| match answer {
         Ok(Ok(enrolled)) => Some(enrolled.cluster_id),
@@ -441,10 +438,10 @@ pub async fn check_as_of(
     let request = &pb::RenewRequest {
         cluster_id,
         last_write,
-        proof: Some(prove(folder, "")?),
+        proof: Some(sign_proof(folder, "")?),
         certificate: folder.certificate(),
     };
-    ask_any(endpoints, |endpoint, _| async move {
+    try_each_member(endpoints, |endpoint, _| async move {
         anonymous(folder, &endpoint)?.renew_certificate(request).await
     })
     .await

@@ -78,7 +78,7 @@ impl Keychain {
     /// Creates the first CA of a cluster.
     pub fn new(certificate_secs: u64) -> Result<Keychain> {
         let mut keychain = Keychain::default();
-        let first = keychain.generate(None)?;
+        let first = keychain.generate_authority(None)?;
         keychain.authorities.list.push(first);
         keychain.authorities.certificate_secs = certificate_secs;
         Ok(keychain)
@@ -88,9 +88,9 @@ impl Keychain {
     ///
     /// `self.authorities` does not change yet. The caller proposes the returned list to the other members.
     pub fn prepare_rotation(&mut self) -> Result<Authorities> {
-        let (list, key) = self.issuer()?;
+        let (list, key) = self.issuing_authority()?;
         let mut list = list[..list.len().min(MAX_AUTHORITIES - 1)].to_vec();
-        list.insert(0, self.generate(Some(&key))?);
+        list.insert(0, self.generate_authority(Some(&key))?);
         Ok(Authorities {
             list,
             is_rotating: true,
@@ -99,7 +99,7 @@ impl Keychain {
     }
 
     /// Creates a CA, and keeps its private key. `previous` is the key that cross-signs it, or `None` for the first CA.
-    fn generate(&mut self, previous: Option<&PrivateKey>) -> Result<Authority> {
+    fn generate_authority(&mut self, previous: Option<&PrivateKey>) -> Result<Authority> {
         let key = PrivateKey::generate().map_err(internal)?;
         let signed_by = |issuer: &PrivateKey| issuer.certify_authority(key.public()).map_err(internal);
         Ok(Authority {
@@ -134,7 +134,7 @@ impl Keychain {
 
     /// Finds the issuing CA, which is the newest one whose private key is here. Returns the list of CAs from that one
     /// on, and its key.
-    fn issuer(&self) -> Result<(&[Authority], PrivateKey)> {
+    fn issuing_authority(&self) -> Result<(&[Authority], PrivateKey)> {
         let list = &self.authorities.list;
         for (index, authority) in list.iter().enumerate() {
             if let Some(key) = self.keys.get(&authority.fingerprint) {
@@ -155,7 +155,7 @@ impl Keychain {
         };
         subject.validity.end = SystemTime::now() + Duration::from_secs(self.authorities.certificate_secs);
 
-        let (list, issuer) = self.issuer()?;
+        let (list, issuer) = self.issuing_authority()?;
         let mut chain = issuer.certify(&subject, key).map_err(internal)?;
         // Append the cross-certificates, which lead back to the oldest CA in the list. The oldest CA's own
         // cross-certificate is left out, because the CA that signed it is not kept.
@@ -168,16 +168,16 @@ impl Keychain {
     /// Signs the text `claim` and the present time with the issuing CA's private key. A restored cluster uses this to
     /// prove that its announcement comes from a holder of that key. [`verify`](crate::enroll::verify) checks the proof.
     pub fn prove(&self, claim: &str) -> Result<crate::pb::KeyProof> {
-        let (_, key) = self.issuer()?;
-        crate::enroll::prove_key(&key, claim)
+        let (_, key) = self.issuing_authority()?;
+        crate::enroll::sign_proof_with_key(&key, claim)
     }
 
     /// Returns whether a certificate needs renewal, because half of its life is over, or it is not from the issuing CA.
     pub fn is_due(&self, pem: &str) -> bool {
-        is_half_over(pem) || !self.is_from_present_issuer(pem)
+        is_half_over(pem) || !self.is_from_current_issuer(pem)
     }
 
-    fn is_from_present_issuer(&self, pem: &str) -> bool {
+    fn is_from_current_issuer(&self, pem: &str) -> bool {
         let mut list = self.authorities.list.iter();
         let Some(issuer) = list.find(|authority| self.keys.contains_key(&authority.fingerprint)) else {
             return false;
@@ -198,7 +198,7 @@ pub fn is_half_over(pem: &str) -> bool {
     // A certificate's start is backdated by `CLOCK_TOLERANCE`, for hosts whose clocks are behind. That time does not
     // count as a part of its life.
     let issued = valid.start + CLOCK_TOLERANCE;
-    let life = valid.end.duration_since(issued).unwrap_or_default();
-    let first_half = valid.start..valid.end - life / 2;
+    let lifetime = valid.end.duration_since(issued).unwrap_or_default();
+    let first_half = valid.start..valid.end - lifetime / 2;
     !first_half.contains(&SystemTime::now())
 }

@@ -12,6 +12,7 @@ mod folder;
 mod keychain;
 pub mod local;
 mod unheard;
+mod wording;
 
 use cfgstore_client::{Error, ErrorKind, Result};
 

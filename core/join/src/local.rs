@@ -61,26 +61,26 @@ pub struct Leave {
 }
 
 /// Disables the web console when a host changes its cluster, so that a console that was enabled for one cluster is not
-/// open on the next. `dir` is the data directory.
-pub fn close_console(dir: &Path) {
-    let _ = std::fs::remove_dir_all(dir.join(data_dir::CONSOLE));
+/// open on the next.
+pub fn close_console(data_dir: &Path) {
+    let _ = std::fs::remove_dir_all(data_dir.join(data_dir::CONSOLE));
 }
 
 /// Makes the next server start as a single host. The directory must be locked, and no server may run.
-pub fn commit_leave(dir: &Path) -> cfgstore_client::Result<()> {
+pub fn commit_leave(data_dir: &Path) -> cfgstore_client::Result<()> {
     // Replace the store with an empty one, which has only a file that says that the host has left.
-    let staged = data_dir::stage(dir, Stage::New)?;
+    let staged = data_dir::stage(data_dir, Stage::New)?;
     cfgstore_os::replace_file(&staged.join(data_dir::LEFT), b"", 0o600).map_err(internal)?;
     data_dir::commit(&staged, Replace::Store)?;
-    close_console(dir);
+    close_console(data_dir);
 
     // Delete an agent's cached copies of the store, which would only keep the cluster's secrets on this disk. Errors
     // are ignored, because a member has no such files.
     for copy in [data_dir::LAST_COPY, data_dir::LAST_KEYS] {
-        let _ = std::fs::remove_file(dir.join(copy));
+        let _ = std::fs::remove_file(data_dir.join(copy));
     }
     for folder in [data_dir::SAVED, data_dir::PRIVATE_COPIES, data_dir::OVERRIDES] {
-        let _ = std::fs::remove_dir_all(dir.join(folder));
+        let _ = std::fs::remove_dir_all(data_dir.join(folder));
     }
     Ok(())
 }
