@@ -23,6 +23,6 @@ pub enum Error {
 }
 
 /// Returns a key as text for a message.
-pub(crate) fn shown(name: &[u8]) -> String {
+pub(crate) fn printable_key(name: &[u8]) -> String {
     printable(&String::from_utf8_lossy(name)).into_owned()
 }

@@ -28,9 +28,9 @@ type Member = (String, Value);
 
 /// Like [`merge`], for the members of three objects.
 fn merge_members(base: &[Member], mine: &[Member], theirs: &[Member]) -> [Vec<Member>; 2] {
-    let in_base = by_name(base);
-    let in_mine = by_name(mine);
-    let in_theirs = by_name(theirs);
+    let in_base = index_by_name(base);
+    let in_mine = index_by_name(mine);
+    let in_theirs = index_by_name(theirs);
 
     // Programs see the order of the members, so a reordering is merged too. The result has the order of `mine`, unless
     // `theirs` has reordered the members of `base`. Members that only the other side has come last.
@@ -79,7 +79,7 @@ pub fn mixes_flags(key: &str, versions: [Option<&[u8]>; 3]) -> bool {
     mine != base && theirs != base && mine != theirs
 }
 
-pub(crate) fn by_name(members: &[(String, Value)]) -> HashMap<&str, &Value> {
+pub(crate) fn index_by_name(members: &[(String, Value)]) -> HashMap<&str, &Value> {
     members
         .iter()
         .map(|(name, value)| (name.as_str(), value))

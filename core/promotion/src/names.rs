@@ -9,13 +9,13 @@ use bytes::Bytes;
 use cfgstore_paths::prefix::{is_open_ended, promotion_names};
 use cfgstore_seal::is_envelope;
 
-use crate::error::{Error, shown};
+use crate::error::{Error, printable_key};
 use crate::plan::{Comparison, ComparisonRequest};
-use crate::sides::{KeyWithValue, Side, mentions_list};
+use crate::sides::{KeyWithValue, Side, looks_like_promotion_list};
 use crate::wording;
 
 /// The most names that one list may have.
-pub(crate) const MAX_LISTED: usize = 1_000;
+pub(crate) const MAX_NAMES_PER_LIST: usize = 1_000;
 
 /// The name of a key, a folder or a path, from an option or a list.
 pub struct Selector {
@@ -39,7 +39,7 @@ pub enum SelectorOrigin {
 }
 
 /// Why a value cannot be read as a list.
-pub(crate) enum ListFault {
+pub(crate) enum ListError {
     Sealed,
     Malformed,
 }
@@ -57,10 +57,13 @@ pub fn outer_keys(target: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Returns the selectors of a request, and adds the lists' revisions and warnings to the plan.
-pub fn collect(request: &ComparisonRequest, plan: &mut Comparison) -> Result<Vec<Selector>, Error> {
+/// Returns the selectors of a request, and adds the lists' revisions and warnings to the comparison.
+pub fn collect_selectors(
+    request: &ComparisonRequest,
+    comparison: &mut Comparison,
+) -> Result<Vec<Selector>, Error> {
     let target = request.target;
-    let keys = list_keys(request)?;
+    let keys = find_list_keys(request)?;
 
     let mut selectors = Vec::new();
     let mut add = |origin, prefix: &Bytes, names: &[String]| {
@@ -80,7 +83,8 @@ pub fn collect(request: &ComparisonRequest, plan: &mut Comparison) -> Result<Vec
     // Each key's revision is recorded, with 0 for a missing key, so that the proposal fails if a list changes or
     // appears.
     for (key, stored) in keys {
-        plan.lists
+        comparison
+            .lists
             .push((key.clone(), stored.map_or(0, |entry| entry.revision)));
         // A folder key may instead hold a declaration, which marks the folder as a set of environment variables.
         if let Some(entry) = stored
@@ -91,18 +95,21 @@ pub fn collect(request: &ComparisonRequest, plan: &mut Comparison) -> Result<Vec
             } else {
                 SelectorOrigin::List
             };
-            add(origin, key, &read_list(target, entry, &mut plan.warnings)?)?;
+            add(origin, key, &read_list(target, entry, &mut comparison.warnings)?)?;
         }
     }
     Ok(selectors)
 }
 
 /// Returns the keys that hold a list for the target or could get one, each with its entry if it exists.
-fn list_keys<'a>(
+fn find_list_keys<'a>(
     request: &ComparisonRequest<'a>,
 ) -> Result<Vec<(&'a Bytes, Option<&'a KeyWithValue>)>, Error> {
     let target = request.target;
-    let lists = target.entries.iter().filter(|entry| target.is_list(entry));
+    let lists = target
+        .entries
+        .iter()
+        .filter(|entry| target.is_promotion_list(entry));
     let mut keys = Vec::from_iter(lists.map(|entry| (&entry.key, Some(entry))));
 
     let has_own_list = keys.first().is_some_and(|(key, _)| **key == target.prefix);
@@ -130,31 +137,31 @@ fn read_list(target: &Side, entry: &KeyWithValue, warnings: &mut Vec<String>) ->
     let is_own = entry.key == target.prefix;
     let value = match target.open(entry) {
         Ok(plaintext) => plaintext,
-        Err(error) if is_own => return Err(Error::UnopenedList(shown(&entry.key), error)),
+        Err(error) if is_own => return Err(Error::UnopenedList(printable_key(&entry.key), error)),
         // Another folder's value stays encrypted, and gets the warning below.
         Err(_) => entry.value.clone(),
     };
 
-    let fault = if is_envelope(&value) {
-        ListFault::Sealed
+    let error = if is_envelope(&value) {
+        ListError::Sealed
     } else {
-        ListFault::Malformed
+        ListError::Malformed
     };
     match promotion_names(&value) {
-        Some(names) if names.len() <= MAX_LISTED => Ok(names),
+        Some(names) if names.len() <= MAX_NAMES_PER_LIST => Ok(names),
         // An empty value is how Consul's clients make a folder.
         None if value.is_empty() => Ok(Vec::new()),
-        None if !is_own && !mentions_list(&value) => {
-            warnings.push(wording::ignored_list(&entry.key, fault));
+        None if !is_own && !looks_like_promotion_list(&value) => {
+            warnings.push(wording::ignored_list(&entry.key, error));
             Ok(Vec::new())
         }
-        _ => Err(wording::unusable_list(&entry.key, fault)),
+        _ => Err(wording::unusable_list(&entry.key, error)),
     }
 }
 
 /// Reports the selectors that have matched nothing. In an option that is an error, because a typo would promote too
 /// much or too little. In a list it is a warning, because a list may name what does not exist yet.
-pub fn report_unknown(
+pub fn report_unmatched_selectors(
     selectors: &[Selector],
     prefix: &[u8],
     warnings: &mut Vec<String>,

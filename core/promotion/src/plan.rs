@@ -1,12 +1,11 @@
 //! Compares all keys of a source and a target, and merges the differences into the target's values.
 //!
-//! This is the plan of a promotion, for example from `/shop/staging/` to `/shop/prod/`. The keys of both sides are
+//! This prepares a promotion, for example from `/shop/staging/` to `/shop/prod/`. The keys of both sides are
 //! paired by their names below the prefixes. Each pair gets rows, one for each difference. A row may be skipped, for
-//! example because it is secret or "kept", which means that the target keeps its own value. The others make up the new
-//! value.
+//! example because it is secret, or excluded so that the target keeps its own value. The others make up the new value.
 //!
-//! A selector is a name from `--only`, from `--except`, or from a list: a stored value that names the kept settings. A
-//! variable is a key in a folder that is declared to hold an application's environment variables.
+//! A selector is a name from `--only`, from `--except`, or from a list: a stored value that names the excluded
+//! settings. A variable is a key in a folder that is declared to hold an application's environment variables.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +13,7 @@ use bytes::Bytes;
 use cfgstore_seal::is_envelope;
 
 use crate::Budget;
-use crate::error::{Error, shown};
+use crate::error::{Error, printable_key};
 use crate::names::{self, Selector, SelectorOrigin};
 use crate::rows::{self, DifferenceRow, KeyScope, MemberPath, SkipReason};
 use crate::sides::{KeyWithValue, Side};
@@ -79,21 +78,21 @@ struct EntryPair<'a> {
 }
 
 /// A selector that applies to a key, with the path that it names in the key's document.
-type Match<'a> = (&'a mut Selector, MemberPath);
+type SelectorMatch<'a> = (&'a mut Selector, MemberPath);
 
 impl Comparison {
     /// Compares the two sides.
     pub fn new(request: &ComparisonRequest) -> Result<Comparison, Error> {
         let ComparisonRequest { source, target, .. } = *request;
-        let is_no_setting = |entry: &KeyWithValue| entry.is_leased || source.is_list(entry);
-        if source.entries.iter().all(is_no_setting) {
+        let is_lease_or_list = |entry: &KeyWithValue| entry.is_leased || source.is_promotion_list(entry);
+        if source.entries.iter().all(is_lease_or_list) {
             return Err(Error::Invalid(format!(
                 "the source {:?} has no permanent keys; check the prefix",
-                shown(&source.prefix)
+                printable_key(&source.prefix)
             )));
         }
-        let mut plan = Comparison::default();
-        let mut selectors = names::collect(request, &mut plan)?;
+        let mut comparison = Comparison::default();
+        let mut selectors = names::collect_selectors(request, &mut comparison)?;
 
         let mut pairs = BTreeMap::<_, EntryPair>::new();
         for entry in &target.entries {
@@ -105,23 +104,30 @@ impl Comparison {
 
         for (name, pair) in pairs {
             // The lists of what is not promoted are never promoted themselves.
-            let is_list = pair.in_target.is_some_and(|entry| target.is_list(entry))
-                || pair.in_source.is_some_and(|entry| source.is_list(entry));
+            let is_list = pair
+                .in_target
+                .is_some_and(|entry| target.is_promotion_list(entry))
+                || pair
+                    .in_source
+                    .is_some_and(|entry| source.is_promotion_list(entry));
             if is_list {
                 continue;
             }
             (request.budget)(size_of::<ComparedKey>() + target.prefix.len())?;
             let key = [&target.prefix, name].concat().into();
-            plan.keys
+            comparison
+                .keys
                 .push(ComparedKey::compare(request, key, pair, &mut selectors)?);
         }
 
-        names::report_unknown(&selectors, &target.prefix, &mut plan.warnings)?;
+        names::report_unmatched_selectors(&selectors, &target.prefix, &mut comparison.warnings)?;
         if target.entries.is_empty() {
-            plan.warnings
-                .push(format!("the target {:?} has no keys", shown(&target.prefix)));
+            comparison.warnings.push(format!(
+                "the target {:?} has no keys",
+                printable_key(&target.prefix)
+            ));
         }
-        Ok(plan)
+        Ok(comparison)
     }
 
     /// Returns the keys with a difference that is not skipped.
@@ -141,14 +147,14 @@ impl ComparedKey {
         selectors: &mut [Selector],
     ) -> Result<ComparedKey, Error> {
         let EntryPair { in_target, in_source } = pair;
-        let (scope, matches) = scope_of(request, &key, in_target.is_some(), selectors)?;
+        let (scope, matches) = compute_scope(request, &key, in_target.is_some(), selectors)?;
         let is_selected = !scope.only.is_empty();
         let is_named_exactly = matches
             .iter()
             .any(|(selector, _)| selector.origin == SelectorOrigin::Only && selector.text == key);
 
         // Decide whether the key as a whole stays out.
-        let target_seals = request.target.seals(&key);
+        let target_seals = request.target.encrypts_key(&key);
         let is_secret = pair.entries().any(|entry| is_envelope(&entry.value)) || target_seals;
         let is_variable = request.target.variable(&key).is_some();
         let is_variable_in_source =
@@ -162,7 +168,7 @@ impl ComparedKey {
         } else if pair.entries().any(|entry| entry.is_leased) {
             // A key with a lease is temporary, and so is no setting.
             Some(SkipReason::LEASED)
-        } else if is_secret && scope.keeps_whole_key() {
+        } else if is_secret && scope.excludes_whole_key() {
             // The target keeps this secret, so there is no need to decrypt it.
             Some(SkipReason::KEPT)
         } else if is_secret && !request.secrets {
@@ -194,7 +200,7 @@ impl ComparedKey {
         } else if let Some(reason) = skipped {
             vec![DifferenceRow::for_skipped_key(reason)]
         } else if is_variable {
-            let mut row = DifferenceRow::new(&[], before.clone(), after.clone(), scope.keeps_whole_key());
+            let mut row = DifferenceRow::new(&[], before.clone(), after.clone(), scope.excludes_whole_key());
             // Most variables differ on purpose, such as the database's name. So the target keeps its own by default.
             if row.skipped.is_none() && in_target.is_some() && !is_named_exactly {
                 row.skipped = Some(SkipReason::VARIABLE);
@@ -231,7 +237,7 @@ impl ComparedKey {
         }
 
         let root_depth = 0;
-        let merged = rows::merge(
+        let merged = rows::apply_rows(
             self.before.as_deref(),
             self.after.as_deref(),
             &rows,
@@ -240,7 +246,7 @@ impl ComparedKey {
         )?;
         // A decrypted secret must not end up in the target as plaintext.
         if merged.is_some() && self.is_secret && !self.target_encrypts {
-            return Err(Error::Plaintext(shown(&self.key)));
+            return Err(Error::Plaintext(printable_key(&self.key)));
         }
         Ok(merged)
     }
@@ -253,17 +259,17 @@ impl<'a> EntryPair<'a> {
 }
 
 /// Works out which paths of a key are selected, and which belong to the target. Also returns the selectors that apply.
-fn scope_of<'k, 's>(
+fn compute_scope<'k, 's>(
     request: &ComparisonRequest<'k>,
     key: &'k [u8],
     is_in_target: bool,
     selectors: &'s mut [Selector],
-) -> Result<(KeyScope<'k>, Vec<Match<'s>>), Error> {
+) -> Result<(KeyScope<'k>, Vec<SelectorMatch<'s>>), Error> {
     let mut scope = KeyScope {
         key,
         budget: request.budget,
         only: Vec::new(),
-        kept: Vec::new(),
+        excluded: Vec::new(),
     };
     // Without `--only`, everything is selected. The empty path stands for the whole key.
     if request.only.is_empty() {
@@ -272,19 +278,19 @@ fn scope_of<'k, 's>(
 
     let mut matches = Vec::new();
     for selector in selectors {
-        let Some(path) = rows::path_in(&selector.text, key) else {
+        let Some(path) = rows::path_selected_by(&selector.text, key) else {
             continue;
         };
-        (request.budget)(rows::size_bytes(&path))?;
+        (request.budget)(rows::path_size_bytes(&path))?;
         if selector.origin == SelectorOrigin::Only {
             scope.only.push(path.clone());
         } else if !is_in_target && selector.is_path_in_target {
             // The target keeps the path `port` of its document `/db`, say, and the source has a key `/db.port`. That
-            // key would shadow the kept path, so all of it stays out. The keys are compared in ascending order, so
+            // key would shadow the excluded path, so all of it stays out. The keys are compared in ascending order, so
             // `/db` has already set `is_path_in_target`.
-            scope.kept.push(MemberPath::new());
+            scope.excluded.push(MemberPath::new());
         } else {
-            scope.kept.push(path.clone());
+            scope.excluded.push(path.clone());
         }
         matches.push((selector, path));
     }
@@ -294,7 +300,7 @@ fn scope_of<'k, 's>(
 /// Records in each selector whether its path exists in a key's values, so that misspelt names can be reported. In a
 /// secret that was not decrypted (`stays_encrypted`), every path counts as found.
 fn record_matches(
-    matches: Vec<Match<'_>>,
+    matches: Vec<SelectorMatch<'_>>,
     before: Option<&[u8]>,
     after: Option<&[u8]>,
     stays_encrypted: bool,
@@ -303,8 +309,8 @@ fn record_matches(
     if matches.is_empty() {
         return Ok(());
     }
-    let old = before.and_then(rows::document);
-    let new = after.and_then(rows::document);
+    let old = before.and_then(rows::parse_json);
+    let new = after.and_then(rows::parse_json);
     let has_opaque_value = (before.is_some() && old.is_none()) || (after.is_some() && new.is_none());
 
     for (selector, path) in matches {
@@ -312,7 +318,7 @@ fn record_matches(
         budget(0)?;
         let is_in_old = rows::value_at(old.as_ref(), &path).is_some();
         let is_in_new = rows::value_at(new.as_ref(), &path).is_some();
-        // A value that is no document stays behind as a whole if any path in it is to be kept.
+        // A value that is no document stays behind as a whole if any path in it is excluded.
         let keeps_opaque_value = selector.origin != SelectorOrigin::Only && has_opaque_value;
         selector.is_found |=
             path.is_empty() || stays_encrypted || is_in_old || is_in_new || keeps_opaque_value;

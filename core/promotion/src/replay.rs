@@ -1,8 +1,8 @@
 //! Applies a stored change to a value that may have been edited since.
 //!
 //! A scheduled change was written against the value that the key had at that time. When it starts, [`replay`] merges it
-//! with the key's current value. [`overlap`] and [`loses_edit`] tell beforehand whether such a merge is going to cause
-//! trouble.
+//! with the key's current value. [`overlap`] and [`loses_edit`] tell beforehand whether such a merge is going to
+//! conflict or lose an edit.
 //!
 //! Feature flags are special. The rule of a flag is the fields that decide who gets it, typically by named users,
 //! conditions and a percentage ("share"). Two rules are never mixed.
@@ -13,7 +13,7 @@ use bytes::Bytes;
 use cfgstore_documents::{Value, diff};
 use cfgstore_flags::Form;
 
-use crate::merge::{by_name, merge, mixes_flags};
+use crate::merge::{index_by_name, merge, mixes_flags};
 use crate::rows::{RULE_FIELDS, is_flag};
 
 /// The value of a key before and after a change. `None` means that the key does not exist.
@@ -49,7 +49,7 @@ pub fn replay(
 
     // From here on, the change is "mine", and the later edit is "theirs".
     let sides = [before, after, current];
-    let [Some(base), Some(mine), Some(theirs)] = sides.map(document) else {
+    let [Some(base), Some(mine), Some(theirs)] = sides.map(parse_unsealed) else {
         // A missing or encrypted value cannot be merged, so the whole value, which has the empty path, is in conflict.
         let winner = if overwrites { after } else { current };
         return result(winner, vec![String::new()]);
@@ -90,7 +90,7 @@ pub fn loses_edit(key: &[u8], change: ValueChange<'_>, current: &Option<Bytes>) 
 
     let [before, after] = change;
     let sides = [before, after, current];
-    let documents = sides.map(document);
+    let documents = sides.map(parse_unsealed);
     let has_unreadable_side = sides
         .iter()
         .zip(&documents)
@@ -99,14 +99,14 @@ pub fn loses_edit(key: &[u8], change: ValueChange<'_>, current: &Option<Bytes>) 
         return true;
     }
     if !sides.into_iter().flatten().any(|value| is_flag(key, value)) {
-        return loses_part(documents.each_ref().map(Option::as_ref));
+        return both_change_compound_value(documents.each_ref().map(Option::as_ref));
     }
 
     // Of a flag's rule, everything but the percentage counts. `side` is an index into `sides`. The result is `None` if
     // that value is missing, or has a rule that is too complex to take apart, and then a loss is assumed.
     let rule_without_share = |side: usize| {
         let form = Form::read(sides[side].as_ref()?)?;
-        let fields = by_name(members(documents[side].as_ref()?)?);
+        let fields = index_by_name(object_members(documents[side].as_ref()?)?);
         Some((form.users, form.conditions, fields.get("variants").copied()))
     };
     let [before, after, current] = [0, 1, 2].map(rule_without_share);
@@ -118,7 +118,7 @@ pub fn loses_edit(key: &[u8], change: ValueChange<'_>, current: &Option<Bytes>) 
 }
 
 /// Returns whether a change and a later edit have both set a list, an object as a whole, or a text of several lines.
-fn loses_part(sides: [Option<&Value>; 3]) -> bool {
+fn both_change_compound_value(sides: [Option<&Value>; 3]) -> bool {
     let [before, after, current] = sides;
     if before == after || current == before || current == after {
         return false;
@@ -130,8 +130,9 @@ fn loses_part(sides: [Option<&Value>; 3]) -> bool {
             other => matches!(other, Value::Array(_) | Value::Object(_)),
         });
     };
-    names_in_either(&before, &after)
-        .any(|name| loses_part([&before, &after, &current].map(|side| side.get(name).copied())))
+    names_in_either(&before, &after).any(|name| {
+        both_change_compound_value([&before, &after, &current].map(|side| side.get(name).copied()))
+    })
 }
 
 /// Returns whether two changes of a key set a common field.
@@ -140,7 +141,7 @@ pub fn overlap(key: &[u8], changes: [ValueChange<'_>; 2]) -> bool {
     if changes.iter().any(|[before, after]| before == after) {
         return false;
     }
-    let documents = changes.map(|change| change.map(document));
+    let documents = changes.map(|change| change.map(parse_unsealed));
     let [
         [Some(before), Some(after)],
         [Some(other_before), Some(other_after)],
@@ -152,7 +153,9 @@ pub fn overlap(key: &[u8], changes: [ValueChange<'_>; 2]) -> bool {
     // The whole rule of a flag counts as one field.
     let mut values = changes.into_iter().flatten().flatten();
     let has_flag = values.any(|value| is_flag(key, value));
-    let both_change_rule = has_flag && rule(before) != rule(after) && rule(other_before) != rule(other_after);
+    let both_change_rule = has_flag
+        && rule_fields(before) != rule_fields(after)
+        && rule_fields(other_before) != rule_fields(other_after);
     both_change_rule || fields_overlap([before, after, other_before, other_after].map(Some))
 }
 
@@ -173,12 +176,12 @@ fn fields_overlap(sides: [Option<&Value>; 4]) -> bool {
 }
 
 /// Parses a value, unless it is missing or encrypted.
-pub(crate) fn document(value: &Option<Bytes>) -> Option<Value> {
+pub(crate) fn parse_unsealed(value: &Option<Bytes>) -> Option<Value> {
     let parsed = Value::of_stored(value.as_ref()?).ok();
     parsed.filter(|document| !document.is_sealed())
 }
 
-fn members(value: &Value) -> Option<&[(String, Value)]> {
+fn object_members(value: &Value) -> Option<&[(String, Value)]> {
     match value {
         Value::Object(members) => Some(members),
         _ => None,
@@ -187,7 +190,7 @@ fn members(value: &Value) -> Option<&[(String, Value)]> {
 
 /// Returns `None` unless the value is an object.
 fn members_by_name(value: Option<&Value>) -> Option<HashMap<&str, &Value>> {
-    members(value?).map(by_name)
+    object_members(value?).map(index_by_name)
 }
 
 /// Returns each name once that one of two objects has.
@@ -200,9 +203,9 @@ fn names_in_either<'a>(
 }
 
 /// Returns the values of a flag's [`RULE_FIELDS`].
-fn rule(flag: &Value) -> [Option<&Value>; 3] {
+fn rule_fields(flag: &Value) -> [Option<&Value>; 3] {
     RULE_FIELDS.map(|field| {
-        let (_, value) = members(flag)?.iter().find(|(name, _)| name == field)?;
+        let (_, value) = object_members(flag)?.iter().find(|(name, _)| name == field)?;
         Some(value)
     })
 }
@@ -212,7 +215,7 @@ fn copy_rule(source: &Value, target: &mut Value) {
     let Value::Object(members) = target else {
         return;
     };
-    for (field, value) in RULE_FIELDS.into_iter().zip(rule(source)) {
+    for (field, value) in RULE_FIELDS.into_iter().zip(rule_fields(source)) {
         // The target's field is replaced, removed or added, so that it equals the source's.
         match (members.iter().position(|(name, _)| name == field), value) {
             (Some(index), Some(value)) => members[index].1 = value.clone(),

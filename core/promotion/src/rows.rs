@@ -3,10 +3,12 @@
 //! This is a part of a promotion, which copies changes from a source environment to a target. The old value is the
 //! target's, and the new one the source's. JSON objects are compared member by member, and each difference becomes a
 //! row, which the user can promote or leave. Lists, other values and the rule of a feature flag are never divided.
-//! [`merge`] then applies the chosen rows to the target's text.
+//! [`apply_rows`] then applies the chosen rows to the target's text.
 //!
-//! A path is "selected" if `--only` includes it, and "kept" if the target keeps its own value there. A sealed value is
-//! an encrypted one. The `budget` is a callback that can end the work, and gets the bytes that a step needs, often 0.
+//! A path is "selected" if `--only` includes it, and "excluded" if `--except` or a stored list names it, so that the
+//! target keeps its own value. A sealed value is an encrypted one.
+//!
+//! The `budget` is a callback that can end the work, and gets the bytes that a step needs, often 0.
 
 use std::collections::HashMap;
 
@@ -54,8 +56,8 @@ impl SkipReason {
     const UNNAMED: SkipReason = SkipReason("unnamed", "has an empty name in its path");
 }
 
-/// One difference between the target's value and the source's. It has no values if a lease or encryption is the reason
-/// to skip it.
+/// One difference between the target's value and the source's. Some skipped rows have no values, such as those
+/// of a key with a lease, or of an encrypted value.
 pub struct DifferenceRow {
     /// The names of the members that lead to it. It is empty for the whole key.
     pub path: Vec<String>,
@@ -71,24 +73,24 @@ pub struct DifferenceRow {
 }
 
 impl DifferenceRow {
-    /// Creates a row, and decides whether it is skipped. It `is_kept` if the path belongs to the target.
+    /// Creates a row, and decides whether it is skipped. It `is_excluded` if the path belongs to the target.
     pub(crate) fn new(
         path: &[String],
         mut before: Option<Bytes>,
         mut after: Option<Bytes>,
-        is_kept: bool,
+        is_excluded: bool,
     ) -> DifferenceRow {
         // A ciphertext is bound to the name of its key, so one inside a document could not be decrypted in the target.
-        let has_seal = before.iter().chain(&after).any(|value| sealed::occurs_in(value));
-        if has_seal {
+        let has_sealed_part = before.iter().chain(&after).any(|value| sealed::occurs_in(value));
+        if has_sealed_part {
             // If one side is encrypted, the other side may be the same secret in plaintext. So neither is shown.
             before = None;
             after = None;
         }
 
-        let skipped = if is_kept {
+        let skipped = if is_excluded {
             Some(SkipReason::KEPT)
-        } else if has_seal {
+        } else if has_sealed_part {
             Some(SkipReason::SEALED_PART)
         } else if path.iter().any(String::is_empty) {
             Some(SkipReason::UNNAMED)
@@ -114,14 +116,16 @@ impl DifferenceRow {
 
     /// Creates a row that only names a path.
     fn without_values(path: &[String]) -> DifferenceRow {
-        let (before, after, is_kept) = (None, None, false);
-        DifferenceRow::new(path, before, after, is_kept)
+        let before = None;
+        let after = None;
+        let is_excluded = false;
+        DifferenceRow::new(path, before, after, is_excluded)
     }
 
     /// Returns the key followed by the path, in dot notation.
     pub fn name(&self, key: &[u8]) -> Bytes {
         let dot = if self.path.is_empty() { "" } else { "." };
-        [key, dot.as_bytes(), path_text(&self.path).as_bytes()]
+        [key, dot.as_bytes(), format_path(&self.path).as_bytes()]
             .concat()
             .into()
     }
@@ -135,14 +139,14 @@ pub fn is_flag(key: &[u8], value: &[u8]) -> bool {
 }
 
 /// Estimates the memory that a path takes.
-pub fn size_bytes(path: &[String]) -> usize {
+pub fn path_size_bytes(path: &[String]) -> usize {
     path.iter().map(|name| size_of::<String>() + name.len()).sum()
 }
 
 /// Returns the path that a `name` from an option or a list selects in `key`, or `None` if it is about another key. Both
 /// have their prefix. In the key `/a/db`, the name `/a/db.port` selects `["port"]`, and the names `/a/db`, `/a/` and
 /// `/a/d*` select the empty path, which is the whole key.
-pub fn path_in(name: &[u8], key: &[u8]) -> Option<MemberPath> {
+pub fn path_selected_by(name: &[u8], key: &[u8]) -> Option<MemberPath> {
     let stem = name.strip_suffix(b"*").unwrap_or(name);
     // A dot in the name also matches a slash, because a program that reads a whole folder as one document sees the key
     // `a/b` at the path `a.b`.
@@ -167,13 +171,13 @@ pub fn path_in(name: &[u8], key: &[u8]) -> Option<MemberPath> {
 }
 
 /// Spells a path in dot notation.
-fn path_text(path: &[String]) -> String {
+fn format_path(path: &[String]) -> String {
     let escape = |name: &String| name.replace('\\', r"\\").replace('.', r"\.");
     Vec::from_iter(path.iter().map(escape)).join(".")
 }
 
 /// Parses a value. Returns `None` for an opaque one: text, binary data, and JSON with a repeated name.
-pub fn document(value: &[u8]) -> Option<Value> {
+pub fn parse_json(value: &[u8]) -> Option<Value> {
     json::parse(value)?;
     Value::of_stored(value).ok()
 }
@@ -197,7 +201,7 @@ pub struct KeyScope<'a> {
     /// The selected paths. A difference elsewhere gets no row.
     pub only: Vec<MemberPath>,
     /// The paths that belong to the target. A difference there gets a row that is skipped.
-    pub kept: Vec<MemberPath>,
+    pub excluded: Vec<MemberPath>,
 }
 
 impl KeyScope<'_> {
@@ -205,14 +209,14 @@ impl KeyScope<'_> {
         self.only.iter().any(MemberPath::is_empty)
     }
 
-    pub fn keeps_whole_key(&self) -> bool {
-        self.kept.iter().any(MemberPath::is_empty)
+    pub fn excludes_whole_key(&self) -> bool {
+        self.excluded.iter().any(MemberPath::is_empty)
     }
 
     /// Returns the differences between the target's value and the source's.
     pub fn rows(&self, before: Option<&Bytes>, after: Option<&Bytes>) -> Result<Vec<DifferenceRow>, Error> {
-        let old = before.and_then(|value| document(value));
-        let new = after.and_then(|value| document(value));
+        let old = before.and_then(|value| parse_json(value));
+        let new = after.and_then(|value| parse_json(value));
         let has_opaque_value = (before.is_some() && old.is_none()) || (after.is_some() && new.is_none());
         if has_opaque_value {
             return self.opaque_rows(before, after, old.as_ref().or(new.as_ref()));
@@ -246,29 +250,37 @@ impl KeyScope<'_> {
             return Ok(Vec::new());
         }
 
-        // A value that is no JSON cannot be searched for the kept paths. So any kept path keeps all of it.
-        let is_kept = !self.kept.is_empty();
+        // A value that is no JSON cannot be searched for the excluded paths. So any excluded path keeps all of it.
+        let is_excluded = !self.excluded.is_empty();
         Ok(vec![DifferenceRow::new(
             &[],
             before.cloned(),
             after.cloned(),
-            is_kept,
+            is_excluded,
         )])
     }
 
-    /// Returns the rows of a feature flag. Normally the whole flag is one row. If `--only` or a kept path divides the
-    /// flag, its [`RULE_FIELDS`] still form one row, and each other field has its own.
+    /// Returns the rows of a feature flag. Normally the whole flag is one row. If `--only` or an excluded path divides
+    /// the flag, its [`RULE_FIELDS`] still form one row, and each other field has its own.
     fn flag_rows(&self, old: Option<&Value>, new: Option<&Value>) -> Result<Vec<DifferenceRow>, Error> {
         let field_rows = self.member_rows(old, new)?;
         // There is no difference, or already a single one for the whole key.
         if field_rows.iter().all(|row| row.path.is_empty()) {
             return Ok(field_rows);
         }
-        let has_kept = |rows: &[DifferenceRow]| rows.iter().any(|row| row.skipped == Some(SkipReason::KEPT));
-        let whole_flag = |is_kept| Ok(vec![DifferenceRow::new(&[], to_json(old), to_json(new), is_kept)]);
-        if self.selects_whole_key() && !has_kept(&field_rows) {
-            let is_kept = false;
-            return whole_flag(is_kept);
+        let has_excluded =
+            |rows: &[DifferenceRow]| rows.iter().any(|row| row.skipped == Some(SkipReason::KEPT));
+        let whole_flag = |is_excluded| {
+            Ok(vec![DifferenceRow::new(
+                &[],
+                to_json(old),
+                to_json(new),
+                is_excluded,
+            )])
+        };
+        if self.selects_whole_key() && !has_excluded(&field_rows) {
+            let is_excluded = false;
+            return whole_flag(is_excluded);
         }
 
         // A flag that is created or deleted must not end up as a fragment, so its state moves with its rule.
@@ -284,16 +296,16 @@ impl KeyScope<'_> {
         if in_rule.is_empty() && old.is_some() {
             return Ok(rows);
         }
-        // A kept path could leave a fragment: a part of a new or deleted flag's rule, or a field of a deleted flag.
-        // Then the whole flag stays as the target has it.
-        let splits_rule = is_one_sided && has_kept(&in_rule);
-        let outlives_deletion = new.is_none() && has_kept(&rows);
+        // An excluded path could leave a fragment: a part of a new or deleted flag's rule, or a field of a deleted
+        // flag. Then the whole flag stays as the target has it.
+        let splits_rule = is_one_sided && has_excluded(&in_rule);
+        let outlives_deletion = new.is_none() && has_excluded(&rows);
         if splits_rule || outlives_deletion {
-            let is_kept = true;
-            return whole_flag(is_kept);
+            let is_excluded = true;
+            return whole_flag(is_excluded);
         }
 
-        if let Some(rule_row) = self.rule_row(old, new, &rule_fields, has_kept(&in_rule))? {
+        if let Some(rule_row) = self.rule_row(old, new, &rule_fields, has_excluded(&in_rule))? {
             rows.insert(0, rule_row);
         }
         Ok(rows)
@@ -306,11 +318,11 @@ impl KeyScope<'_> {
         old: Option<&Value>,
         new: Option<&Value>,
         rule_fields: &[&str],
-        is_kept: bool,
+        is_excluded: bool,
     ) -> Result<Option<DifferenceRow>, Error> {
         let whole_rule = KeyScope {
             only: rule_fields.iter().map(|&name| vec![name.to_owned()]).collect(),
-            kept: Vec::new(),
+            excluded: Vec::new(),
             ..*self
         };
         let mut differences = whole_rule.member_rows(old, new)?;
@@ -335,19 +347,19 @@ impl KeyScope<'_> {
             .map(|row| DifferenceRow::without_values(&row.path[..1]));
         Ok(Some(DifferenceRow {
             parts: parts.collect(),
-            ..DifferenceRow::new(&[], before, after, is_kept)
+            ..DifferenceRow::new(&[], before, after, is_excluded)
         }))
     }
 
     /// Returns a row for each selected difference of two documents, without regard for flags.
     fn member_rows(&self, old: Option<&Value>, new: Option<&Value>) -> Result<Vec<DifferenceRow>, Error> {
         let mut rows = Vec::new();
-        self.walk(&mut MemberPath::new(), old, new, &mut rows)?;
+        self.collect_rows(&mut MemberPath::new(), old, new, &mut rows)?;
         Ok(rows)
     }
 
     /// Adds the rows for the values at `path`, and descends into objects.
-    fn walk(
+    fn collect_rows(
         &self,
         path: &mut MemberPath,
         old: Option<&Value>,
@@ -360,14 +372,14 @@ impl KeyScope<'_> {
         (self.budget)(0)?;
         // A path that is not selected itself is visited only on the way to a selected difference below it.
         let is_selected = is_covered(path, &self.only);
-        let keeps_part = self.differ_below(path, old, new, &self.kept)?;
+        let excludes_part = self.differ_below(path, old, new, &self.excluded)?;
         if !is_selected && !self.differ_below(path, old, new, &self.only)? {
             return Ok(());
         }
 
         // An object that both sides have is compared member by member. One that only one side has is a single
-        // difference, unless a part of it must stay behind, because it is not selected or is kept.
-        let divides = (old.is_some() && new.is_some()) || !is_selected || keeps_part;
+        // difference, unless a part of it must stay behind, because it is not selected or is excluded.
+        let divides = (old.is_some() && new.is_some()) || !is_selected || excludes_part;
         if divides
             && let (Some(old_members), Some(new_members)) = (divisible_members(old), divisible_members(new))
         {
@@ -377,7 +389,7 @@ impl KeyScope<'_> {
                 .map(|members| HashMap::<_, _>::from_iter(members.iter().map(|(name, value)| (name, value))));
             for (name, _) in old_members.iter().chain(new_members) {
                 path.push(name.clone());
-                self.walk(path, old_by_name.remove(name), new_by_name.remove(name), rows)?;
+                self.collect_rows(path, old_by_name.remove(name), new_by_name.remove(name), rows)?;
                 path.pop();
             }
             return Ok(());
@@ -387,9 +399,9 @@ impl KeyScope<'_> {
         if !is_selected {
             return Err(wording::indivisible_value(self.key));
         }
-        (self.budget)(size_of::<DifferenceRow>() + self.key.len() + size_bytes(path))?;
-        let is_kept = keeps_part || is_covered(path, &self.kept);
-        rows.push(DifferenceRow::new(path, to_json(old), to_json(new), is_kept));
+        (self.budget)(size_of::<DifferenceRow>() + self.key.len() + path_size_bytes(path))?;
+        let is_excluded = excludes_part || is_covered(path, &self.excluded);
+        rows.push(DifferenceRow::new(path, to_json(old), to_json(new), is_excluded));
         Ok(())
     }
 
@@ -436,7 +448,7 @@ fn divisible_members(value: Option<&Value>) -> Option<&[(String, Value)]> {
 /// rows delete the value. The formatting of everything else stays.
 ///
 /// The values lie at `depth` in their documents. Each parent is read and written once, however many rows it has.
-pub fn merge(
+pub fn apply_rows(
     old: Option<&[u8]>,
     new: Option<&[u8]>,
     rows: &[&DifferenceRow],
@@ -456,9 +468,9 @@ pub fn merge(
     let mut removed = Vec::new();
     for rows_of_member in rows.chunk_by(|one, next| one.path[depth] == next.path[depth]) {
         budget(0)?;
-        let name = path_text(&rows_of_member[0].path[depth..=depth]);
+        let name = format_path(&rows_of_member[0].path[depth..=depth]);
         let [old_member, new_member] = [old, new].map(|value| json::find(value?, name.as_bytes()));
-        match merge(old_member, new_member, rows_of_member, depth + 1, budget)? {
+        match apply_rows(old_member, new_member, rows_of_member, depth + 1, budget)? {
             Some(value) => merged = edit::set(&merged, name.as_bytes(), &value).map_err(failed)?,
             None => removed.push(name),
         }

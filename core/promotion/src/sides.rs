@@ -15,7 +15,7 @@ use cfgstore_environment::{Declaration, Name};
 use cfgstore_paths::prefix::{PROMOTION_LIST_MEMBER, is_open_ended};
 use cfgstore_seal::{Keyring, SealError, is_envelope};
 
-use crate::error::{Error, shown};
+use crate::error::{Error, printable_key};
 
 /// A stored key.
 pub struct KeyWithValue {
@@ -46,11 +46,11 @@ pub fn check_prefixes(source: &[u8], target: &[u8], is_one_store: bool) -> Resul
     if let Some(prefix) = [source, target].into_iter().find(|prefix| is_reserved(prefix)) {
         return Err(Error::Invalid(format!(
             "the keys below {:?} are cfgstore's own; name the prefix of an application",
-            shown(prefix)
+            printable_key(prefix)
         )));
     }
     if is_one_store && (source.starts_with(target) || target.starts_with(source)) {
-        let [from, to] = [source, target].map(shown);
+        let [from, to] = [source, target].map(printable_key);
         return Err(Error::Invalid(format!(
             "the prefixes {from:?} and {to:?} overlap; name two prefixes beside each other, or another cluster \
              with cfgctl's --from-endpoints"
@@ -60,7 +60,7 @@ pub fn check_prefixes(source: &[u8], target: &[u8], is_one_store: bool) -> Resul
 }
 
 /// Returns whether a value seems to be meant as a list of what is not promoted, valid or not.
-pub(crate) fn mentions_list(value: &[u8]) -> bool {
+pub(crate) fn looks_like_promotion_list(value: &[u8]) -> bool {
     String::from_utf8_lossy(value).contains(PROMOTION_LIST_MEMBER)
 }
 
@@ -80,9 +80,9 @@ impl Side {
     /// Returns whether an entry is a list of what is not promoted. The prefix itself and any key that ends in a slash
     /// count whatever their value, because it may be a damaged list. A key that ends in another separator, such as
     /// `shop:`, counts only if its value looks like a list.
-    pub(crate) fn is_list(&self, entry: &KeyWithValue) -> bool {
+    pub(crate) fn is_promotion_list(&self, entry: &KeyWithValue) -> bool {
         let is_folder = matches!(self.name(entry), [] | [.., b'/']);
-        is_folder || (!is_open_ended(&entry.key) && mentions_list(&entry.value))
+        is_folder || (!is_open_ended(&entry.key) && looks_like_promotion_list(&entry.value))
     }
 
     /// Returns the environment and the variable's name for a key in a folder that this side declares as an environment.
@@ -117,7 +117,7 @@ impl Side {
     }
 
     /// Returns whether the keyring encrypts what is written to a key. Variables are left to the server.
-    pub(crate) fn seals(&self, key: &[u8]) -> bool {
+    pub(crate) fn encrypts_key(&self, key: &[u8]) -> bool {
         self.keyring.as_ref().is_some_and(|keyring| keyring.covers(key)) && self.variable(key).is_none()
     }
 }

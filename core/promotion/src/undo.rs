@@ -10,7 +10,7 @@ use bytes::Bytes;
 use cfgstore_flags::{Condition, Form, switch};
 use cfgstore_paths::json;
 
-use crate::replay::{Replayed, ValueChange, document, replay};
+use crate::replay::{Replayed, ValueChange, parse_unsealed, replay};
 use crate::rows::is_flag;
 
 /// Undoes a change in `current`, field by field. A later edit wins a conflict. Unlike in [`replay`], an edit of a
@@ -41,7 +41,7 @@ impl Audience<'_> {
     fn of(form: &Form) -> Audience<'_> {
         Audience {
             conditions: &form.conditions,
-            share: share(form),
+            share: effective_percentage(form),
         }
     }
 }
@@ -54,19 +54,19 @@ fn undo_flag(key: &[u8], sides: [&Option<Bytes>; 3]) -> Option<Replayed> {
         return None;
     };
 
-    // Choose the audience after the undo. `usual` is the one before the change, `temporary` the one that the change has
-    // set, and `edited` the present one.
-    // - If nobody has edited it, the usual audience returns.
-    // - If only the conditions are edited, they stay, with the lower of the present and the usual percentage. The
+    // Choose the audience after the undo. `original` is the one before the change, `changed` the one that the change
+    // has set, and `edited` the present one.
+    // - If nobody has edited it, the original audience returns.
+    // - If only the conditions are edited, they stay, with the lower of the present and the original percentage. The
     //   higher one could reach users whom neither author chose.
     // - If the percentage is edited, the present audience stays as a whole.
-    let [usual, temporary, edited] = [&before, &after, &current].map(Audience::of);
-    let wanted = if edited == temporary {
-        usual
-    } else if edited.share == temporary.share {
+    let [original, changed, edited] = [&before, &after, &current].map(Audience::of);
+    let wanted = if edited == changed {
+        original
+    } else if edited.share == changed.share {
         Audience {
             conditions: edited.conditions,
-            share: edited.share.min(usual.share),
+            share: edited.share.min(original.share),
         }
     } else {
         edited
@@ -77,9 +77,9 @@ fn undo_flag(key: &[u8], sides: [&Option<Bytes>; 3]) -> Option<Replayed> {
         conditions: wanted.conditions.to_vec(),
         share: before.share,
     };
-    // A rule may leave its percentage out, and so imply 0 or 100 (see `share`). Keep the spelling from before the
-    // change, unless that would give another percentage than the wanted one, or an empty rule.
-    if share(&form) != wanted.share || form == Form::default() {
+    // A rule may leave its percentage out, and so imply 0 or 100 (see `effective_percentage`). Keep the spelling
+    // from before the change, unless that would give another percentage than the wanted one, or an empty rule.
+    if effective_percentage(&form) != wanted.share || form == Form::default() {
         form.share = Some(wanted.share);
     }
     // If the audience ends up as it is now, the rule keeps its present spelling.
@@ -96,9 +96,10 @@ fn undo_flag(key: &[u8], sides: [&Option<Bytes>; 3]) -> Option<Replayed> {
     }
     let mut undone = replay_reversed(key, [&before, &after], &current);
 
-    // It is a conflict if the change has set something that does not return to its usual value.
-    let conditions_stay = temporary.conditions != usual.conditions && wanted.conditions != usual.conditions;
-    let share_stays = temporary.share != usual.share && wanted.share != usual.share;
+    // It is a conflict if the change has set something that does not return to its original value.
+    let conditions_stay =
+        changed.conditions != original.conditions && wanted.conditions != original.conditions;
+    let share_stays = changed.share != original.share && wanted.share != original.share;
     if conditions_stay || share_stays {
         undone.conflicts.push("targeting".to_owned());
     }
@@ -121,7 +122,7 @@ fn users_after_undo(before: &Form, after: &Form, current: &Form) -> Vec<String> 
 }
 
 /// Returns the percentage of those who meet the conditions, also where the form only implies it.
-fn share(form: &Form) -> f64 {
+fn effective_percentage(form: &Form) -> f64 {
     let has_only_users = form.conditions.is_empty() && !form.users.is_empty();
     form.share.unwrap_or(if has_only_users { 0.0 } else { 100.0 })
 }
@@ -150,7 +151,7 @@ pub fn keep_off(key: &[u8], current: &Option<Bytes>, next: Option<Bytes>) -> Opt
 
 /// Returns whether two values are equal apart from their formatting.
 pub fn is_same(one: &Option<Bytes>, other: &Option<Bytes>) -> bool {
-    one == other || document(one).is_some_and(|parsed| Some(parsed) == document(other))
+    one == other || parse_unsealed(one).is_some_and(|parsed| Some(parsed) == parse_unsealed(other))
 }
 
 #[cfg(test)]
