@@ -4,8 +4,7 @@
 //! value, and has both values decrypted and parsed. A rule that looks inside documents (JSON values) walks over the
 //! changed parts, each a `Field`.
 //!
-//! An environment is a folder such as `/shop/env/` with one key for each environment variable of an application. A
-//! change set is a stored proposal of writes. A sealed value is an encrypted one.
+//! An environment is a folder such as `/shop/env/` with one key for each environment variable of an application.
 
 use std::collections::HashMap;
 
@@ -16,8 +15,8 @@ use cfgstore_client::seal::{Keyring, is_envelope};
 use cfgstore_client::variables::DOTENV_KEY;
 use cfgstore_documents::{Value, join_path};
 
-use crate::likely_secrets::{is_place_for_secrets, name_of_items, name_of_member};
-use crate::warning::{Warning, WarningKind, shown};
+use crate::likely_secrets::{effective_item_name, effective_member_name, is_secret_location};
+use crate::warning::{Warning, WarningKind, key_to_string};
 
 /// The walk does not descend below a path of more bytes than this. Each field has a copy of its path, so long paths
 /// would take quadratic time.
@@ -28,7 +27,7 @@ const MAX_PATH_BYTES: usize = 512;
 pub struct PlannedWrite {
     /// The full key.
     pub key: Bytes,
-    /// The new value as the store gets it, which for a secret is sealed. `None` deletes the key.
+    /// The new value as the store gets it, which for a secret is sealed (encrypted). `None` deletes the key.
     pub value: Option<Bytes>,
     /// Whether the key gets or keeps a lease.
     pub expires: bool,
@@ -87,7 +86,7 @@ pub(crate) struct Change<'a> {
     /// Whether the old or the new value is sealed (encrypted).
     pub is_secret: bool,
     /// Whether the key's name or the keyring says that it is meant for secrets, whether or not its value is sealed.
-    pub is_place_for_secrets: bool,
+    pub is_secret_location: bool,
     /// The old plaintext. It is `None` if the value does not exist, or cannot be decrypted.
     pub before: Option<Bytes>,
     /// The new plaintext, with `None` in the same cases.
@@ -103,15 +102,15 @@ impl<'a> Change<'a> {
     pub fn new(write: &'a PlannedWrite, stored: Option<&'a Bytes>, keyring: Option<&Keyring>) -> Change<'a> {
         let stored = write.base.as_ref().or(stored);
         let values = [stored, write.value.as_ref()];
-        let [before, after] = values.map(|value| plaintext(&write.key, value?, keyring));
+        let [before, after] = values.map(|value| decrypt_if_sealed(&write.key, value?, keyring));
         Change {
             write,
-            name: shown(&write.key),
+            name: key_to_string(&write.key),
             stored,
-            is_place_for_secrets: is_place_for_secrets(&shown(&write.key), keyring),
+            is_secret_location: is_secret_location(&key_to_string(&write.key), keyring),
             is_secret: values.into_iter().flatten().any(|value| is_envelope(value)),
-            old: before.as_deref().and_then(document),
-            new: after.as_deref().and_then(document),
+            old: before.as_deref().and_then(parse_document),
+            new: after.as_deref().and_then(parse_document),
             before,
             after,
         }
@@ -129,7 +128,7 @@ impl<'a> Change<'a> {
     }
 
     /// Returns whether the key is named like a document of variables, such as `/shop/env`.
-    pub fn has_variables(&self) -> bool {
+    pub fn is_variables_document(&self) -> bool {
         self.write.key.rsplit(|&byte| byte == b'/').next() == Some(DOTENV_KEY)
     }
 
@@ -183,9 +182,9 @@ impl Field<'_> {
         };
         match self.new {
             Value::Object(new_members) => {
-                let old_members = members(self.old);
+                let old_members = members_by_name(self.old);
                 for member @ (segment, value) in new_members {
-                    let name = name_of_member(self.name, new_members, member);
+                    let name = effective_member_name(self.name, new_members, member);
                     descend(segment, name, old_members.get(segment.as_str()).copied(), value);
                 }
             }
@@ -198,7 +197,7 @@ impl Field<'_> {
                 for (index, value) in new_items.iter().enumerate() {
                     descend(
                         &index.to_string(),
-                        name_of_items(self.name),
+                        effective_item_name(self.name),
                         old_items.get(index),
                         value,
                     );
@@ -210,7 +209,7 @@ impl Field<'_> {
 }
 
 /// Returns the members of an object by name. Any other value has none.
-pub(crate) fn members(value: Option<&Value>) -> HashMap<&str, &Value> {
+pub(crate) fn members_by_name(value: Option<&Value>) -> HashMap<&str, &Value> {
     match value {
         Some(Value::Object(members)) => members
             .iter()
@@ -221,7 +220,7 @@ pub(crate) fn members(value: Option<&Value>) -> HashMap<&str, &Value> {
 }
 
 /// Decrypts a value if it is sealed. Returns `None` if there is no keyring that can.
-pub(crate) fn plaintext(key: &[u8], value: &Bytes, keyring: Option<&Keyring>) -> Option<Bytes> {
+pub(crate) fn decrypt_if_sealed(key: &[u8], value: &Bytes, keyring: Option<&Keyring>) -> Option<Bytes> {
     if !is_envelope(value) {
         return Some(value.clone());
     }
@@ -229,6 +228,6 @@ pub(crate) fn plaintext(key: &[u8], value: &Bytes, keyring: Option<&Keyring>) ->
 }
 
 /// Parses a value as readers get it. To them, binary data is a string.
-pub(crate) fn document(value: &[u8]) -> Option<Value> {
+pub(crate) fn parse_document(value: &[u8]) -> Option<Value> {
     Value::of_stored(String::from_utf8_lossy(value).as_bytes()).ok()
 }

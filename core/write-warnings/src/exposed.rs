@@ -2,7 +2,7 @@
 //!
 //! A part of a value is hidden for one of two reasons. Either its name or form suggests a secret, or another version of
 //! the value is sealed (encrypted) at the same path, which [`SealedParts`] records. A hidden part is replaced by a
-//! mark: the text `<hidden>`, or `<hidden, changed>`.
+//! placeholder: the text `<hidden>`, or `<hidden, changed>`.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use cfgstore_client::environment::{Declaration, Name, Stored};
 use cfgstore_client::seal::is_envelope;
 use cfgstore_documents::Value;
 
-use crate::change::{document, members};
-use crate::likely_secrets::{hide_in_document, is_place_for_secrets, mark};
+use crate::change::{members_by_name, parse_document};
+use crate::likely_secrets::{is_secret_location, mark, mask_document};
 use crate::secret_variables::is_secret_variable;
-use crate::warning::shown;
+use crate::warning::key_to_string;
 
 /// Returns whether a variable has plaintext that an environment encrypts by default.
 pub fn is_exposed_variable(name: &str, stored: &Stored) -> bool {
@@ -37,7 +37,7 @@ impl SealedParts {
         if self.is_whole || !String::from_utf8_lossy(value).contains("$sealed") {
             return;
         }
-        if let Some(parts) = document(value).as_ref().and_then(SealedParts::of) {
+        if let Some(parts) = parse_document(value).as_ref().and_then(SealedParts::of) {
             self.merge(&parts);
         }
     }
@@ -55,7 +55,7 @@ impl SealedParts {
         // A list with a sealed part counts as sealed as a whole, because its items may have moved in another version.
         let is_whole = value.is_sealed()
             || matches!(value, Value::Array(items) if items.iter().any(|item| Self::of(item).is_some()));
-        let members: BTreeMap<_, _> = members(Some(value))
+        let members: BTreeMap<_, _> = members_by_name(Some(value))
             .into_iter()
             .filter_map(|(name, member)| Some((name.to_owned(), Self::of(member)?)))
             .collect();
@@ -66,13 +66,13 @@ impl SealedParts {
         Some(SealedParts { is_whole, members })
     }
 
-    /// Puts a mark into `masked` wherever `new` has plaintext at a sealed path. `masked` is a copy of `new` that may
-    /// have marks already. `old` only decides whether a mark says "changed".
+    /// Puts a placeholder into `masked` wherever `new` has plaintext at a sealed path. `masked` is a copy of `new` that
+    /// may have placeholders already. `old` only decides whether a placeholder says "changed".
     fn hide_members(&self, masked: &mut Value, new: &Value, old: Option<&Value>) {
         let (Value::Object(masked_members), Value::Object(new_members)) = (masked, new) else {
             return;
         };
-        let old_members = members(old);
+        let old_members = members_by_name(old);
 
         for ((name, masked), (_, new)) in masked_members.iter_mut().zip(new_members) {
             let Some(sealed) = self.members.get(name) else {
@@ -91,15 +91,15 @@ impl SealedParts {
     }
 }
 
-/// Returns a key's value with a mark in place of each likely secret and of the plaintext at each `sealed` path, or
-/// `None` if it has nothing to hide. The mark says whether the secret differs from that in `old`.
+/// Returns a key's value with a placeholder in place of each likely secret and of the plaintext at each `sealed` path,
+/// or `None` if it has nothing to hide. The placeholder says whether the secret differs from that in `old`.
 pub fn hide_likely_secrets(
     key: &[u8],
     value: &[u8],
     old: Option<&[u8]>,
     sealed: &SealedParts,
 ) -> Option<Value> {
-    let mark_for_whole = || mark(old.is_some_and(|old| old != value));
+    let placeholder_for_whole = || mark(old.is_some_and(|old| old != value));
 
     // An environment is a folder with a key for each variable. The folder's own key, whose `name` is empty, holds its
     // declaration, which is never secret. A variable is hidden as a whole or not at all.
@@ -110,14 +110,14 @@ pub fn hide_likely_secrets(
         if let Ok(variable) = Stored::parse(value) {
             let has_plaintext = !variable.is_secret() && !variable.is_empty();
             let must_hide =
-                (sealed.is_whole && has_plaintext) || is_exposed_variable(&shown(name), &variable);
-            return must_hide.then(mark_for_whole);
+                (sealed.is_whole && has_plaintext) || is_exposed_variable(&key_to_string(name), &variable);
+            return must_hide.then(placeholder_for_whole);
         }
     }
 
     // A value that cannot be parsed cannot be searched for secrets, so all of it is hidden.
-    let Some(new_document) = document(value) else {
-        return Some(mark_for_whole());
+    let Some(new_document) = parse_document(value) else {
+        return Some(placeholder_for_whole());
     };
     if new_document.is_sealed() {
         return None;
@@ -125,26 +125,26 @@ pub fn hide_likely_secrets(
     // A feature flag is never hidden as a whole, even in a folder for secrets, so that its state and rule stay visible.
     let is_flag = cfgstore_promotion::is_flag(key, value);
     if sealed.is_whole && !is_flag {
-        return Some(mark_for_whole());
+        return Some(placeholder_for_whole());
     }
 
-    let name = shown(key);
-    let old_document = old.and_then(document);
+    let name = key_to_string(key);
+    let old_document = old.and_then(parse_document);
     let no_keyring = None;
-    let hides_all = is_place_for_secrets(&name, no_keyring) && !is_flag;
-    let mut masked = hide_in_document(&name, &new_document, old_document.as_ref(), hides_all);
+    let hides_all = is_secret_location(&name, no_keyring) && !is_flag;
+    let mut masked = mask_document(&name, &new_document, old_document.as_ref(), hides_all);
     sealed.hide_members(&mut masked, &new_document, old_document.as_ref());
     if masked == new_document {
         return None;
     }
 
     // `masked` says "changed" by comparing parsed values, which can miss a change: `"a"` and `a` parse to the same
-    // string, and invalid UTF-8 is replaced. So a scalar or binary value gets one mark, from a comparison of the stored
-    // bytes.
+    // string, and invalid UTF-8 is replaced. So a scalar or binary value gets one placeholder, from a comparison of the
+    // stored bytes.
     let is_utf8 = |bytes: &[u8]| std::str::from_utf8(bytes).is_ok();
     if new_document.is_nested() && old.is_none_or(is_utf8) && is_utf8(value) {
         Some(masked)
     } else {
-        Some(mark_for_whole())
+        Some(placeholder_for_whole())
     }
 }

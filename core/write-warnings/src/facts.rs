@@ -23,12 +23,12 @@ use crate::change::PlannedWrite;
 use crate::forgotten_env::environment_to_read;
 use crate::laravel;
 use crate::undone::EarlierEdit;
-use crate::variables::document_above;
+use crate::variables::parent_document_key;
 
 /// Up to this many keys are read one by one. This is also the number of reads that run at the same time.
 const MAX_SINGLE_READS: usize = 16;
 /// A larger number of keys is read as one range, unless more than this many other keys lie between them.
-const MAX_OTHER_KEYS: usize = 1000;
+const MAX_UNRELATED_KEYS: usize = 1000;
 /// For a written document `/a`, at most this many keys such as `/a.b` are listed.
 const MAX_DOTTED_KEYS: i64 = 100;
 
@@ -79,7 +79,7 @@ impl StoreBeforeWrite {
     ) -> Result<StoreBeforeWrite, S::Error> {
         // A permitted write must not leave a refusal in the audit log, so forbidden reads are not even tried.
         let identity = store.identity().await?;
-        let mut facts = StoreBeforeWrite::default();
+        let mut before = StoreBeforeWrite::default();
         let mut requests = Vec::new();
 
         // Puts and deletions are read apart, because the two sides of a move may lie far from each other.
@@ -89,12 +89,12 @@ impl StoreBeforeWrite {
             // A put of `/a.b` may shadow a path in `/a`, so that key is read too.
             if is_put {
                 for write in &group {
-                    keys.extend(documents(&write.key).map(|(document, _)| document));
+                    keys.extend(split_into_key_and_path(&write.key).map(|(document, _)| document));
                 }
             }
 
             if let Some(response) = read_as_one_range(store, identity.as_ref(), &keys, revision).await? {
-                facts.add(response);
+                before.add(response);
                 continue;
             }
             requests.extend(keys.into_iter().map(|key| request_for_key(key, revision)));
@@ -112,18 +112,18 @@ impl StoreBeforeWrite {
         for batch in requests.chunks(MAX_SINGLE_READS) {
             let reads = Vec::from_iter(batch.iter().map(|request| store.range(request.clone())));
             for response in try_join_all(reads).await?.into_iter().flatten() {
-                facts.add(response);
+                before.add(response);
             }
         }
 
-        if writes.iter().any(|write| facts.needs_schemas(write)) {
+        if writes.iter().any(|write| before.needs_schemas(write)) {
             let bindings = store.schemas().await?.unwrap_or_default();
-            facts.schemas = bindings
+            before.schemas = bindings
                 .into_iter()
                 .filter_map(|(pattern, schema)| Some((Pattern::parse(&pattern).ok()?, schema)))
                 .collect();
         }
-        Ok(facts)
+        Ok(before)
     }
 
     /// Returns whether a rule may need the schemas for this write. That is so if an existing value may become a float
@@ -131,7 +131,7 @@ impl StoreBeforeWrite {
     fn needs_schemas(&self, write: &PlannedWrite) -> bool {
         let may_get_float = self.stored.contains_key(&write.key)
             && write.value.as_ref().is_some_and(|value| value.contains(&b'.'));
-        may_get_float || documents(&write.key).next().is_some()
+        may_get_float || split_into_key_and_path(&write.key).next().is_some()
     }
 
     fn add(&mut self, response: RangeResponse) {
@@ -164,7 +164,7 @@ async fn read_as_one_range<S: WriterStore>(
         return Ok(None);
     }
 
-    let limit = (keys.len() + MAX_OTHER_KEYS) as i64;
+    let limit = (keys.len() + MAX_UNRELATED_KEYS) as i64;
     let span = RangeRequest {
         range_end: end_of_dotted_keys(last),
         limit,
@@ -221,7 +221,7 @@ fn end_of_dotted_keys(key: &[u8]) -> Bytes {
 fn requests_for_variables(writes: &[PlannedWrite], revision: i64) -> Vec<RangeRequest> {
     let environments = writes.iter().filter_map(related_environment);
     let folders = BTreeSet::from_iter(environments.map(|environment| environment.folder()));
-    let documents_above = BTreeSet::from_iter(writes.iter().filter_map(document_above));
+    let documents_above = BTreeSet::from_iter(writes.iter().filter_map(parent_document_key));
     let laravel_keys = writes.iter().flat_map(laravel::needed_keys);
 
     let mut requests = Vec::new();
@@ -265,6 +265,6 @@ pub fn may_read(identity: Option<&IdentityResponse>, read: &RangeRequest) -> boo
 
 /// Returns each way to split `name` into a key of the same folder and a path in that key's document, the longest key
 /// first. For `/a.b.c`, these are `/a.b` with `c`, and `/a` with `b.c`.
-pub fn documents(name: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+pub fn split_into_key_and_path(name: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     path::documents(name).take_while(|(key, path)| !path.contains(&b'/') && !key.ends_with(b"/"))
 }

@@ -10,7 +10,7 @@ pub(crate) enum FlagFinding {
     /// The new value is no valid flag.
     Invalid(String),
     /// The rule is valid, but probably does not do what its author expects.
-    DoubtfulRule(String),
+    SuspiciousRule(String),
     /// The flag gains or loses more users than its edit suggests.
     ChangedAudience(String),
 }
@@ -26,19 +26,19 @@ pub(crate) fn check(change: &Change<'_>) -> Vec<FlagFinding> {
     let before = change.before.as_deref().unwrap_or_default();
 
     // Returns the warnings about a definition, or an error if it is invalid.
-    let doubts_about = |definition| {
+    let rule_warnings = |definition| {
         let flag = Flag::compile(&change.write.key, definition)?;
         flag.check().map(|()| flag.warnings(&serde_json::Value::Null))
     };
-    let new_doubts = match doubts_about(after) {
-        Ok(doubts) => doubts,
+    let new_warnings = match rule_warnings(after) {
+        Ok(warnings) => warnings,
         Err(invalid) => return vec![FlagFinding::Invalid(invalid.to_string())],
     };
 
     // A doubt that the stored rule raises as well is not the fault of this write.
-    let old_doubts = doubts_about(before).unwrap_or_default();
-    let added_doubts = new_doubts.difference(&old_doubts).cloned();
-    let mut findings = Vec::from_iter(added_doubts.map(FlagFinding::DoubtfulRule));
+    let old_warnings = rule_warnings(before).unwrap_or_default();
+    let added_warnings = new_warnings.difference(&old_warnings).cloned();
+    let mut findings = Vec::from_iter(added_warnings.map(FlagFinding::SuspiciousRule));
     findings.extend(audience_warning(before, after).map(FlagFinding::ChangedAudience));
     findings
 }

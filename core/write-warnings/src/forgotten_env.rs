@@ -10,7 +10,7 @@ use cfgstore_client::environment::{Name, check_name};
 use cfgstore_client::seal::is_envelope;
 use cfgstore_documents::Value;
 
-use crate::change::{Change, PlannedWrite, document};
+use crate::change::{Change, PlannedWrite, parse_document};
 use crate::facts::StoreBeforeWrite;
 
 /// A write that was probably meant for a variable of an environment.
@@ -20,11 +20,11 @@ pub(crate) struct ForgottenEnv {
     pub variable: String,
     /// Whether the text is a whole dotenv file.
     pub is_file: bool,
-    pub undo: Undo,
+    pub undo: UndoAction,
 }
 
 /// How the user can take the write back, without destroying a value that the key had before.
-pub(crate) enum Undo {
+pub(crate) enum UndoAction {
     DiscardProposal,
     RollBack { revision: i64 },
     DeleteKey,
@@ -41,7 +41,7 @@ struct Assignments<'a> {
 
 /// Returns the environment whose name resembles the written key. Returns `None` unless the user has named the key and
 /// given it a value that is no JSON object or list.
-fn meant_environment(write: &PlannedWrite) -> Option<Name> {
+fn intended_environment(write: &PlannedWrite) -> Option<Name> {
     let is_document = matches!(write.value.as_deref()?.trim_ascii_start(), [b'{' | b'[', ..]);
     if is_document || write.argument.is_none() || write.is_from_store || write.is_variable {
         return None;
@@ -55,20 +55,20 @@ fn meant_environment(write: &PlannedWrite) -> Option<Name> {
 /// Returns the environment whose declaration [`check`] must know. It is `None` if the value rules a warning out, so
 /// that an ordinary write needs no further read.
 pub(crate) fn environment_to_read(write: &PlannedWrite) -> Option<Name> {
-    let environment = meant_environment(write)?;
+    let environment = intended_environment(write)?;
     let value = write.value.as_deref()?;
     // An encrypted value cannot be examined yet, so it may turn out to be an assignment.
-    if !is_envelope(value) && assignments_in(document(value).as_ref()).is_none() {
+    if !is_envelope(value) && parse_assignments(parse_document(value).as_ref()).is_none() {
         return None;
     }
     Some(environment)
 }
 
 /// Returns a finding if the key is named like an environment, and its new value looks like `NAME=value`.
-pub(crate) fn check(change: &Change<'_>, facts: &StoreBeforeWrite) -> Option<ForgottenEnv> {
-    let environment = meant_environment(change.write)?;
-    let assignments = assignments_in(change.new.as_ref())?;
-    if !facts.is_declared(&environment) && !assignments.suggest_new_environment(&change.name) {
+pub(crate) fn check(change: &Change<'_>, store_state: &StoreBeforeWrite) -> Option<ForgottenEnv> {
+    let environment = intended_environment(change.write)?;
+    let assignments = parse_assignments(change.new.as_ref())?;
+    if !store_state.is_declared(&environment) && !assignments.suggest_new_environment(&change.name) {
         return None;
     }
 
@@ -76,25 +76,25 @@ pub(crate) fn check(change: &Change<'_>, facts: &StoreBeforeWrite) -> Option<For
         environment,
         variable: assignments.first_name.to_owned(),
         is_file: assignments.is_file,
-        undo: how_to_undo(change, facts),
+        undo: choose_undo_action(change, store_state),
     })
 }
 
-fn how_to_undo(change: &Change<'_>, facts: &StoreBeforeWrite) -> Undo {
-    if facts.is_change_set {
-        return Undo::DiscardProposal;
+fn choose_undo_action(change: &Change<'_>, store_state: &StoreBeforeWrite) -> UndoAction {
+    if store_state.is_change_set {
+        return UndoAction::DiscardProposal;
     }
-    match facts.stored.get(&change.write.key) {
+    match store_state.stored.get(&change.write.key) {
         // An old value that is the same mistake is not worth restoring.
-        Some(old) if assignments_in(change.old.as_ref()).is_none() => Undo::RollBack {
+        Some(old) if parse_assignments(change.old.as_ref()).is_none() => UndoAction::RollBack {
             revision: old.mod_revision,
         },
-        _ => Undo::DeleteKey,
+        _ => UndoAction::DeleteKey,
     }
 }
 
 /// Recognises a string whose first line, apart from comments, is `NAME=value`, or which is just an upper-case `NAME`.
-fn assignments_in(value: Option<&Value>) -> Option<Assignments<'_>> {
+fn parse_assignments(value: Option<&Value>) -> Option<Assignments<'_>> {
     let Value::String(text) = value? else {
         return None;
     };

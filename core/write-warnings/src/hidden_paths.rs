@@ -9,19 +9,19 @@ use bytes::Bytes;
 use cfgstore_client::paths::json;
 use cfgstore_client::seal::Keyring;
 
-use crate::change::{PlannedWrite, plaintext};
-use crate::facts::{StoreBeforeWrite, documents};
+use crate::change::{PlannedWrite, decrypt_if_sealed};
+use crate::facts::{StoreBeforeWrite, split_into_key_and_path};
 
 /// A key such as `/db.port`, which hides the path `port` in the document `/db`.
 pub(crate) struct HiddenPath {
     pub key: Bytes,
     pub document: Bytes,
     pub path: Bytes,
-    pub clash: Clash,
+    pub kind: ShadowingKind,
 }
 
 /// How a key and a document get in each other's way.
-pub(crate) enum Clash {
+pub(crate) enum ShadowingKind {
     /// The key exists already, and the written document has a value at the path.
     WrittenDocumentHasPath,
     /// The key is written, and the document has a value at the path.
@@ -35,17 +35,17 @@ pub(crate) enum Clash {
 /// Returns the paths that are hidden after the writes, if the hiding key or the document is among the written keys.
 pub(crate) fn check(
     writes: &[PlannedWrite],
-    facts: &StoreBeforeWrite,
+    store_state: &StoreBeforeWrite,
     keyring: Option<&Keyring>,
 ) -> Vec<HiddenPath> {
     // These are the known keys after the writes. A deleted key has `None`.
-    let mut values = BTreeMap::from_iter(facts.stored.iter().map(|(key, kv)| (key, Some(&kv.value))));
+    let mut values = BTreeMap::from_iter(store_state.stored.iter().map(|(key, kv)| (key, Some(&kv.value))));
     values.extend(writes.iter().map(|write| (&write.key, write.value.as_ref())));
     let written = BTreeSet::from_iter(writes.iter().map(|write| &write.key));
 
     let path_hidden_by = |key: &Bytes| {
         // Of the documents in which the key could be a path, the existing one with the longest name counts.
-        let (document, value, path) = documents(key).find_map(|(document, path)| {
+        let (document, value, path) = split_into_key_and_path(key).find_map(|(document, path)| {
             let document = key.slice_ref(document);
             let value = values.get(&document).copied().flatten()?;
             Some((document, value, path))
@@ -56,20 +56,21 @@ pub(crate) fn check(
         }
 
         // This is `None` if the document cannot be decrypted.
-        let has_path = plaintext(&document, value, keyring).map(|value| json::find(&value, path).is_some());
-        let clash = match has_path {
-            Some(true) if !is_key_written => Clash::WrittenDocumentHasPath,
+        let has_path =
+            decrypt_if_sealed(&document, value, keyring).map(|value| json::find(&value, path).is_some());
+        let kind = match has_path {
+            Some(true) if !is_key_written => ShadowingKind::WrittenDocumentHasPath,
             _ if !is_key_written => return None,
-            Some(true) => Clash::DocumentHasPath,
-            None => Clash::DocumentIsSealed,
-            Some(false) if escapes_schema(key, &document, facts) => Clash::KeyEscapesSchema,
+            Some(true) => ShadowingKind::DocumentHasPath,
+            None => ShadowingKind::DocumentIsSealed,
+            Some(false) if escapes_schema(key, &document, store_state) => ShadowingKind::KeyEscapesSchema,
             Some(false) => return None,
         };
         Some(HiddenPath {
             key: key.clone(),
             document,
             path: Bytes::copy_from_slice(path),
-            clash,
+            kind,
         })
     };
 
@@ -78,8 +79,8 @@ pub(crate) fn check(
 }
 
 /// Returns whether a schema validates the document but not the key, so that the key's value goes unchecked.
-fn escapes_schema(key: &[u8], document: &[u8], facts: &StoreBeforeWrite) -> bool {
-    facts
+fn escapes_schema(key: &[u8], document: &[u8], store_state: &StoreBeforeWrite) -> bool {
+    store_state
         .schemas
         .iter()
         .any(|(pattern, _)| pattern.matches(document) && !pattern.matches(key))

@@ -26,25 +26,25 @@ pub(crate) fn needed_keys(write: &PlannedWrite) -> Vec<String> {
     }
 }
 
-/// Checks one variable. `together` has all the variables that are written with it.
+/// Checks one variable. `all_writes` has all the variables that are written with it.
 pub(crate) fn check(
     change: &Change<'_>,
-    together: &[PlannedWrite],
-    facts: &StoreBeforeWrite,
+    all_writes: &[PlannedWrite],
+    store_state: &StoreBeforeWrite,
 ) -> Option<LaravelFinding> {
     let (environment, name) = Name::of_key(&change.write.key)?;
     if change.stored == change.write.value.as_ref() {
         return None;
     }
     match str::from_utf8(name).ok()? {
-        APP_KEY => new_key(change),
-        APP_NAME => new_name(&environment, together, facts),
+        APP_KEY => check_app_key_change(change),
+        APP_NAME => check_app_name_change(&environment, all_writes, store_state),
         _ => None,
     }
 }
 
 /// Reports a change of `APP_KEY`, unless the variable was missing or empty, and so has encrypted nothing.
-fn new_key(change: &Change<'_>) -> Option<LaravelFinding> {
+fn check_app_key_change(change: &Change<'_>) -> Option<LaravelFinding> {
     // A copied environment begins with an empty key.
     if Stored::parse(change.stored?).ok()?.is_empty() {
         return None;
@@ -53,14 +53,14 @@ fn new_key(change: &Change<'_>) -> Option<LaravelFinding> {
 }
 
 /// Reports a change of `APP_NAME`, if the application is a Laravel one and some setting still depends on the name.
-fn new_name(
+fn check_app_name_change(
     environment: &Name,
-    together: &[PlannedWrite],
-    facts: &StoreBeforeWrite,
+    all_writes: &[PlannedWrite],
+    store_state: &StoreBeforeWrite,
 ) -> Option<LaravelFinding> {
-    let stored = |name: &str| facts.value(environment.key(name).as_bytes());
+    let stored = |name: &str| store_state.value(environment.key(name).as_bytes());
     let value_after_writes =
-        |name: &str| match together.iter().find(|write| write.key == environment.key(name)) {
+        |name: &str| match all_writes.iter().find(|write| write.key == environment.key(name)) {
             Some(write) => write.value.as_ref(),
             None => stored(name),
         };

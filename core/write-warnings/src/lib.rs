@@ -40,66 +40,82 @@ use cfgstore_client::seal::Keyring;
 use change::Change;
 pub use change::{PlannedWrite, is_written};
 pub use exposed::{SealedParts, hide_likely_secrets, is_exposed_variable};
-pub use facts::{StoreBeforeWrite, WriterStore, documents, may_read};
+pub use facts::{StoreBeforeWrite, WriterStore, may_read, split_into_key_and_path};
 pub use likely_secrets::{HIDDEN, mark, without_likely_secrets};
 pub use older_readers::{is_at_least, is_recent, older_readers};
 pub use secret_variables::is_secret_variable;
 pub use secrets::unseals;
-pub use siblings::{are_siblings, carried_data, shared_data};
-pub use timeline::{over_time, utc};
+pub use siblings::{are_siblings, carried_data, check_shared_data};
+pub use timeline::{format_timeline, utc};
 pub use typed::TypedVariable;
 pub use undone::EarlierEdit;
 pub use warning::{Warning, WarningKind};
 pub use wording::SEALED_RULE;
-use wording::describe;
+use wording::to_warnings;
 
 /// The most warnings of one kind, because an import may repeat one mistake in thousands of keys.
 const MAX_WARNINGS_PER_KIND: usize = 50;
 
 /// Returns the warnings about writes that are made together.
-pub fn check(writes: &[PlannedWrite], facts: &StoreBeforeWrite, keyring: Option<&Keyring>) -> Vec<Warning> {
+pub fn check(
+    writes: &[PlannedWrite],
+    store_state: &StoreBeforeWrite,
+    keyring: Option<&Keyring>,
+) -> Vec<Warning> {
     // An environment is a declared folder with one key for each environment variable. Those keys get fewer rules than
     // all others, because the server checks them, and refuses most of what would be a warning here.
     let is_variable = |write: &PlannedWrite| {
         write.is_variable
-            || Name::of_key(&write.key).is_some_and(|(environment, _)| facts.is_declared(&environment))
+            || Name::of_key(&write.key).is_some_and(|(environment, _)| store_state.is_declared(&environment))
     };
     let (variable_writes, key_writes): (Vec<_>, Vec<_>) = writes.iter().cloned().partition(is_variable);
     let mut warnings = Vec::new();
 
     for write in &variable_writes {
         // No keyring is passed, because only the server can decrypt a variable.
-        let change = &Change::new(write, facts.value(&write.key), None);
-        warnings.extend(describe(change, types::declared_variable(change)));
-        warnings.extend(describe(change, laravel::check(change, &variable_writes, facts)));
-        if facts.is_change_set {
-            warnings.extend(describe(change, secrets::hidden_from_review(change)));
+        let change = &Change::new(write, store_state.value(&write.key), None);
+        warnings.extend(to_warnings(change, types::check_environment_variable(change)));
+        warnings.extend(to_warnings(
+            change,
+            laravel::check(change, &variable_writes, store_state),
+        ));
+        if store_state.is_change_set {
+            warnings.extend(to_warnings(change, secrets::check_hidden_from_review(change)));
         }
     }
 
     for write in &key_writes {
-        let change = &Change::new(write, facts.value(&write.key), keyring);
-        warnings.extend(describe(change, forgotten_env::check(change, facts)));
-        warnings.extend(describe(change, secrets::check(change, keyring)));
-        warnings.extend(describe(change, flags::check(change)));
+        let change = &Change::new(write, store_state.value(&write.key), keyring);
+        warnings.extend(to_warnings(change, forgotten_env::check(change, store_state)));
+        warnings.extend(to_warnings(change, secrets::check(change, keyring)));
+        warnings.extend(to_warnings(change, flags::check(change)));
         if is_misplaced_promotion_list(change) {
             warnings.push(wording::misplaced_promotion_list(change));
         }
-        warnings.extend(describe(change, types::check(change, facts)));
-        warnings.extend(describe(change, variables::check(change)));
-        warnings.extend(describe(change, variables::beside_document(change, facts)));
-        warnings.extend(describe(change, variables::superseded(change, facts)));
-        if let Some(edits) = facts.edits.get(&write.key) {
-            warnings.extend(describe(change, undone::check(change, edits, keyring)));
+        warnings.extend(to_warnings(change, types::check(change, store_state)));
+        warnings.extend(to_warnings(change, variables::check(change)));
+        warnings.extend(to_warnings(
+            change,
+            variables::check_key_beside_document(change, store_state),
+        ));
+        warnings.extend(to_warnings(
+            change,
+            variables::check_superseded_document(change, store_state),
+        ));
+        if let Some(edits) = store_state.edits.get(&write.key) {
+            warnings.extend(to_warnings(change, undone::check(change, edits, keyring)));
         }
     }
 
     // These rules look at all writes together.
-    warnings.extend(wording::dropped_leases(&keys_losing_lease(&key_writes, facts)));
-    let hidden_paths = hidden_paths::check(&key_writes, facts, keyring);
+    warnings.extend(wording::dropped_leases(&keys_losing_lease(
+        &key_writes,
+        store_state,
+    )));
+    let hidden_paths = hidden_paths::check(&key_writes, store_state, keyring);
     warnings.extend(hidden_paths.iter().map(wording::hidden_path));
-    let scheduled = scheduled::check(facts).into_iter();
-    warnings.extend(scheduled.map(|finding| wording::scheduled(finding, keyring)));
+    let scheduled = scheduled::check(store_state).into_iter();
+    warnings.extend(scheduled.map(|finding| wording::schedule_warning(finding, keyring)));
 
     warnings.dedup();
     limit_each_kind(warnings)
@@ -115,8 +131,9 @@ fn is_misplaced_promotion_list(change: &Change<'_>) -> bool {
 }
 
 /// Returns the keys that expire with a lease now, and that the writes make permanent.
-fn keys_losing_lease<'a>(writes: &'a [PlannedWrite], facts: &StoreBeforeWrite) -> Vec<&'a Bytes> {
-    let is_leased = |write: &&PlannedWrite| facts.stored.get(&write.key).is_some_and(|kv| kv.lease != 0);
+fn keys_losing_lease<'a>(writes: &'a [PlannedWrite], store_state: &StoreBeforeWrite) -> Vec<&'a Bytes> {
+    let is_leased =
+        |write: &&PlannedWrite| store_state.stored.get(&write.key).is_some_and(|kv| kv.lease != 0);
     let permanent = writes
         .iter()
         .filter(|write| write.value.is_some() && !write.expires);

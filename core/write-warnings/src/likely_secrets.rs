@@ -1,7 +1,8 @@
-//! Recognises passwords and the like by their names and forms, and replaces them with a mark such as `<hidden>`.
+//! Recognises passwords and the like by their names and forms, and replaces them with a placeholder such as `<hidden>`.
 //!
 //! Nobody has declared these values as secrets, so this is a guess. It serves the warning about secrets in plaintext,
-//! and keeps them out of printed differences. A list of words is one string with spaces, which [`is_in`] searches.
+//! and keeps them out of printed differences. A list of words is one string with spaces, which [`contains_word`]
+//! searches.
 
 use bytes::Bytes;
 use cfgstore_client::KeyDifference;
@@ -9,15 +10,15 @@ use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::seal::{Keyring, is_envelope};
 use cfgstore_documents::Value;
 
-use crate::change::{document, members};
+use crate::change::{members_by_name, parse_document};
 use crate::exposed::is_exposed_variable;
-use crate::facts::documents;
-use crate::warning::shown;
+use crate::facts::split_into_key_and_path;
+use crate::warning::key_to_string;
 
 /// Output has this text in place of a secret.
 pub const HIDDEN: &str = "<hidden>";
 /// Words that name a secret, also at the end of a longer word, as in `PGPASSWORD`.
-const SECRET_ENDINGS: &str =
+const SECRET_SUFFIXES: &str =
     "password passwd passphrase secret token credential apikey accesskey secretkey privatekey dbpass";
 /// Only about this many characters at the end of a name are examined.
 const MAX_NAME_CHARS: usize = 100;
@@ -26,9 +27,9 @@ const SECRET_WORDS: &str = "pass pwd pw salt pepper authorization";
 /// Words that only say which of several secrets is meant, as in `DB_PASSWORD_OLD`.
 const QUALIFIERS: &str = "prod production live stage staging dev development test local default current new old previous read write";
 /// Words that make a following "key" a secret, as in `API_KEY`.
-const SECRET_KEYS: &str = "api access app auth encryption license licence master private secret signing";
+const SECRET_KEY_KINDS: &str = "api access app auth encryption license licence master private secret signing";
 /// Words that make a following "key" harmless, as in `CACHE_KEY`.
-pub(crate) const HARMLESS_KEYS: &str =
+pub(crate) const HARMLESS_KEY_KINDS: &str =
     "cache foreign partition primary public publishable routing site sort targeting";
 /// A value that contains one of these is a private key or the URL of a webhook.
 const SECRET_FRAGMENTS: &[&str] = &[
@@ -72,7 +73,7 @@ pub(crate) fn is_likely_secret(name: &str, value: &Value) -> bool {
 /// name, but its parent or a sibling may say more. The result "secret" means that it counts as one whatever its name.
 ///
 /// The object is named `parent`, and has these `members`. The last argument is the one to judge.
-pub(crate) fn name_of_member<'a>(
+pub(crate) fn effective_member_name<'a>(
     parent: &'a str,
     members: &'a [(String, Value)],
     (name, value): &'a (String, Value),
@@ -85,7 +86,7 @@ pub(crate) fn name_of_member<'a>(
         // As in `{"api_keys": {"maps": …}}`.
         Value::String(_) if is_collection_of_secrets(parent) => "secret",
         // As in `{"password": {"prod": …}}`.
-        _ if is_in(QUALIFIERS, name) => parent,
+        _ if contains_word(QUALIFIERS, name) => parent,
         // As in `{"name": "DB_PASSWORD", "value": …}`.
         _ if name == "value" => members.iter().find_map(as_label).unwrap_or(name),
         _ => name,
@@ -93,7 +94,7 @@ pub(crate) fn name_of_member<'a>(
 }
 
 /// Returns the name by which to judge whether the items of a list are secrets.
-pub(crate) fn name_of_items(list: &str) -> &str {
+pub(crate) fn effective_item_name(list: &str) -> &str {
     if is_collection_of_secrets(list) {
         "secret"
     } else {
@@ -103,22 +104,22 @@ pub(crate) fn name_of_items(list: &str) -> &str {
 
 /// Returns whether every entry under this name is a secret, as under `passwords`, `api_keys` and `github-oauth`.
 fn is_collection_of_secrets(name: &str) -> bool {
-    match &words(name)[..] {
+    match &split_into_words(name)[..] {
         [.., kind, last] if last == "keys" || last == "oauth" => {
-            is_in(SECRET_KEYS, kind) || kind.starts_with("git")
+            contains_word(SECRET_KEY_KINDS, kind) || kind.starts_with("git")
         }
-        [.., last] => is_in("secrets passwords tokens credentials", last),
+        [.., last] => contains_word("secrets passwords tokens credentials", last),
         [] => false,
     }
 }
 
 /// Returns whether a list with spaces between its words has a word, in any case.
-pub(crate) fn is_in(list: &str, word: &str) -> bool {
+pub(crate) fn contains_word(list: &str, word: &str) -> bool {
     list.split(' ').any(|listed| listed.eq_ignore_ascii_case(word))
 }
 
 pub(crate) fn is_secret_word(word: &str) -> bool {
-    is_in(SECRET_WORDS, word) || SECRET_ENDINGS.split(' ').any(|ending| word.ends_with(ending))
+    contains_word(SECRET_WORDS, word) || SECRET_SUFFIXES.split(' ').any(|ending| word.ends_with(ending))
 }
 
 /// Returns whether a name marks its text as a secret. Under an ambiguous name, the text must also look random.
@@ -126,7 +127,7 @@ pub(crate) fn has_secret_name(name: &str, text: &str) -> bool {
     let text = text.trim();
     // Empty values, literals and references to a value elsewhere are no secrets, whatever their name.
     let is_placeholder = text.is_empty()
-        || is_in("null true false none", text)
+        || contains_word("null true false none", text)
         || text.starts_with("${")
         || text.starts_with("//")
         || text.starts_with("%env(");
@@ -139,17 +140,17 @@ pub(crate) fn has_secret_name(name: &str, text: &str) -> bool {
         && text.contains(char::is_alphabetic)
         && !(text.contains(' ') || text.contains("://") || text.starts_with('/'));
     let names_secrets = |word: &String| is_secret_word(word) || is_secret_word(word.trim_end_matches('s'));
-    match &words(name)[..] {
+    match &split_into_words(name)[..] {
         [.., last] if is_secret_word(last) => true,
-        [.., kind, last] if last == "key" && is_in(SECRET_KEYS, kind) => true,
-        [.., kind, last] if last == "key" && is_in(HARMLESS_KEYS, kind) => false,
-        [.., last] if is_in("key keys auth", last) => is_random,
+        [.., kind, last] if last == "key" && contains_word(SECRET_KEY_KINDS, kind) => true,
+        [.., kind, last] if last == "key" && contains_word(HARMLESS_KEY_KINDS, kind) => false,
+        [.., last] if contains_word("key keys auth", last) => is_random,
         all_words => is_random && all_words.iter().any(names_secrets),
     }
 }
 
 /// Splits a name in any of the usual spellings into lower-case words, without digits and qualifiers.
-pub(crate) fn words(name: &str) -> Vec<String> {
+pub(crate) fn split_into_words(name: &str) -> Vec<String> {
     // A long name is cut, because each item of a list is examined under the list's name. The end says the most.
     let start = name
         .char_indices()
@@ -172,7 +173,7 @@ pub(crate) fn words(name: &str) -> Vec<String> {
 
     spaced
         .split_whitespace()
-        .filter(|word| !is_in(QUALIFIERS, word))
+        .filter(|word| !contains_word(QUALIFIERS, word))
         .map(str::to_owned)
         .collect()
 }
@@ -181,11 +182,13 @@ pub(crate) fn words(name: &str) -> Vec<String> {
 pub(crate) fn contains_secret(text: &str) -> bool {
     // A string may hold JSON in its turn.
     if text.starts_with(['{', '['])
-        && let Some(inner) = document(text.as_bytes()).filter(Value::is_nested)
+        && let Some(inner) = parse_document(text.as_bytes()).filter(Value::is_nested)
     {
-        let (name, old, hides_all) = ("", None, false);
+        let name = "";
+        let old = None;
+        let hides_all = false;
         // It has a secret if masking changes it.
-        return hide_in_document(name, &inner, old, hides_all) != inner;
+        return mask_document(name, &inner, old, hides_all) != inner;
     }
 
     let lower = text.to_ascii_lowercase();
@@ -244,7 +247,7 @@ fn has_secret_assignment(text: &str) -> bool {
 
 /// Returns whether a key is meant for secrets. It is if it lies in a folder such as `secrets/`, or if a pattern of the
 /// keyring (the keys to encrypt) covers it or its counterpart in another environment.
-pub(crate) fn is_place_for_secrets(key: &str, keyring: Option<&Keyring>) -> bool {
+pub(crate) fn is_secret_location(key: &str, keyring: Option<&Keyring>) -> bool {
     let mut segments = key.split(['/', '.']);
     if segments.any(|segment| matches!(segment, "secret" | "secrets" | "credentials")) {
         return true;
@@ -256,10 +259,11 @@ pub(crate) fn is_place_for_secrets(key: &str, keyring: Option<&Keyring>) -> bool
             || keyring
                 .patterns()
                 .iter()
-                .any(|pattern| is_counterpart(&shown(key), pattern.as_str()))
+                .any(|pattern| is_counterpart(&key_to_string(key), pattern.as_str()))
     };
     // The name may also be a path in a covered document.
-    is_covered(key.as_bytes()) || documents(key.as_bytes()).any(|(document, _)| is_covered(document))
+    is_covered(key.as_bytes())
+        || split_into_key_and_path(key.as_bytes()).any(|(document, _)| is_covered(document))
 }
 
 /// Returns whether a key is the pattern's equivalent in another environment: the two differ in exactly one segment,
@@ -280,22 +284,22 @@ pub fn without_likely_secrets(
     difference: &KeyDifference,
     keyring: Option<&Keyring>,
 ) -> KeyDifference {
-    let name = shown(&[prefix, &difference.key].concat());
-    let is_secret_place = is_place_for_secrets(&name, keyring);
-    let variable = Name::of_key(name.as_bytes()).map(|(_, variable)| shown(variable));
+    let name = key_to_string(&[prefix, &difference.key].concat());
+    let is_secret_place = is_secret_location(&name, keyring);
+    let variable = Name::of_key(name.as_bytes()).map(|(_, variable)| key_to_string(variable));
     let is_exposed = |value: &Bytes| {
         let Some(variable) = &variable else { return false };
         Stored::parse(value).is_ok_and(|stored| is_exposed_variable(variable, &stored))
     };
 
     // Masks the old or the new side. `parsed` is `None` for a missing or encrypted value, which stays as it is, as does
-    // a value without secrets. `earlier` only decides whether a mark says "changed".
+    // a value without secrets. `earlier` only decides whether a placeholder says "changed".
     let masked_side = |stored: &Option<Bytes>, parsed: Option<&Value>, earlier: Option<&Value>| {
         let Some(parsed) = parsed else {
             return stored.clone();
         };
         let hides_all = is_secret_place || stored.as_ref().is_some_and(is_exposed);
-        let masked = hide_in_document(&name, parsed, earlier, hides_all);
+        let masked = mask_document(&name, parsed, earlier, hides_all);
         if masked == *parsed {
             stored.clone()
         } else {
@@ -303,8 +307,8 @@ pub fn without_likely_secrets(
         }
     };
 
-    let old = difference.before.as_deref().and_then(unsealed_document);
-    let new = difference.after.as_deref().and_then(unsealed_document);
+    let old = difference.before.as_deref().and_then(parse_unsealed);
+    let new = difference.after.as_deref().and_then(parse_unsealed);
     KeyDifference {
         before: masked_side(&difference.before, old.as_ref(), None),
         after: masked_side(&difference.after, new.as_ref(), old.as_ref()),
@@ -313,11 +317,11 @@ pub fn without_likely_secrets(
 }
 
 /// Parses a value, unless it is encrypted.
-fn unsealed_document(value: &[u8]) -> Option<Value> {
+fn parse_unsealed(value: &[u8]) -> Option<Value> {
     if is_envelope(value) {
         return None;
     }
-    document(value).filter(|parsed| !parsed.is_sealed())
+    parse_document(value).filter(|parsed| !parsed.is_sealed())
 }
 
 /// Returns the placeholder that is shown instead of a secret. Its text says whether the secret has changed.
@@ -325,16 +329,16 @@ pub fn mark(is_changed: bool) -> Value {
     Value::String(if is_changed { "<hidden, changed>" } else { HIDDEN }.to_owned())
 }
 
-/// Copies a document with a [`mark`] in place of each likely secret, or of every scalar if it `hides_all`. A mark says
-/// "changed" if `old` has another value at the same path.
-pub(crate) fn hide_in_document(name: &str, value: &Value, old: Option<&Value>, hides_all: bool) -> Value {
+/// Copies a document with a [`mark`] in place of each likely secret, or of every scalar if it `hides_all`. A
+/// placeholder says "changed" if `old` has another value at the same path.
+pub(crate) fn mask_document(name: &str, value: &Value, old: Option<&Value>, hides_all: bool) -> Value {
     match value {
         Value::Object(new_members) => {
-            let old_members = members(old);
+            let old_members = members_by_name(old);
             let hide_member = |member @ (key, new): &(String, Value)| {
-                let name = name_of_member(name, new_members, member);
+                let name = effective_member_name(name, new_members, member);
                 let old = old_members.get(key.as_str()).copied();
-                (key.clone(), hide_in_document(name, new, old, hides_all))
+                (key.clone(), mask_document(name, new, old, hides_all))
             };
             Value::Object(new_members.iter().map(hide_member).collect())
         }
@@ -344,7 +348,7 @@ pub(crate) fn hide_in_document(name: &str, value: &Value, old: Option<&Value>, h
                 _ => &[],
             };
             let hide_item = |(index, new): (usize, &Value)| {
-                hide_in_document(name_of_items(name), new, old_items.get(index), hides_all)
+                mask_document(effective_item_name(name), new, old_items.get(index), hides_all)
             };
             Value::Array(new_items.iter().enumerate().map(hide_item).collect())
         }
@@ -371,7 +375,7 @@ mod tests {
             "mysql://app:a/hunter@db/shop",
         ] {
             assert!(
-                !hide_in_document("k", &document(value.as_bytes()).unwrap(), None, false)
+                !mask_document("k", &parse_document(value.as_bytes()).unwrap(), None, false)
                     .to_json()
                     .contains("hunter"),
                 "{value}"
@@ -390,7 +394,7 @@ mod tests {
         for (cases, expected) in [(secrets, true), (others, false)] {
             for (name, text) in cases.split(' ').map(|case| case.split_once('=').unwrap()) {
                 assert_eq!(
-                    is_likely_secret(name, &document(text.as_bytes()).unwrap()),
+                    is_likely_secret(name, &parse_document(text.as_bytes()).unwrap()),
                     expected,
                     "{name}={text}"
                 );

@@ -18,9 +18,12 @@ pub(crate) enum ScheduleFinding<'a> {
         step: &'a TimelineStep,
         effect: StepEffect,
     },
-    /// The values that the key will have. `is_made` says that the write has happened already, in which case the
-    /// timeline begins with the value before it.
-    ValuesOverTime { timeline: Timeline, is_made: bool },
+    /// The values that the key will have. `is_already_written` says that the write has happened already, in which case
+    /// the timeline begins with the value before it.
+    ValuesOverTime {
+        timeline: Timeline,
+        is_already_written: bool,
+    },
 }
 
 /// The consequence for the writer of a change set's next step, which is its start or its end.
@@ -35,22 +38,22 @@ pub(crate) enum StepEffect {
     RestoresUneditedFields,
 }
 
-/// Returns the findings for the temporary values and the timelines that the caller has put into `facts`.
-pub(crate) fn check(facts: &StoreBeforeWrite) -> Vec<ScheduleFinding<'_>> {
+/// Returns the findings for the temporary values and the timelines that the caller has put into `store_state`.
+pub(crate) fn check(store_state: &StoreBeforeWrite) -> Vec<ScheduleFinding<'_>> {
     let mut findings = Vec::new();
-    for (change_set, key) in &facts.temporary {
+    for (change_set, key) in &store_state.temporary {
         findings.push(ScheduleFinding::CopiesTemporaryValue {
             change_set: *change_set,
             key,
         });
     }
 
-    for timeline @ Timeline { key, steps, .. } in &facts.timelines {
+    for timeline @ Timeline { key, steps, .. } in &store_state.timelines {
         for step in steps {
             // One warning for each change set is enough.
             let first_of_change_set = steps.iter().find(|other| other.change_set == step.change_set);
             if first_of_change_set == Some(step)
-                && let Some(effect) = effect_of(step, timeline)
+                && let Some(effect) = step_effect(step, timeline)
             {
                 findings.push(ScheduleFinding::NextStep { key, step, effect });
             }
@@ -59,19 +62,19 @@ pub(crate) fn check(facts: &StoreBeforeWrite) -> Vec<ScheduleFinding<'_>> {
         // The step of the write itself has the id 0. An older server's timeline has only times, and no values to show.
         let has_change_set = steps.iter().any(|step| step.change_set != 0);
         if !timeline.lacks_values && has_change_set {
-            findings.push(values_over_time(timeline.clone(), facts));
+            findings.push(values_over_time(timeline.clone(), store_state));
         }
     }
     findings
 }
 
 /// Returns the finding with a timeline whose first step is the write, even if the write has happened already.
-fn values_over_time(mut timeline: Timeline, facts: &StoreBeforeWrite) -> ScheduleFinding<'static> {
+fn values_over_time(mut timeline: Timeline, store_state: &StoreBeforeWrite) -> ScheduleFinding<'static> {
     // After the write, the server's timeline has no step for it, and `now` is the written value. So "now: new" is
     // rewritten to "now: old, write: new".
-    let is_made = timeline.steps[0].kind() != TimelineStepKind::Write;
-    if is_made {
-        let before_write = facts.value(&timeline.key).cloned();
+    let is_already_written = timeline.steps[0].kind() != TimelineStepKind::Write;
+    if is_already_written {
+        let before_write = store_state.value(&timeline.key).cloned();
         let written = std::mem::replace(&mut timeline.now, before_write);
         let write = TimelineStep {
             value: written,
@@ -79,11 +82,14 @@ fn values_over_time(mut timeline: Timeline, facts: &StoreBeforeWrite) -> Schedul
         };
         timeline.steps.insert(0, write);
     }
-    ScheduleFinding::ValuesOverTime { timeline, is_made }
+    ScheduleFinding::ValuesOverTime {
+        timeline,
+        is_already_written,
+    }
 }
 
 /// Returns the consequence of a step for the writer, or `None` for the step that is the write itself.
-fn effect_of(step: &TimelineStep, timeline: &Timeline) -> Option<StepEffect> {
+fn step_effect(step: &TimelineStep, timeline: &Timeline) -> Option<StepEffect> {
     // Find the written value. A planned write has a step with it. After the write, it is the present value.
     let write = timeline
         .steps

@@ -41,7 +41,7 @@ pub(crate) enum KeyringCoverage {
 
 /// Finds a proposed variable that is encrypted although its name suggests no secret. An encrypted `DB_HOST` could send
 /// the password to the proposer's own server, and the reviewer would not see it.
-pub(crate) fn hidden_from_review(change: &Change<'_>) -> Option<SecretFinding> {
+pub(crate) fn check_hidden_from_review(change: &Change<'_>) -> Option<SecretFinding> {
     let (_, name) = Name::of_key(&change.write.key)?;
     let name = str::from_utf8(name).ok()?;
     let value = change.write.value.as_ref()?;
@@ -68,7 +68,7 @@ pub(crate) fn hidden_from_review(change: &Change<'_>) -> Option<SecretFinding> {
 /// environment variables that have a key each, because the server encrypts those, and not the writer.
 pub(crate) fn check(change: &Change<'_>, keyring: Option<&Keyring>) -> impl Iterator<Item = SecretFinding> {
     let about_encryption = check_encryption(change, keyring);
-    about_encryption.into_iter().chain(final_line_break(change))
+    about_encryption.into_iter().chain(find_trailing_newlines(change))
 }
 
 /// Finds a secret that is deleted, loses its encryption, cannot be decrypted, or has never been encrypted.
@@ -79,9 +79,9 @@ fn check_encryption(change: &Change<'_>, keyring: Option<&Keyring>) -> Option<Se
         None if was_sealed && change.write.argument.is_none() => Some(SecretFinding::Deleted),
         None => None,
         Some(value) if change.stored == Some(value) => None,
-        Some(value) if is_envelope(value) => unreadable(change, value, keyring),
+        Some(value) if is_envelope(value) => check_decryptable(change, value, keyring),
         Some(_) if was_sealed => Some(SecretFinding::Unsealed),
-        Some(_) => in_plaintext(change, keyring),
+        Some(_) => find_plaintext_secrets(change, keyring),
     }
 }
 
@@ -94,7 +94,7 @@ pub fn unseals(old: &[u8], new: &[u8]) -> bool {
 ///
 /// This happens when an old value is restored: `cfgctl keys drop` removes an encryption key from the keyring once no
 /// present value uses it, although values in the history still may.
-fn unreadable(change: &Change<'_>, value: &[u8], keyring: Option<&Keyring>) -> Option<SecretFinding> {
+fn check_decryptable(change: &Change<'_>, value: &[u8], keyring: Option<&Keyring>) -> Option<SecretFinding> {
     if let Some(keyring) = keyring {
         let error = keyring.open(&change.write.key, value).err()?;
         return Some(SecretFinding::Unreadable(error));
@@ -114,7 +114,7 @@ fn unreadable(change: &Change<'_>, value: &[u8], keyring: Option<&Keyring>) -> O
 }
 
 /// Finds the changed fields of an unencrypted value that look like secrets.
-fn in_plaintext(change: &Change<'_>, keyring: Option<&Keyring>) -> Option<SecretFinding> {
+fn find_plaintext_secrets(change: &Change<'_>, keyring: Option<&Keyring>) -> Option<SecretFinding> {
     let mut paths = Vec::new();
     change.visit(|field| {
         if is_likely_secret(field.name, field.new) {
@@ -122,7 +122,7 @@ fn in_plaintext(change: &Change<'_>, keyring: Option<&Keyring>) -> Option<Secret
         }
     });
     // In a key that is meant for secrets, the whole value counts as one, whatever it looks like.
-    if paths.is_empty() && change.is_place_for_secrets {
+    if paths.is_empty() && change.is_secret_location {
         paths.push(change.name.clone());
     }
     if paths.is_empty() {
@@ -138,13 +138,13 @@ fn in_plaintext(change: &Change<'_>, keyring: Option<&Keyring>) -> Option<Secret
 }
 
 /// Finds the line break that `echo` adds to a password.
-fn final_line_break(change: &Change<'_>) -> Option<SecretFinding> {
+fn find_trailing_newlines(change: &Change<'_>) -> Option<SecretFinding> {
     let mut paths = Vec::new();
     change.visit(|field| {
         if let Value::String(text) = field.new
             && text.ends_with(['\n', '\r'])
             && !text.trim_end().contains('\n')
-            && (change.is_secret || change.has_variables() || is_likely_secret(field.name, field.new))
+            && (change.is_secret || change.is_variables_document() || is_likely_secret(field.name, field.new))
         {
             paths.push(field.path.clone());
         }

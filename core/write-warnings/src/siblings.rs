@@ -1,7 +1,7 @@
 //! Warns if two environments of one Laravel application keep their data in the same place.
 //!
 //! A staging environment that was copied from production may still use its database, or take the jobs from its Redis.
-//! `places` works out where an environment's data is, and this module compares the results.
+//! The module `places` works out where an environment's data is, and this module compares the results.
 //!
 //! The rule assumes Laravel's stock configuration. It decrypts nothing, and its warnings have no values. They are only
 //! advice, so they are plain strings instead of a [`Warning`](crate::Warning), which can stop a write.
@@ -16,12 +16,12 @@ use cfgstore_common::listed;
 use cfgstore_promotion::{Budget, Comparison, Side};
 
 use crate::wording;
-use places::{ADDRESSES, needed_variables, places};
+use places::{ADDRESS_VARIABLES, data_locations, needed_variables};
 pub(crate) use places::{DataKind, Overlap};
 
-/// At most this many promoted variables are examined, because each costs a computation of all places. An address can
+/// At most this many promoted variables are examined, because each costs a computation of all locations. An address can
 /// depend on many variables through references such as `${DB_HOST}`.
-const MAX_CARRIED: usize = 50;
+const MAX_EXAMINED_VARIABLES: usize = 50;
 
 /// Returns whether these are two environments of one application, as `shop/prod` and `shop/staging` are.
 pub fn are_siblings(one: &Name, other: &Name) -> bool {
@@ -32,26 +32,29 @@ pub fn are_siblings(one: &Name, other: &Name) -> bool {
 
 /// Returns a warning if two environments share a database, and one if they share a Redis. Nothing is decrypted, so two
 /// secrets are equal only if their ciphertexts are.
-pub fn shared_data((name, own): (&Name, &Variables), (other, theirs): (&Name, &Variables)) -> Vec<String> {
-    let their_places = places(other, theirs);
+pub fn check_shared_data(
+    (name, own): (&Name, &Variables),
+    (other, theirs): (&Name, &Variables),
+) -> Vec<String> {
+    let their_locations = data_locations(other, theirs);
     let mut warnings = Vec::new();
     let mut has_warned_of_redis = false;
 
-    for place in places(name, own) {
-        let Some(overlap) = their_places
+    for location in data_locations(name, own) {
+        let Some(overlap) = their_locations
             .iter()
-            .find_map(|their_place| place.overlap(their_place))
+            .find_map(|their_location| location.overlap(their_location))
         else {
             continue;
         };
         // Everything but the database is in Redis, for which one warning is enough.
-        if place.data != DataKind::Database {
+        if location.data != DataKind::Database {
             if has_warned_of_redis {
                 continue;
             }
             has_warned_of_redis = true;
         }
-        warnings.push(wording::shared_place(name, other, place.data, overlap));
+        warnings.push(wording::shared_location(name, other, location.data, overlap));
     }
     warnings
 }
@@ -59,23 +62,23 @@ pub fn shared_data((name, own): (&Name, &Variables), (other, theirs): (&Name, &V
 /// The new value of a variable. `None` deletes it.
 type VariableChange = (String, Option<Stored>);
 
-/// Warns if a promotion would point an environment to another database or Redis. A promotion copies ("carries") changes
+/// Warns if a promotion would point an environment to another database or Redis. A promotion copies changes
 /// from the `source`, such as staging, to the `target`, such as production.
-pub fn carried_data(plan: &Comparison, source: &Side, target: &Side, budget: Budget) -> Vec<String> {
+pub fn carried_data(comparison: &Comparison, source: &Side, target: &Side, budget: Budget) -> Vec<String> {
     let mut warnings = Vec::new();
-    for (environment, changes) in changes_by_environment(plan, target, budget) {
+    for (environment, changes) in changes_by_environment(comparison, target, budget) {
         let before = variables_of(target, &environment);
         let after = with_changes(&before, changes);
 
-        let carried = listed(variables_that_move_data(&environment, &before, &after));
-        if !carried.is_empty() {
-            warnings.push(wording::promoted_addresses(&carried, &environment));
+        let promoted = listed(variables_that_move_data(&environment, &before, &after));
+        if !promoted.is_empty() {
+            warnings.push(wording::promoted_addresses(&promoted, &environment));
         } else if let Some(sibling) = environment_in_source(&environment, source, target) {
             // No address changes, but the two may still begin to share data. For example, `QUEUE_CONNECTION=redis`
             // starts to use a `REDIS_HOST` that was the same in both all along.
             let theirs = variables_of(source, &sibling);
-            let shared_before = shared_data((&environment, &before), (&sibling, &theirs));
-            let shared_after = shared_data((&environment, &after), (&sibling, &theirs));
+            let shared_before = check_shared_data((&environment, &before), (&sibling, &theirs));
+            let shared_after = check_shared_data((&environment, &after), (&sibling, &theirs));
             let added = shared_after
                 .iter()
                 .filter(|warning| !shared_before.contains(warning));
@@ -87,14 +90,14 @@ pub fn carried_data(plan: &Comparison, source: &Side, target: &Side, budget: Bud
 
 /// Returns the variables that a promotion changes, for each environment of its target.
 fn changes_by_environment(
-    plan: &Comparison,
+    comparison: &Comparison,
     target: &Side,
     budget: Budget,
 ) -> BTreeMap<Name, Vec<VariableChange>> {
     let mut changes = BTreeMap::<_, Vec<_>>::new();
-    for planned in plan.changed() {
-        if let Some((environment, name)) = target.variable(&planned.key)
-            && let Ok(merged) = planned.merged(budget)
+    for compared in comparison.changed() {
+        if let Some((environment, name)) = target.variable(&compared.key)
+            && let Ok(merged) = compared.merged(budget)
         {
             let name = String::from_utf8_lossy(name).into_owned();
             let value = merged.and_then(|value| Stored::parse(&value).ok());
@@ -112,20 +115,21 @@ fn environment_in_source(environment: &Name, source: &Side, target: &Side) -> Op
     Some(sibling)
 }
 
-/// Returns the changed variables that affect where the data is. Each is reverted alone, to see whether a place changes.
+/// Returns the changed variables that affect where the data is. Each is reverted alone, to see whether a location
+/// changes.
 fn variables_that_move_data(environment: &Name, before: &Variables, after: &Variables) -> Vec<String> {
-    let mut candidates = needed_variables(ADDRESSES, before);
-    candidates.extend(needed_variables(ADDRESSES, after));
+    let mut candidates = needed_variables(ADDRESS_VARIABLES, before);
+    candidates.extend(needed_variables(ADDRESS_VARIABLES, after));
     candidates.retain(|name, _| before.get(name) != after.get(name));
 
-    let places_after = places(environment, after);
+    let locations_after = data_locations(environment, after);
     let moves_data = |name: &String| {
         let reverted = with_changes(after, vec![(name.clone(), before.get(name).cloned())]);
-        places(environment, &reverted) != places_after
+        data_locations(environment, &reverted) != locations_after
     };
     candidates
         .into_keys()
-        .take(MAX_CARRIED)
+        .take(MAX_EXAMINED_VARIABLES)
         .filter(moves_data)
         .collect()
 }

@@ -21,42 +21,42 @@ use cfgstore_documents::{Value, diff};
 use cfgstore_flags::FlagChange;
 use chrono::{DateTime, SecondsFormat};
 
-use crate::change::plaintext;
+use crate::change::decrypt_if_sealed;
 use crate::likely_secrets::without_likely_secrets;
-use crate::warning::shown;
+use crate::warning::key_to_string;
 
 /// A document of up to this many bytes is shown whole. Of a longer one, only the paths that change over time are shown.
-const MAX_WHOLE_BYTES: usize = 200;
+const MAX_UNSHORTENED_BYTES: usize = 200;
 /// If more paths vary, the documents are shown whole, because each path costs a search in every version.
-const MAX_PATHS: usize = 100;
+const MAX_SHOWN_PATHS: usize = 100;
 
-/// Returns a heading, a line for the present value, and one for each step. Secrets are hidden, unless `reveals` is set.
-/// A long document is shortened to the paths that change over time, or that differ from `proposed`, which is the value
-/// in the change set that the user is looking at.
-pub fn over_time(
+/// Returns a heading, a line for the present value, and one for each step. Secrets are hidden, unless `reveal_secrets`
+/// is set. A long document is shortened to the paths that change over time, or that differ from `proposed`, which is
+/// the value in the change set that the user is looking at.
+pub fn format_timeline(
     timeline: &Timeline,
     proposed: Option<&[u8]>,
     keyring: Option<&Keyring>,
-    reveals: bool,
+    reveal_secrets: bool,
 ) -> Vec<String> {
-    lines(timeline, proposed, "now", keyring, reveals)
+    format_timeline_with_label(timeline, proposed, "now", keyring, reveal_secrets)
 }
 
-/// Like [`over_time`], with another label for the first value.
-pub(crate) fn lines(
+/// Like [`format_timeline`], with another label for the first value.
+pub(crate) fn format_timeline_with_label(
     timeline: &Timeline,
     proposed: Option<&[u8]>,
     first_label: &str,
     keyring: Option<&Keyring>,
-    reveals: bool,
+    reveal_secrets: bool,
 ) -> Vec<String> {
     let Timeline { key, now, steps, .. } = timeline;
-    // With `reveals`, a value is decrypted if possible. Otherwise it is masked like the new side of a difference from
-    // the present value, so that a hidden secret says whether it has changed.
+    // With `reveal_secrets`, a value is decrypted if possible. Otherwise it is masked like the new side of a difference
+    // from the present value, so that a hidden secret says whether it has changed.
     let visible_form = |value: &Option<Bytes>| {
-        if reveals {
+        if reveal_secrets {
             let value = value.as_ref()?;
-            return plaintext(key, value, keyring).or_else(|| Some(value.clone()));
+            return decrypt_if_sealed(key, value, keyring).or_else(|| Some(value.clone()));
         }
         let difference = KeyDifference {
             key: key.clone(),
@@ -71,12 +71,12 @@ pub(crate) fn lines(
     let mut labels = vec![first_label.to_owned()];
     let mut versions = vec![visible_form(now)];
     for step in steps {
-        labels.push(label(step));
+        labels.push(step_label(step));
         versions.push(visible_form(&step.value));
     }
 
-    let mut lines = vec![format!("{} over time:", printable(&shown(key)))];
-    for (label, text) in labels.iter().zip(texts(key, &versions, proposed)) {
+    let mut lines = vec![format!("{} over time:", printable(&key_to_string(key)))];
+    for (label, text) in labels.iter().zip(format_versions(key, &versions, proposed)) {
         lines.push(format!("    {label}: {}", printable(&text)));
     }
     if timeline.is_cut {
@@ -94,7 +94,7 @@ pub fn utc(unix_ms: i64) -> String {
 }
 
 /// Returns the part of a step's line before the value: its time, its event, and any obstacle.
-fn label(step: &TimelineStep) -> String {
+fn step_label(step: &TimelineStep) -> String {
     let id = step.change_set;
     let time = utc(step.at_unix_ms);
     let event = match step.kind() {
@@ -116,7 +116,7 @@ fn label(step: &TimelineStep) -> String {
 
 /// Returns a text for each version. The first version is the present one, with which the others are compared. A version
 /// is `None` if the key does not exist then. `proposed` gets no text, and only adds to the paths that are shown.
-fn texts(key: &[u8], versions: &[Option<Bytes>], proposed: Option<&[u8]>) -> Vec<String> {
+fn format_versions(key: &[u8], versions: &[Option<Bytes>], proposed: Option<&[u8]>) -> Vec<String> {
     // These are the parsed versions, at the same indices, followed by the proposed value.
     let mut documents = Vec::from_iter(
         versions
@@ -134,7 +134,7 @@ fn texts(key: &[u8], versions: &[Option<Bytes>], proposed: Option<&[u8]>) -> Vec
     let is_long = versions
         .iter()
         .flatten()
-        .any(|value| value.len() > MAX_WHOLE_BYTES);
+        .any(|value| value.len() > MAX_UNSHORTENED_BYTES);
     let shown_paths = if is_long { varying_paths(&documents) } else { None };
 
     let text_of_version = |index: usize| {
@@ -200,7 +200,7 @@ fn varying_paths(documents: &[Option<Value>]) -> Option<BTreeSet<String>> {
         paths.extend(differences.into_iter().map(|difference| difference.path));
     }
     // The empty path stands for the whole document.
-    if paths.len() > MAX_PATHS || paths.contains("") {
+    if paths.len() > MAX_SHOWN_PATHS || paths.contains("") {
         return None;
     }
     Some(paths)

@@ -36,10 +36,10 @@ impl TypedVariable<'_> {
         let warnings = [
             self.misspelt_name(),
             self.emptied_secret(),
-            self.stray_space(),
-            self.stray_quotes(),
-            self.stray_name(),
-            self.invisible_character(),
+            self.check_surrounding_space(),
+            self.check_surrounding_quotes(),
+            self.check_repeated_name(),
+            self.check_invisible_characters(),
             url,
         ];
         warnings.iter().flatten().map(ToString::to_string).collect()
@@ -86,7 +86,7 @@ impl TypedVariable<'_> {
     }
 
     /// Reports quotes around the value. A `.env` file would drop them, but here they become a part of it.
-    fn stray_quotes(&self) -> Option<Message> {
+    fn check_surrounding_quotes(&self) -> Option<Message> {
         let text = self.text.trim();
         let is_enclosed =
             |(open, close): (char, char)| text.strip_prefix(open).is_some_and(|rest| rest.ends_with(close));
@@ -101,7 +101,7 @@ impl TypedVariable<'_> {
     }
 
     /// Reports a whole line of a `.env` file, a Compose file or a Dockerfile in place of its value.
-    fn stray_name(&self) -> Option<Message> {
+    fn check_repeated_name(&self) -> Option<Message> {
         // The last word before the first `=` is the variable's own name, as in `export NAME=…` or `ENV NAME=…`.
         let (before, _) = self.text.split_once('=')?;
         let mut words = before.split(|letter: char| letter.is_whitespace() || "#\"'".contains(letter));
@@ -113,7 +113,7 @@ impl TypedVariable<'_> {
     }
 
     /// Reports the characters without a width that chats and web pages add to copied text.
-    fn invisible_character(&self) -> Option<Message> {
+    fn check_invisible_characters(&self) -> Option<Message> {
         let has_invisible = self.text.contains([
             '\u{ad}', '\u{200b}', '\u{200e}', '\u{200f}', '\u{2060}', '\u{feff}',
         ]);
@@ -125,7 +125,7 @@ impl TypedVariable<'_> {
     }
 
     /// Reports white space around one line, which pasting adds and a form does not show.
-    fn stray_space(&self) -> Option<Message> {
+    fn check_surrounding_space(&self) -> Option<Message> {
         let trimmed = self.text.trim();
         if trimmed == self.text || trimmed.contains('\n') {
             return None;

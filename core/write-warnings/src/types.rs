@@ -12,7 +12,7 @@ use cfgstore_common::closest;
 use cfgstore_documents::{Value, join_path};
 use serde_json::Value as Json;
 
-use crate::change::{Change, Field, members};
+use crate::change::{Change, Field, members_by_name};
 use crate::facts::StoreBeforeWrite;
 use crate::likely_secrets::is_likely_secret;
 use crate::warning::WarningKind;
@@ -51,7 +51,7 @@ pub(crate) enum TypeFinding {
         meant: String,
     },
     /// Stands for all findings beyond the limit. Its kind decides whether `cfgctl` asks for confirmation.
-    More(WarningKind),
+    LimitExceeded(WarningKind),
 }
 
 pub(crate) struct TypeChange {
@@ -60,7 +60,7 @@ pub(crate) struct TypeChange {
     pub new: ValueType,
     /// The command-line argument that would keep the old type, such as `'"8080"'` for a string. It is `None` if there
     /// is no evident one, or if the value must not be quoted.
-    pub spelling: Option<String>,
+    pub suggested_argument: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -85,21 +85,21 @@ impl TypeFinding {
                 WarningKind::MisreadVariable
             }
             Self::MisspeltField { .. } => WarningKind::MisspeltField,
-            Self::More(kind) => *kind,
+            Self::LimitExceeded(kind) => *kind,
         }
     }
 }
 
 /// Checks each changed field of a key that is no variable of an environment. Beyond [`MAX_WARNINGS_PER_KEY`], one
-/// [`TypeFinding::More`] stands for the remaining findings.
-pub(crate) fn check(change: &Change<'_>, facts: &StoreBeforeWrite) -> Vec<TypeFinding> {
+/// [`TypeFinding::LimitExceeded`] stands for the remaining findings.
+pub(crate) fn check(change: &Change<'_>, store_state: &StoreBeforeWrite) -> Vec<TypeFinding> {
     // Of a feature flag, only the variants are checked. The operands of its rule change their types in ordinary edits.
     let checked_prefix = if change.is_flag() {
         join_path(&change.name, "variants")
     } else {
         String::new()
     };
-    let schemas = LazyCell::new(|| schemas_of(&change.write.key, facts));
+    let schemas = LazyCell::new(|| schemas_of(&change.write.key, store_state));
     // An integer may become a float without a warning if a schema declares the field as a `number`.
     let allows_float = |field: &Field<'_>| {
         let path_in_document = field
@@ -140,9 +140,9 @@ pub(crate) fn check(change: &Change<'_>, facts: &StoreBeforeWrite) -> Vec<TypeFi
             Some(old) if is_variable(change, field, old) => {
                 let loses_quotes = matches!(old, Value::String(_)) && !is_compatible(old, field.new);
                 if loses_quotes && unquoted.len() < MAX_WARNINGS_PER_KEY {
-                    unquoted.push(TypeFinding::UnquotedVariable(type_change(change, field, old)));
+                    unquoted.push(TypeFinding::UnquotedVariable(new_type_change(change, field, old)));
                 }
-                changed_variable(&field.path, old, field.new)
+                check_variable_text(&field.path, old, field.new)
             }
             Some(Value::Number(_)) if allows_float(field) => None,
             _ => check_field(change, field),
@@ -154,7 +154,7 @@ pub(crate) fn check(change: &Change<'_>, facts: &StoreBeforeWrite) -> Vec<TypeFi
         }
     });
 
-    findings.extend(kind_beyond_limit.map(TypeFinding::More));
+    findings.extend(kind_beyond_limit.map(TypeFinding::LimitExceeded));
     findings.extend(unquoted);
     findings
 }
@@ -167,11 +167,11 @@ fn check_field(change: &Change<'_>, field: &Field<'_>) -> Option<TypeFinding> {
             Some(TypeFinding::IntegerToFloat { path: path() })
         }
         (Some(old), new) if !is_compatible(old, new) => {
-            Some(TypeFinding::ChangedType(type_change(change, field, old)))
+            Some(TypeFinding::ChangedType(new_type_change(change, field, old)))
         }
-        (Some(Value::String(old)), Value::String(new)) => decimal_comma(&field.path, old, new),
+        (Some(Value::String(old)), Value::String(new)) => check_decimal_comma(&field.path, old, new),
         (_, new) if is_infinite(new) => Some(TypeFinding::InfiniteNumber { path: path() }),
-        _ => misspelt_member(change, field),
+        _ => check_misspelt_member(change, field),
     }
 }
 
@@ -179,11 +179,14 @@ fn check_field(change: &Change<'_>, field: &Field<'_>) -> Option<TypeFinding> {
 /// text whatever its JSON type. Only `getString()` and a dotenv export need it to be a string.
 fn is_variable(change: &Change<'_>, field: &Field<'_>, old: &Value) -> bool {
     let is_scalar = |value: &Value| matches!(value, Value::String(_) | Value::Number(_) | Value::Bool(_));
-    field.depth == 1 && change.has_variables() && is_scalar(old) && is_scalar(field.new)
+    field.depth == 1 && change.is_variables_document() && is_scalar(old) && is_scalar(field.new)
 }
 
-fn schemas_of(key: &[u8], facts: &StoreBeforeWrite) -> Vec<Json> {
-    let bound = facts.schemas.iter().filter(|(pattern, _)| pattern.matches(key));
+fn schemas_of(key: &[u8], store_state: &StoreBeforeWrite) -> Vec<Json> {
+    let bound = store_state
+        .schemas
+        .iter()
+        .filter(|(pattern, _)| pattern.matches(key));
     bound
         .filter_map(|(_, schema)| serde_json::from_slice(schema).ok())
         .collect()
@@ -218,21 +221,21 @@ fn declares_number<'a>(root: &'a Json, path: Option<&str>) -> bool {
 }
 
 /// Checks the write of a variable of an environment.
-pub(crate) fn declared_variable(change: &Change<'_>) -> Option<TypeFinding> {
+pub(crate) fn check_environment_variable(change: &Change<'_>) -> Option<TypeFinding> {
     let name = change.name.rsplit('/').next()?;
     // Frameworks take even a missing `APP_DEBUG` for a boolean, and a misspelt value shows secrets on error pages.
     let implied = (name == "APP_DEBUG").then(|| Value::String("false".into()));
     let old = change.old.as_ref().or(implied.as_ref())?;
     let new = change.new.as_ref()?;
     match (old, new) {
-        (Value::String(_), Value::String(_)) => changed_variable(name, old, new),
+        (Value::String(_), Value::String(_)) => check_variable_text(name, old, new),
         _ => None,
     }
 }
 
 /// Finds a string that changes from a number to one with a comma, as from "0.05" to "0,07", which PHP casts to 0.
 /// Numbers are strings in variables, and in documents that come from INI and properties files.
-fn decimal_comma(path: &str, old: &str, new: &str) -> Option<TypeFinding> {
+fn check_decimal_comma(path: &str, old: &str, new: &str) -> Option<TypeFinding> {
     let is_number = |text: &str| text.trim().parse::<f64>().is_ok();
     if !is_number(old) || !new.contains(',') || !is_number(&new.replacen(',', "", 1)) {
         return None;
@@ -244,12 +247,12 @@ fn decimal_comma(path: &str, old: &str, new: &str) -> Option<TypeFinding> {
 
 /// Finds a variable that stops being a boolean or a number. Frameworks take `flase` and `off` for true, and PHP casts
 /// `3O` to 3.
-fn changed_variable(path: &str, old: &Value, new: &Value) -> Option<TypeFinding> {
+fn check_variable_text(path: &str, old: &Value, new: &Value) -> Option<TypeFinding> {
     let [old, new] = [old, new].map(|value| match value {
         Value::String(text) => text.to_lowercase(),
         other => other.to_json(),
     });
-    if let Some(finding) = decimal_comma(path, &old, &new) {
+    if let Some(finding) = check_decimal_comma(path, &old, &new) {
         return Some(finding);
     }
     if ["true", "false", "1", "0", ""].contains(&new.as_str()) {
@@ -272,14 +275,14 @@ fn changed_variable(path: &str, old: &Value, new: &Value) -> Option<TypeFinding>
 }
 
 /// If the user has named a path that adds a member to this field, looks for an existing member with a similar name.
-fn misspelt_member(change: &Change<'_>, field: &Field<'_>) -> Option<TypeFinding> {
+fn check_misspelt_member(change: &Change<'_>, field: &Field<'_>) -> Option<TypeFinding> {
     let named_path = change.write.argument.as_ref()?;
     if !named_path.starts_with(&field.path) {
         return None;
     }
 
-    let old_members = members(field.old);
-    let mut new_names = members(Some(field.new)).into_keys();
+    let old_members = members_by_name(field.old);
+    let mut new_names = members_by_name(Some(field.new)).into_keys();
     let added = new_names
         .find(|name| !old_members.contains_key(name) && join_path(&field.path, name) == *named_path)?;
     let meant = closest(added, old_members.into_keys())?;
@@ -289,15 +292,15 @@ fn misspelt_member(change: &Change<'_>, field: &Field<'_>) -> Option<TypeFinding
     })
 }
 
-fn type_change(change: &Change<'_>, field: &Field<'_>, old: &Value) -> TypeChange {
+fn new_type_change(change: &Change<'_>, field: &Field<'_>, old: &Value) -> TypeChange {
     // A hint quotes only the value that the user has named, and never a possible secret.
     let may_quote = !change.is_secret
-        && !change.is_place_for_secrets
+        && !change.is_secret_location
         && change.write.argument.as_ref() == Some(&field.path)
         && !is_likely_secret(field.name, old)
         && !is_likely_secret(field.name, field.new);
-    let spelling = if may_quote {
-        spelling(old, field.new).filter(|argument| argument.len() <= MAX_QUOTED_BYTES)
+    let suggested_argument = if may_quote {
+        argument_keeping_type(old, field.new).filter(|argument| argument.len() <= MAX_QUOTED_BYTES)
     } else {
         None
     };
@@ -305,7 +308,7 @@ fn type_change(change: &Change<'_>, field: &Field<'_>, old: &Value) -> TypeChang
         path: field.path.clone(),
         old: type_of(old),
         new: type_of(field.new),
-        spelling,
+        suggested_argument,
     }
 }
 
@@ -342,7 +345,7 @@ fn type_of(value: &Value) -> ValueType {
 }
 
 /// Returns the shell argument that gives `new` the type of `old`, if that is evident.
-fn spelling(old: &Value, new: &Value) -> Option<String> {
+fn argument_keeping_type(old: &Value, new: &Value) -> Option<String> {
     let text = match new {
         Value::String(text) => text.trim().to_owned(),
         Value::Array(_) | Value::Object(_) => return None,

@@ -10,7 +10,7 @@ use cfgstore_client::paths::json;
 use cfgstore_client::seal::Keyring;
 use cfgstore_documents::{Value, diff};
 
-use crate::change::{Change, document, plaintext};
+use crate::change::{Change, decrypt_if_sealed, parse_document};
 
 /// At most this many changed fields are examined, because each costs a search in every version of the key.
 const MAX_FIELDS: usize = 200;
@@ -31,13 +31,13 @@ pub struct EarlierEdit {
 /// An edit that the write undoes.
 pub(crate) struct UndoneEdit<'a> {
     pub edit: &'a EarlierEdit,
-    pub undoing: Undoing,
+    pub kind: UndoKind,
 }
 
 /// How the write undoes an edit.
-pub(crate) enum Undoing {
+pub(crate) enum UndoKind {
     DeletesKey,
-    BringsBackKey,
+    RecreatesKey,
     OverwritesKey,
     /// Each of these paths begins with the key.
     OverwritesFields(Vec<String>),
@@ -59,7 +59,7 @@ pub(crate) fn check<'a>(
     let versions = Vec::from_iter(
         edits
             .iter()
-            .map_while(|edit| plaintext(&change.write.key, edit.value.as_ref()?, keyring)),
+            .map_while(|edit| decrypt_if_sealed(&change.write.key, edit.value.as_ref()?, keyring)),
     );
 
     let mut paths_by_edit = BTreeMap::<usize, Vec<String>>::new();
@@ -94,7 +94,7 @@ pub(crate) fn check<'a>(
 
     let undone = paths_by_edit.into_iter().map(|(index, paths)| UndoneEdit {
         edit: &edits[index],
-        undoing: Undoing::OverwritesFields(paths),
+        kind: UndoKind::OverwritesFields(paths),
     });
     undone.collect()
 }
@@ -105,22 +105,19 @@ fn check_whole_key<'a>(change: &Change<'_>, newest: &'a EarlierEdit) -> Option<U
     if newest.is_own == Some(true) {
         return None;
     }
-    let undoing = match (&newest.value, &change.write.value) {
-        (Some(_), None) => Undoing::DeletesKey,
-        (None, Some(_)) => Undoing::BringsBackKey,
-        _ if newest.is_own == Some(false) => Undoing::OverwritesKey,
+    let kind = match (&newest.value, &change.write.value) {
+        (Some(_), None) => UndoKind::DeletesKey,
+        (None, Some(_)) => UndoKind::RecreatesKey,
+        _ if newest.is_own == Some(false) => UndoKind::OverwritesKey,
         _ => return None,
     };
-    Some(UndoneEdit {
-        edit: newest,
-        undoing,
-    })
+    Some(UndoneEdit { edit: newest, kind })
 }
 
 /// Returns the value at a path of a document. The empty path stands for the whole document.
 fn value_at(version: &[u8], path: &str) -> Option<Value> {
     if path.is_empty() {
-        return document(version);
+        return parse_document(version);
     }
-    document(json::find(version, path.as_bytes())?)
+    parse_document(json::find(version, path.as_bytes())?)
 }

@@ -10,9 +10,9 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::variables::php::{problems, successor};
 use cfgstore_documents::Value;
 
-use crate::change::{Change, PlannedWrite, members};
+use crate::change::{Change, PlannedWrite, members_by_name};
 use crate::facts::StoreBeforeWrite;
-use crate::warning::shown;
+use crate::warning::key_to_string;
 
 /// A shorter value may occur in other values by chance, and is not taken for a copy.
 const MIN_COPY_BYTES: usize = 6;
@@ -38,22 +38,22 @@ pub(crate) enum VariableFinding {
 pub(crate) fn check(change: &Change<'_>) -> Vec<VariableFinding> {
     // A key named `env` may also hold an ordinary setting, such as "production". Only an object has variables.
     let is_object = |value: &Option<Value>| matches!(value, Some(Value::Object(_)));
-    if !change.has_variables() || !(is_object(&change.old) || is_object(&change.new)) {
+    if !change.is_variables_document() || !(is_object(&change.old) || is_object(&change.new)) {
         return Vec::new();
     }
     if change.write.value.is_none() {
         return vec![VariableFinding::DocumentDeleted];
     }
 
-    let mut findings = refused(change);
-    findings.extend(split(change));
-    findings.extend(outdated_copies(change));
+    let mut findings = find_refused_variables(change);
+    findings.extend(find_nested_values(change));
+    findings.extend(find_outdated_copies(change));
     findings
 }
 
 /// Finds the variables that PHP does not accept. A problem that the stored document has too is not reported, because
 /// the hosts may have allowed that name in PHP's setting `cfgstore.env_allow`.
-fn refused(change: &Change<'_>) -> Vec<VariableFinding> {
+fn find_refused_variables(change: &Change<'_>) -> Vec<VariableFinding> {
     // The hosts' `cfgstore.env_allow` is unknown here, so the wildcard stands in for it.
     let env_allow = "*";
     let [old_problems, new_problems] = [&change.before, &change.after].map(|value| {
@@ -74,7 +74,7 @@ fn refused(change: &Change<'_>) -> Vec<VariableFinding> {
 }
 
 /// Finds the variables that become a list or an object, which PHP gets as one variable for each part.
-fn split(change: &Change<'_>) -> Option<VariableFinding> {
+fn find_nested_values(change: &Change<'_>) -> Option<VariableFinding> {
     let mut paths = Vec::new();
     change.visit(|field| {
         if field.depth == 1 && field.new.is_nested() && !field.old.is_some_and(Value::is_nested) {
@@ -89,11 +89,11 @@ fn split(change: &Change<'_>) -> Option<VariableFinding> {
 
 /// Finds the unchanged variables that contain the old value of a changed one. A document has no references, so
 /// `DATABASE_URL` keeps the old password when `DB_PASSWORD` changes.
-fn outdated_copies(change: &Change<'_>) -> Option<VariableFinding> {
+fn find_outdated_copies(change: &Change<'_>) -> Option<VariableFinding> {
     let Some(Value::Object(old_members)) = &change.old else {
         return None;
     };
-    let new_members = members(change.new.as_ref());
+    let new_members = members_by_name(change.new.as_ref());
 
     let mut kept = Vec::new();
     let mut replaced_texts = Vec::new();
@@ -123,7 +123,7 @@ fn outdated_copies(change: &Change<'_>) -> Option<VariableFinding> {
 }
 
 /// Returns `/shop/env` for a put of `/shop/env/NAME`, unless the writer means a variable of an environment.
-pub(crate) fn document_above(write: &PlannedWrite) -> Option<&[u8]> {
+pub(crate) fn parent_document_key(write: &PlannedWrite) -> Option<&[u8]> {
     let (_, name) = Name::of_key(&write.key)?;
     if write.value.is_none() || write.is_variable || name.is_empty() {
         return None;
@@ -132,25 +132,31 @@ pub(crate) fn document_above(write: &PlannedWrite) -> Option<&[u8]> {
 }
 
 /// Finds a new key `/shop/env/NAME` where the path `/shop/env.NAME` was meant.
-pub(crate) fn beside_document(change: &Change<'_>, facts: &StoreBeforeWrite) -> Option<VariableFinding> {
+pub(crate) fn check_key_beside_document(
+    change: &Change<'_>,
+    store_state: &StoreBeforeWrite,
+) -> Option<VariableFinding> {
     if change.stored.is_some() {
         return None;
     }
-    let document = document_above(change.write)?;
-    let is_object = facts.value(document)?.trim_ascii_start().starts_with(b"{");
+    let document = parent_document_key(change.write)?;
+    let is_object = store_state.value(document)?.trim_ascii_start().starts_with(b"{");
     if !is_object {
         return None;
     }
     Some(VariableFinding::BesideDocument {
-        document: shown(document),
-        name: shown(&change.write.key[document.len() + 1..]),
+        document: key_to_string(document),
+        name: key_to_string(&change.write.key[document.len() + 1..]),
     })
 }
 
 /// Finds a put of `/shop/env` after `/shop/env/` has become an environment.
-pub(crate) fn superseded(change: &Change<'_>, facts: &StoreBeforeWrite) -> Option<VariableFinding> {
+pub(crate) fn check_superseded_document(
+    change: &Change<'_>,
+    store_state: &StoreBeforeWrite,
+) -> Option<VariableFinding> {
     let environment = successor(&change.write.key)?;
-    if change.write.value.is_none() || !facts.is_declared(&environment) {
+    if change.write.value.is_none() || !store_state.is_declared(&environment) {
         return None;
     }
     Some(VariableFinding::Superseded(environment))

@@ -132,6 +132,6 @@ impl fmt::Display for Warning {
 }
 
 /// Returns a key or a path as text for a message.
-pub(crate) fn shown(name: &[u8]) -> String {
+pub(crate) fn key_to_string(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()
 }

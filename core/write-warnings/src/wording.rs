@@ -20,17 +20,17 @@ use cfgstore_links::frameworks::laravel::PREVIOUS_KEYS;
 
 use crate::change::Change;
 use crate::flags::FlagFinding;
-use crate::forgotten_env::{ForgottenEnv, Undo};
-use crate::hidden_paths::{Clash, HiddenPath};
+use crate::forgotten_env::{ForgottenEnv, UndoAction};
+use crate::hidden_paths::{HiddenPath, ShadowingKind};
 use crate::laravel::LaravelFinding;
 use crate::scheduled::{ScheduleFinding, StepEffect};
 use crate::secrets::{KeyringCoverage, SecretFinding};
 use crate::siblings::{DataKind, Overlap};
 use crate::timeline::{self, utc};
 use crate::types::{TypeChange, TypeFinding, ValueType};
-use crate::undone::{EarlierEdit, Undoing, UndoneEdit};
+use crate::undone::{EarlierEdit, UndoKind, UndoneEdit};
 use crate::variables::VariableFinding;
-use crate::warning::{Warning, WarningKind, shown};
+use crate::warning::{Warning, WarningKind, key_to_string};
 
 /// The warning about a sealed feature flag. It replaces the full explanation, which may quote the rule or its users.
 pub const SEALED_RULE: &str = "the sealed rule may not reach the users that you expect";
@@ -40,8 +40,7 @@ pub(crate) trait KeyFinding {
     fn into_warning(self, change: &Change<'_>) -> Warning;
 }
 
-/// Turns the findings about one key into warnings.
-pub(crate) fn describe(
+pub(crate) fn to_warnings(
     change: &Change<'_>,
     findings: impl IntoIterator<Item = impl KeyFinding>,
 ) -> impl Iterator<Item = Warning> {
@@ -151,7 +150,7 @@ impl KeyFinding for FlagFinding {
                 let cause = format!("the new value of {name} is not a valid flag{why}");
                 return change.warning(WarningKind::InvalidFlag, cause);
             }
-            Self::DoubtfulRule(explanation) => (WarningKind::FlagRule, explanation),
+            Self::SuspiciousRule(explanation) => (WarningKind::FlagRule, explanation),
             Self::ChangedAudience(explanation) => (WarningKind::FlagAudience, explanation),
         };
 
@@ -186,14 +185,16 @@ impl KeyFinding for ForgottenEnv {
 }
 
 /// Completes the hint "if you meant a variable, run …, and …" with the way to take the mistaken write back.
-fn how_to_undo(undo: Undo, key: &str) -> String {
+fn how_to_undo(undo: UndoAction, key: &str) -> String {
     let key = shell_word(key);
     let first_step = match undo {
-        Undo::DiscardProposal => return "drop this proposal with `cfgctl change discard ID`".to_owned(),
-        Undo::RollBack { revision } => {
+        UndoAction::DiscardProposal => {
+            return "drop this proposal with `cfgctl change discard ID`".to_owned();
+        }
+        UndoAction::RollBack { revision } => {
             format!("restore the key with `cfgctl rollback {key} --to {revision}`")
         }
-        Undo::DeleteKey => format!("remove the stray key with `cfgctl del {key}`"),
+        UndoAction::DeleteKey => format!("remove the stray key with `cfgctl del {key}`"),
     };
     format!("{first_step}. After that, `cfgctl redact {key}` removes a secret from the history")
 }
@@ -242,9 +243,9 @@ impl KeyFinding for TypeFinding {
                     path,
                     old,
                     new,
-                    spelling,
+                    suggested_argument,
                 } = changed;
-                let advice = spelling.as_deref().unwrap_or(how_to_write(old));
+                let advice = suggested_argument.as_deref().unwrap_or(how_to_write(old));
                 let cause = format!(
                     "{} changes from {} to {}",
                     printable_path(&path),
@@ -282,7 +283,7 @@ impl KeyFinding for TypeFinding {
                 warning(format!("{} is a new field", printable_path(&path))).with_hint(hint)
             }
             // One last warning stands for all findings beyond the limit for a key.
-            Self::More(kind) => {
+            Self::LimitExceeded(kind) => {
                 let verdict = match kind {
                     WarningKind::ChangedType => "change their type",
                     _ => "may be mistakes",
@@ -387,11 +388,11 @@ impl KeyFinding for UndoneEdit<'_> {
     fn into_warning(self, change: &Change<'_>) -> Warning {
         let name = &change.name;
         // For example: "this deletes /shop/db, which alice wrote in revision 7".
-        let (present_action, earlier_action) = match self.undoing {
-            Undoing::DeletesKey => (format!("deletes {name}"), "wrote"),
-            Undoing::BringsBackKey => (format!("brings back {name}"), "deleted"),
-            Undoing::OverwritesKey => (format!("overwrites {name}"), "changed"),
-            Undoing::OverwritesFields(paths) => (
+        let (present_action, earlier_action) = match self.kind {
+            UndoKind::DeletesKey => (format!("deletes {name}"), "wrote"),
+            UndoKind::RecreatesKey => (format!("brings back {name}"), "deleted"),
+            UndoKind::OverwritesKey => (format!("overwrites {name}"), "changed"),
+            UndoKind::OverwritesFields(paths) => (
                 format!("overwrites {}", printable_path(change, &listed(paths))),
                 "changed",
             ),
@@ -416,29 +417,29 @@ pub(crate) fn misplaced_promotion_list(change: &Change<'_>) -> Warning {
 /// Returns one warning for all keys that lose their lease, and so no longer expire. Returns `None` if there are none.
 pub(crate) fn dropped_leases(keys: &[&Bytes]) -> Option<Warning> {
     let first = keys.first()?;
-    let names = listed(keys.iter().map(|key| shown(key)));
+    let names = listed(keys.iter().map(|key| key_to_string(key)));
     let cause = format!("this makes keys with a lease permanent: {names}");
     Some(Warning::new(WarningKind::DroppedLease, first, cause))
 }
 
 /// Warns that a key such as `/db.port` shadows the member `port` of the JSON document in `/db`.
 pub(crate) fn hidden_path(hidden: &HiddenPath) -> Warning {
-    let key = shown(&hidden.key);
-    let document = shown(&hidden.document);
-    let path = shown(&hidden.path);
+    let key = key_to_string(&hidden.key);
+    let document = key_to_string(&hidden.document);
+    let path = key_to_string(&hidden.path);
 
     // The verb goes into "the key /db … a value at port". The first case, in which the document is written instead of
     // the shadowing key, has a sentence of its own.
-    let verb = match hidden.clash {
-        Clash::WrittenDocumentHasPath => {
+    let verb = match hidden.kind {
+        ShadowingKind::WrittenDocumentHasPath => {
             let cause =
                 format!("the key {key} hides the value at {path} in {document} from readers of that path");
             return Warning::new(WarningKind::HiddenPath, &hidden.document, cause)
                 .with_hint("delete that key");
         }
-        Clash::DocumentHasPath => "also has",
-        Clash::DocumentIsSealed => "is sealed, and may have",
-        Clash::KeyEscapesSchema => "may get",
+        ShadowingKind::DocumentHasPath => "also has",
+        ShadowingKind::DocumentIsSealed => "is sealed, and may have",
+        ShadowingKind::KeyEscapesSchema => "may get",
     };
     let cause = format!(
         "the key {document} {verb} a value at {path}. The key {key} hides it from readers of that path, but not of \
@@ -449,21 +450,30 @@ pub(crate) fn hidden_path(hidden: &HiddenPath) -> Warning {
 }
 
 /// Warns that a write interferes with a change set: a stored proposal, which may have a scheduled start and end.
-pub(crate) fn scheduled(finding: ScheduleFinding<'_>, keyring: Option<&Keyring>) -> Warning {
+pub(crate) fn schedule_warning(finding: ScheduleFinding<'_>, keyring: Option<&Keyring>) -> Warning {
     match finding {
         ScheduleFinding::CopiesTemporaryValue { change_set, key } => {
             let cause = format!(
                 "this copies {} as change set {change_set} has set it for a while, and the copy has no end",
-                shown(key)
+                key_to_string(key)
             );
             Warning::new(WarningKind::Scheduled, key, cause)
         }
-        ScheduleFinding::NextStep { key, step, effect } => next_step(key, step, effect),
-        ScheduleFinding::ValuesOverTime { timeline, is_made } => {
-            let first_label = if is_made { "before" } else { "now" };
+        ScheduleFinding::NextStep { key, step, effect } => next_step_warning(key, step, effect),
+        ScheduleFinding::ValuesOverTime {
+            timeline,
+            is_already_written,
+        } => {
+            let first_label = if is_already_written { "before" } else { "now" };
             let proposed_value = None;
             let reveals_secrets = false;
-            let lines = timeline::lines(&timeline, proposed_value, first_label, keyring, reveals_secrets);
+            let lines = timeline::format_timeline_with_label(
+                &timeline,
+                proposed_value,
+                first_label,
+                keyring,
+                reveals_secrets,
+            );
             Warning {
                 kind: WarningKind::ValuesOverTime,
                 cause: lines.join("\n"),
@@ -476,7 +486,7 @@ pub(crate) fn scheduled(finding: ScheduleFinding<'_>, keyring: Option<&Keyring>)
 
 /// Announces the start or the end of a change set, as in "change set 4 is scheduled to change /shop/db at TIME; it
 /// fails if you change the same field".
-fn next_step(key: &Bytes, step: &TimelineStep, effect: StepEffect) -> Warning {
+fn next_step_warning(key: &Bytes, step: &TimelineStep, effect: StepEffect) -> Warning {
     let (kind, verb, consequence) = match effect {
         StepEffect::TurnsFlagOn => (
             WarningKind::Scheduled,
@@ -500,7 +510,7 @@ fn next_step(key: &Bytes, step: &TimelineStep, effect: StepEffect) -> Warning {
         ),
     };
     let id = step.change_set;
-    let name = shown(key);
+    let name = key_to_string(key);
     let time = utc(step.at_unix_ms);
     let cause = format!("change set {id} is scheduled to {verb} {name} at {time}; {consequence}");
 
@@ -516,7 +526,7 @@ fn next_step(key: &Bytes, step: &TimelineStep, effect: StepEffect) -> Warning {
 
 /// Says that two environments use the same database or Redis, as in "if they run on one host, shop/prod and
 /// shop/staging share a database; give the newer environment its own DB_DATABASE, …".
-pub(crate) fn shared_place(name: &Name, other: &Name, data: DataKind, overlap: Overlap) -> String {
+pub(crate) fn shared_location(name: &Name, other: &Name, data: DataKind, overlap: Overlap) -> String {
     let condition = match overlap {
         Overlap::Certain => "",
         Overlap::OnOneHost => "if they run on one host, ",

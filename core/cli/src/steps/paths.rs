@@ -59,7 +59,7 @@ pub async fn warn_if_field(client: Option<&Client>, name: &[u8], output: &mut Ou
     if output.is_json() {
         return;
     }
-    let Some((document, _)) = cfgstore_write_warnings::documents(name).last() else {
+    let Some((document, _)) = cfgstore_write_warnings::split_into_key_and_path(name).last() else {
         return;
     };
     if let Some(client) = client {

@@ -5,7 +5,7 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::environments::Variables;
 use cfgstore_common::prefix_range_end;
 use cfgstore_proto::etcdserverpb::RangeRequest;
-use cfgstore_write_warnings::{are_siblings, may_read, shared_data};
+use cfgstore_write_warnings::{are_siblings, check_shared_data, may_read};
 
 const LATEST_REVISION: i64 = 0;
 
@@ -46,7 +46,7 @@ pub async fn warnings_with(
         if may_read(identity.as_ref().ok(), &read)
             && let Ok(theirs) = client.variables(&other, LATEST_REVISION).await
         {
-            warnings.extend(shared_data((environment, variables), (&other, &theirs)));
+            warnings.extend(check_shared_data((environment, variables), (&other, &theirs)));
         }
     }
     warnings

@@ -1,5 +1,5 @@
 //! Works out from an environment's variables where Laravel keeps its data: in which database, and in which Redis under
-//! which prefix. Two environments with the same place would disturb each other.
+//! which prefix. Two environments with the same location would disturb each other.
 //!
 //! The defaults here are those of Laravel's stock configuration. A list of variables is one string with spaces.
 
@@ -11,13 +11,13 @@ use cfgstore_common::fnv1a;
 use cfgstore_links::frameworks::laravel::{APP_NAME, TYPICAL_VARIABLES};
 
 /// The variables that say where data is.
-pub(super) const ADDRESSES: &str = "APP_NAME CACHE_PREFIX DATABASE_URL DB_CONNECTION DB_DATABASE DB_HOST DB_PORT \
+pub(super) const ADDRESS_VARIABLES: &str = "APP_NAME CACHE_PREFIX DATABASE_URL DB_CONNECTION DB_DATABASE DB_HOST DB_PORT \
     DB_SOCKET DB_URL HORIZON_PREFIX REDIS_CACHE_DB REDIS_DB REDIS_HOST REDIS_PORT REDIS_PREFIX REDIS_URL";
 const QUEUE_DRIVERS: &str = "QUEUE_CONNECTION QUEUE_DRIVER";
 const CACHE_DRIVERS: &str = "CACHE_STORE CACHE_DRIVER";
 const OTHER_DRIVERS: &str = "SESSION_DRIVER BROADCAST_CONNECTION BROADCAST_DRIVER";
 /// Nothing is decrypted, so a secret is replaced by this text and a hash of its ciphertext.
-const SECRET: &str = "<secret>";
+const SECRET_PLACEHOLDER: &str = "<secret>";
 const LOCALHOST: &str = "localhost";
 
 /// A kind of data that an application stores. All kinds but the database are in Redis.
@@ -33,7 +33,7 @@ pub(crate) enum DataKind {
 
 /// Where one kind of data is kept.
 #[derive(PartialEq)]
-pub(super) struct DataPlace {
+pub(super) struct DataLocation {
     pub data: DataKind,
     address: Address,
     /// The prefix of the keys in Redis. It is empty for a database.
@@ -48,7 +48,7 @@ struct Address {
     database: String,
 }
 
-/// The condition under which two places are the same.
+/// The condition under which two locations are the same.
 pub(crate) enum Overlap {
     Certain,
     /// The address is local, so the applications must also run on the same host.
@@ -57,9 +57,9 @@ pub(crate) enum Overlap {
     UnlessSecretsDiffer,
 }
 
-impl DataPlace {
-    /// Returns the condition under which two places are the same, or `None` if they differ.
-    pub fn overlap(&self, other: &DataPlace) -> Option<Overlap> {
+impl DataLocation {
+    /// Returns the condition under which two locations are the same, or `None` if they differ.
+    pub fn overlap(&self, other: &DataLocation) -> Option<Overlap> {
         if self.data != other.data || self.prefix != other.prefix {
             return None;
         }
@@ -78,8 +78,9 @@ impl DataPlace {
         if self.data == DataKind::Database {
             return None;
         }
-        let may_be_equal =
-            |own: &str, theirs: &str| own == theirs || own.contains(SECRET) || theirs.contains(SECRET);
+        let may_be_equal = |own: &str, theirs: &str| {
+            own == theirs || own.contains(SECRET_PLACEHOLDER) || theirs.contains(SECRET_PLACEHOLDER)
+        };
         let may_match = may_be_equal(&self.address.host, &other.address.host)
             && may_be_equal(&self.address.port, &other.address.port)
             && may_be_equal(&self.address.database, &other.address.database);
@@ -95,28 +96,28 @@ pub(super) fn needed_variables(names: &str, variables: &Variables) -> Variables 
         .collect()
 }
 
-/// Returns the places that an environment uses. There are none if it belongs to another framework than Laravel.
-pub(super) fn places(environment: &Name, variables: &Variables) -> Vec<DataPlace> {
+/// Returns the locations that an environment uses. There are none if it belongs to another framework than Laravel.
+pub(super) fn data_locations(environment: &Name, variables: &Variables) -> Vec<DataLocation> {
     let Some(settings) = LaravelSettings::of(environment, variables) else {
         return Vec::new();
     };
 
-    let mut places = Vec::new();
+    let mut locations = Vec::new();
     let prefix = settings.prefix("REDIS_PREFIX", "_database_");
     if settings.uses_redis(QUEUE_DRIVERS) || settings.uses_redis(OTHER_DRIVERS) {
-        places.push(settings.redis(DataKind::Redis, prefix.clone()));
+        locations.push(settings.redis(DataKind::Redis, prefix.clone()));
     }
     if settings.uses_redis(CACHE_DRIVERS) {
         let cache_prefix = prefix + &settings.prefix("CACHE_PREFIX", "_cache_");
-        places.push(settings.redis(DataKind::Cache, cache_prefix));
+        locations.push(settings.redis(DataKind::Cache, cache_prefix));
     }
     if settings.uses_redis(QUEUE_DRIVERS) {
         // Horizon's prefix replaces that of the connection.
         let horizon_prefix = settings.prefix("HORIZON_PREFIX", "_horizon:");
-        places.push(settings.redis(DataKind::Horizon, horizon_prefix));
+        locations.push(settings.redis(DataKind::Horizon, horizon_prefix));
     }
-    places.extend(settings.database());
-    places
+    locations.extend(settings.database());
+    locations
 }
 
 /// The variables that name addresses and drivers, with their references resolved.
@@ -133,9 +134,11 @@ impl LaravelSettings {
         let text_of = |stored: Stored| match stored {
             Stored::Plain(text) => text,
             _ if stored.is_empty() => Text::default(),
-            Stored::Secret { sealed, .. } => Text::literal(format!("{SECRET}{}", fnv1a(sealed.as_bytes()))),
+            Stored::Secret { sealed, .. } => {
+                Text::literal(format!("{SECRET_PLACEHOLDER}{}", fnv1a(sealed.as_bytes())))
+            }
         };
-        let names = [ADDRESSES, QUEUE_DRIVERS, CACHE_DRIVERS, OTHER_DRIVERS].join(" ");
+        let names = [ADDRESS_VARIABLES, QUEUE_DRIVERS, CACHE_DRIVERS, OTHER_DRIVERS].join(" ");
         let needed = needed_variables(&names, variables).into_iter();
         let texts = needed.map(|(name, stored)| (name, text_of(stored))).collect();
         resolve(environment, &texts).ok().map(LaravelSettings)
@@ -167,7 +170,7 @@ impl LaravelSettings {
     }
 
     /// Returns the Redis server and database number in which this kind of data is kept.
-    fn redis(&self, data: DataKind, prefix: String) -> DataPlace {
+    fn redis(&self, data: DataKind, prefix: String) -> DataLocation {
         let separate = AddressParts {
             host: self.get("REDIS_HOST").unwrap_or(LOCALHOST),
             port: self.get("REDIS_PORT").unwrap_or("6379"),
@@ -176,15 +179,15 @@ impl LaravelSettings {
                 _ => self.get("REDIS_DB").unwrap_or("0"),
             },
         };
-        DataPlace {
+        DataLocation {
             data,
-            address: address(self.get("REDIS_URL"), separate),
+            address: resolve_address(self.get("REDIS_URL"), separate),
             prefix,
         }
     }
 
     /// Returns the SQL database, or `None` if it is a file that belongs to this application alone.
-    fn database(&self) -> Option<DataPlace> {
+    fn database(&self) -> Option<DataLocation> {
         let url = self.get("DB_URL").or(self.get("DATABASE_URL"));
         let host = self.get("DB_SOCKET").or(self.get("DB_HOST"));
         let name = self.get("DB_DATABASE");
@@ -205,7 +208,7 @@ impl LaravelSettings {
             port: self.get("DB_PORT").unwrap_or(default_port),
             database: name.unwrap_or("laravel"),
         };
-        let mut address = address(url, separate);
+        let mut address = resolve_address(url, separate);
 
         // SQLite's database is a file. Only an absolute path leads two applications to the same one.
         if driver == Some("sqlite") {
@@ -219,7 +222,7 @@ impl LaravelSettings {
                 database: String::new(),
             };
         }
-        Some(DataPlace {
+        Some(DataLocation {
             data: DataKind::Database,
             address,
             prefix: String::new(),
@@ -236,24 +239,24 @@ struct AddressParts<'a> {
 }
 
 /// Combines a URL with the separate settings. Each part that the URL has outranks the setting.
-fn address<'a>(url: Option<&'a str>, separate: AddressParts<'a>) -> Address {
-    let of_url = url.map(parts_of_url).unwrap_or_default();
-    let choose = |of_url: &'a str, setting: &'a str| if of_url.is_empty() { setting } else { of_url };
+fn resolve_address<'a>(url: Option<&'a str>, separate: AddressParts<'a>) -> Address {
+    let from_url = url.map(parse_url).unwrap_or_default();
+    let choose = |from_url: &'a str, setting: &'a str| if from_url.is_empty() { setting } else { from_url };
 
-    let host = match choose(of_url.host, separate.host) {
+    let host = match choose(from_url.host, separate.host) {
         "127.0.0.1" | "::1" | "[::1]" => LOCALHOST,
         host => host,
     };
     Address {
         host: host.to_lowercase(),
-        port: choose(of_url.port, separate.port).to_owned(),
-        database: choose(of_url.database, separate.database).to_owned(),
+        port: choose(from_url.port, separate.port).to_owned(),
+        database: choose(from_url.database, separate.database).to_owned(),
     }
 }
 
-fn parts_of_url(url: &str) -> AddressParts<'_> {
-    // A text without a scheme may be the placeholder of an encrypted URL (see `SECRET`). That URL could set any part,
-    // so the placeholder goes into all three.
+fn parse_url(url: &str) -> AddressParts<'_> {
+    // A text without a scheme may be the placeholder of an encrypted URL (see `SECRET_PLACEHOLDER`). That URL could set
+    // any part, so the placeholder goes into all three.
     let Some((_scheme, rest)) = url.split_once("://") else {
         return AddressParts {
             host: url,

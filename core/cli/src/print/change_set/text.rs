@@ -111,7 +111,7 @@ pub fn timelines(client: &Client, set: &ChangeSet, reveals: bool) -> Vec<String>
         set.differences[index.ok()?].change.after.as_deref()
     };
     let mut lines = Vec::from_iter(set.timelines.iter().flat_map(|timeline| {
-        cfgstore_write_warnings::over_time(
+        cfgstore_write_warnings::format_timeline(
             timeline,
             proposed_value(&timeline.key),
             keyring.as_deref(),
