@@ -4,8 +4,6 @@
 //! is the embedded store: a server for this host alone, which the first client starts in the data directory. Endpoints
 //! name the members (servers) of a cluster. With `agent:` before them, they name this host's agent: a server without a
 //! store of its own, which keeps a local copy of that cluster's keys.
-//!
-//! A keyring has the encryption keys with which a client seals (encrypts) and decrypts secret values.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -100,23 +98,23 @@ fn data_dir_conflicts_with_endpoints(connection: &Connection, starts_agent: bool
 
 /// Creates a client for --endpoints. It starts the embedded store if necessary, unless --no-start is given.
 pub fn connect(connection: &Connection) -> Result<Client, Failure> {
-    client(connection, options(connection, !connection.no_start)?)
+    build_client(connection, options(connection, !connection.no_start)?)
 }
 
 /// Creates the client. A `pin` ties it to one cluster: the client then follows that cluster's list of members, and
 /// treats the servers of any other cluster as unreachable.
-fn client(connection: &Connection, options: Options) -> Result<Client, Failure> {
+fn build_client(connection: &Connection, options: Options) -> Result<Client, Failure> {
     match connection.pin.clone() {
         Some(pin) => Ok(Client::pinned_to(options, pin)?),
         None => Ok(Client::new(options)?),
     }
 }
 
-/// Like `connect`, with the keyring for sealing and decrypting values.
+/// Like `connect`, with the keyring, which has the keys to encrypt ("seal") and decrypt values.
 pub fn connect_with_keyring(connection: &Connection) -> Result<Client, Failure> {
     let options = options(connection, !connection.no_start)?;
     let keyring = live_keyring(connection)?;
-    client(connection, Options { keyring, ..options })
+    build_client(connection, Options { keyring, ..options })
 }
 
 /// Like `connect`, but the client reads and writes values exactly as they are stored, so a sealed value stays
@@ -130,7 +128,7 @@ pub fn connect_as_stored(connection: &Connection) -> Result<Client, Failure> {
         Ok(Some(source)) => Some(Arc::new(LiveKeyring::new(source))),
         Ok(None) | Err(_) => None,
     };
-    Ok(client(connection, Options { keyring, ..options })?.as_stored())
+    Ok(build_client(connection, Options { keyring, ..options })?.as_stored())
 }
 
 /// Like `connect`, but never starts a server.
@@ -223,11 +221,11 @@ pub fn live_keyring(connection: &Connection) -> Result<Option<Arc<LiveKeyring>>,
 
 /// Returns whether the client's keyring encrypts the values of `key`, which is a key of the store.
 pub fn seals(client: &Client, key: impl AsRef<[u8]>) -> bool {
-    keyring_of(client).is_some_and(|keyring| keyring.covers(key.as_ref()))
+    loaded_keyring(client).is_some_and(|keyring| keyring.covers(key.as_ref()))
 }
 
 /// Returns the client's keyring, or `None` if it has none or the keyring cannot be read.
-pub fn keyring_of(client: &Client) -> Option<Arc<Keyring>> {
+pub fn loaded_keyring(client: &Client) -> Option<Arc<Keyring>> {
     client.options().keyring.as_ref()?.for_reading()
 }
 

@@ -41,7 +41,7 @@ pub fn complete_if_asked() -> Option<ExitCode> {
     if let Ok([shell, before, after, replaced @ ..]) = arguments.as_deref()
         && let Ok(shell) = Shell::from_str(shell, ignore_case)
     {
-        let lines = candidates(shell, before, after, replaced.first().map_or("", String::as_str));
+        let lines = list_candidates(shell, before, after, replaced.first().map_or("", String::as_str));
         // A shell that no longer reads needs no message.
         let _ = io::stdout().write_all(lines.concat().as_bytes());
     }
@@ -50,7 +50,7 @@ pub fn complete_if_asked() -> Option<ExitCode> {
 
 /// Returns the lines that the shell's script reads. `before` and `after` are the command line on either side of the
 /// cursor, and `replaced` is the end of `before` that bash replaces with a candidate.
-fn candidates(shell: Shell, before: &str, after: &str, replaced: &str) -> Vec<String> {
+fn list_candidates(shell: Shell, before: &str, after: &str, replaced: &str) -> Vec<String> {
     let line = CommandLine::split(before);
     // The word at the cursor has a `$` or a backtick, so its final text is unknown.
     if line.has_expansion {
@@ -60,7 +60,7 @@ fn candidates(shell: Shell, before: &str, after: &str, replaced: &str) -> Vec<St
     let typed = line.words.last().map_or("", String::as_str);
     // Options after the cursor count too, because they may select the store.
     let all_words = CommandLine::split(&format!("{before}{after}")).words;
-    let command = ids::attach(crate::arguments::command(), &all_words);
+    let command = ids::add_id_completers(crate::arguments::command(), &all_words);
     let keys = ArgValueCompleter::new(move |typed: &OsStr| keys::complete(&all_words, typed));
     let found = engine::complete(
         &mut with_completers(command, &keys),
@@ -78,7 +78,7 @@ fn candidates(shell: Shell, before: &str, after: &str, replaced: &str) -> Vec<St
             return None;
         }
         Some(match shell {
-            Shell::Bash => format!("{}\n", line.continued(replaced, rest)?),
+            Shell::Bash => format!("{}\n", line.append_escaped(replaced, rest)?),
             Shell::Zsh | Shell::Fish => {
                 let help = candidate.get_help().map(ToString::to_string).unwrap_or_default();
                 format!("{value}\t{}\n", help.lines().next().unwrap_or_default())
@@ -103,9 +103,9 @@ fn with_completers(command: Command, keys: &ArgValueCompleter) -> Command {
                 argument.add(keys.clone())
             }
             "CONTEXT" => argument.add(engine::ArgValueCandidates::new(|| {
-                Vec::from_iter(crate::contexts::names().iter().map(CompletionCandidate::new))
+                Vec::from_iter(crate::contexts::list_names().iter().map(CompletionCandidate::new))
             })),
-            "VALUE" => argument.add(ArgValueCompleter::new(file_after_at_sign)),
+            "VALUE" => argument.add(ArgValueCompleter::new(complete_file_after_at_sign)),
             "FILE" | "SOURCE" | "COMMAND" => argument.value_hint(ValueHint::AnyPath),
             _ => argument,
         }
@@ -116,7 +116,7 @@ fn with_completers(command: Command, keys: &ArgValueCompleter) -> Command {
 }
 
 /// Completes the name of a file in a value of the form `@FILE`.
-fn file_after_at_sign(typed: &OsStr) -> Vec<CompletionCandidate> {
+fn complete_file_after_at_sign(typed: &OsStr) -> Vec<CompletionCandidate> {
     let path = typed.to_str().and_then(|typed| typed.strip_prefix('@'));
     let files = path.map(|path| PathCompleter::any().complete(path.as_ref()));
     files

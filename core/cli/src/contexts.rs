@@ -4,12 +4,15 @@
 //! `~/.config/cfgstore/contexts`. A CI job logs in with `$CFGSTORE_TOKEN` instead. A command without a login uses the
 //! store that its options name, or else this host's.
 
+mod wording;
+
 use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
 
 use cfgstore_join::{IdentityFolder, check_name};
 
+use self::wording::ContextError;
 use crate::arguments::Connection;
 use crate::clients::require_store;
 use crate::failure::Failure;
@@ -18,16 +21,16 @@ use crate::stderr;
 use crate::time::seconds;
 
 /// The built-in context: the store that this host's programs use.
-pub const LOCAL: &str = "local";
+pub const LOCAL_CONTEXT: &str = "local";
 /// The file with the name of the current context.
-pub const CURRENT: &str = ".current";
+pub const CURRENT_CONTEXT_FILE: &str = ".current";
 
 /// The value of `$CFGSTORE_DATA_DIR` in cfgstore's container image. It does not count as the user's choice of a store,
 /// so that a CI job in that image can still log in with a token.
-const DATA_DIR_OF_IMAGE: &str = "/var/lib/cfgstore";
+const IMAGE_DATA_DIR: &str = "/var/lib/cfgstore";
 
 /// Returns an environment variable, unless it is empty.
-fn variable(name: &str) -> Option<String> {
+fn non_empty_var(name: &str) -> Option<String> {
     Some(std::env::var_os(name)?.to_string_lossy().into_owned()).filter(|value| !value.is_empty())
 }
 
@@ -35,40 +38,40 @@ fn variable(name: &str) -> Option<String> {
 pub fn overriding_variable() -> Option<String> {
     let names =
         ["CONTEXT", "TOKEN", "ENDPOINTS", "DATA_DIR", "CONFIG"].map(|suffix| format!("CFGSTORE_{suffix}"));
-    names.into_iter().find(|name| variable(name).is_some())
+    names.into_iter().find(|name| non_empty_var(name).is_some())
 }
 
 /// Returns the directory that has a folder for each context.
-pub fn root() -> Result<PathBuf, Failure> {
+pub fn contexts_dir() -> Result<PathBuf, Failure> {
     let dir_in = |name| Some(PathBuf::from(std::env::var_os(name)?)).filter(|dir| dir.is_absolute());
     let config_dir = dir_in("XDG_CONFIG_HOME").or_else(|| Some(dir_in("HOME")?.join(".config")));
-    let missing = || Failure::invalid("contexts need $HOME; set CFGSTORE_TOKEN instead in CI".to_owned());
-    Ok(config_dir.ok_or_else(missing)?.join("cfgstore/contexts"))
+    Ok(config_dir
+        .ok_or(ContextError::NoHomeDirectory)?
+        .join("cfgstore/contexts"))
 }
 
 /// Returns the name of the context that commands use by default.
-pub fn current() -> Option<String> {
-    let text = fs::read_to_string(root().ok()?.join(CURRENT)).ok()?;
+pub fn current_context() -> Option<String> {
+    let text = fs::read_to_string(contexts_dir().ok()?.join(CURRENT_CONTEXT_FILE)).ok()?;
     Some(text.trim().to_owned())
 }
 
-/// Returns the names of the saved contexts, and [`LOCAL`]. An unreadable directory counts as empty.
-pub fn names() -> std::collections::BTreeSet<String> {
-    let directory = root().ok().and_then(|root| fs::read_dir(root).ok());
+/// Returns the names of the saved contexts, and [`LOCAL_CONTEXT`]. An unreadable directory counts as empty.
+pub fn list_names() -> std::collections::BTreeSet<String> {
+    let directory = contexts_dir().ok().and_then(|root| fs::read_dir(root).ok());
     let entries = directory.into_iter().flatten().filter_map(Result::ok);
     let names = entries.flat_map(|entry| entry.file_name().into_string());
     names
-        .filter(|name| saved(name).is_ok())
-        .chain([LOCAL.into()])
+        .filter(|name| load_login(name).is_ok())
+        .chain([LOCAL_CONTEXT.into()])
         .collect()
 }
 
 /// Returns the login of a saved context. Fails if there is none with this name.
-pub fn saved(name: &str) -> Result<Login, Failure> {
-    let folder = IdentityFolder(root()?.join(name));
+pub fn load_login(name: &str) -> Result<Login, Failure> {
+    let folder = IdentityFolder(contexts_dir()?.join(name));
     if check_name(name).is_err() || !folder.has_node() {
-        let message = format!("no login is saved as {name:?}; see `cfgctl context list` and `context use`");
-        return Err(Failure::invalid(message));
+        return Err(ContextError::UnknownContext { name }.into());
     }
     Ok(Login {
         folder,
@@ -89,16 +92,19 @@ struct StoreChoice {
 }
 
 impl StoreChoice {
-    fn of(connection: &Connection) -> StoreChoice {
+    fn from_connection(connection: &Connection) -> StoreChoice {
         let token = if connection.context_name.is_none() {
             std::env::var_os(TOKEN_VARIABLE)
         } else {
             None
         };
         let has_endpoints = !connection.endpoints.trim().is_empty();
-        let data_dir = variable("CFGSTORE_DATA_DIR").filter(|dir| dir != DATA_DIR_OF_IMAGE);
+        let data_dir = non_empty_var("CFGSTORE_DATA_DIR").filter(|dir| dir != IMAGE_DATA_DIR);
         StoreChoice {
-            context: connection.context_name.clone().or(variable("CFGSTORE_CONTEXT")),
+            context: connection
+                .context_name
+                .clone()
+                .or(non_empty_var("CFGSTORE_CONTEXT")),
             token,
             has_endpoints,
             names_store: has_endpoints || connection.data_dir.is_some() || data_dir.is_some(),
@@ -106,15 +112,15 @@ impl StoreChoice {
     }
 
     fn names_remote_context(&self) -> bool {
-        self.context.as_ref().is_some_and(|name| name != LOCAL)
+        self.context.as_ref().is_some_and(|name| name != LOCAL_CONTEXT)
     }
 }
 
 /// Returns the login for a command and its subcommand, or `None` if the command runs without one.
-fn choose(connection: &Connection, command: [&str; 2]) -> Result<Option<Login>, Failure> {
-    let choice = StoreChoice::of(connection);
+fn choose_login(connection: &Connection, command: [&str; 2]) -> Result<Option<Login>, Failure> {
+    let choice = StoreChoice::from_connection(connection);
     match command {
-        ["login", _] if connection.context_name.is_some() => refuse("name a new context with --name"),
+        ["login", _] if connection.context_name.is_some() => Err(ContextError::ContextOptionForLogin.into()),
 
         // These commands ignore every login.
         ["doctor", _] if connection.context_name.is_none() => Ok(None),
@@ -134,7 +140,7 @@ fn choose(connection: &Connection, command: [&str; 2]) -> Result<Option<Login>, 
             Ok(None)
         }
 
-        _ => chosen_login(choice),
+        _ => login_for_choice(choice),
     }
 }
 
@@ -143,16 +149,15 @@ fn choose(connection: &Connection, command: [&str; 2]) -> Result<Option<Login>, 
 fn check_host_command(connection: &Connection, command: &str, choice: &StoreChoice) -> Result<(), Failure> {
     let refuses_token = ["backup", "service", "mirror"].contains(&command);
     if choice.names_remote_context() || (choice.token.is_some() && refuses_token) {
-        return refuse(
-            "this command works only on this host; remove --context, $CFGSTORE_CONTEXT and $CFGSTORE_TOKEN",
-        );
+        return Err(ContextError::CommandIsLocal.into());
     }
     // No note is needed if the user has chosen the store explicitly, or for `join`, which is plainly about this host.
     if choice.names_store || choice.context.is_some() || command == "join" {
         return Ok(());
     }
 
-    let default_context = current().filter(|name| name != LOCAL && overriding_variable().is_none());
+    let default_context =
+        current_context().filter(|name| name != LOCAL_CONTEXT && overriding_variable().is_none());
     let ignored_login = match (&choice.token, default_context) {
         (Some(_), _) => format!("${TOKEN_VARIABLE}"),
         (None, Some(name)) => format!("the context {name:?}"),
@@ -170,49 +175,48 @@ fn check_host_command(connection: &Connection, command: &str, choice: &StoreChoi
 }
 
 /// Returns the login for a command that can work on any store. Fails if the user has named two stores.
-fn chosen_login(choice: StoreChoice) -> Result<Option<Login>, Failure> {
+fn login_for_choice(choice: StoreChoice) -> Result<Option<Login>, Failure> {
     let names_login = choice.names_remote_context() || choice.token.is_some();
     // Even the context `local` contradicts endpoints, although it may be combined with a data directory.
     let has_context_and_endpoints = choice.has_endpoints && choice.context.is_some();
     if (choice.names_store && names_login) || has_context_and_endpoints {
-        return refuse(
-            "two stores are named; use either a context or $CFGSTORE_TOKEN, or else --endpoints, --data-dir, \
-             $CFGSTORE_ENDPOINTS and $CFGSTORE_DATA_DIR",
-        );
+        return Err(ContextError::LoginAndStoreNamed.into());
     }
 
     match (choice.context, choice.token) {
-        (Some(_), Some(_)) => refuse("both $CFGSTORE_CONTEXT and $CFGSTORE_TOKEN are set; unset one"),
+        (Some(_), Some(_)) => Err(ContextError::ContextAndTokenSet.into()),
         // An empty token is an error too. A CI job that lacks its secret would otherwise deploy to an embedded store.
-        (None, Some(token)) => Login::of_token(token.as_encoded_bytes())
+        (None, Some(token)) => Login::from_token(token.as_encoded_bytes())
             .map(Some)
             .map_err(|error| Failure::from(error).explained(TOKEN_VARIABLE)),
         // Any explicit choice of a store outranks the current context.
         (None, None) if choice.names_store || overriding_variable().is_some() => Ok(None),
         (context, None) => {
-            let name = context.or_else(current).filter(|name| name != LOCAL);
-            name.as_deref().map(saved).transpose()
+            let name = context
+                .or_else(current_context)
+                .filter(|name| name != LOCAL_CONTEXT);
+            name.as_deref().map(load_login).transpose()
         }
     }
-}
-
-fn refuse<T>(message: &str) -> Result<T, Failure> {
-    Err(Failure::invalid(message.to_owned()))
 }
 
 /// Points `connection` at the login that a command and its subcommand use, if any. A task then renews the login's
 /// certificate for as long as the command runs.
 pub async fn apply(connection: &mut Connection, command: [&str; 2]) -> Result<Option<Login>, Failure> {
-    let login = choose(connection, command)?;
+    let login = choose_login(connection, command)?;
     if let Some(login) = &login {
-        connection.endpoints = login.open(seconds(connection.timeout)).await?.urls();
+        connection.endpoints = login.refresh_and_load(seconds(connection.timeout)).await?.urls();
         connection.security.of_context = Some(login.folder.tls());
 
         // A pin is a shared list of the cluster's servers, which the renewing task keeps current. It lets a running
         // command move to servers that have joined since its start. Only `watch` gets one, because a pin costs a call
         // for each connection, and leaves the retries to the caller.
         connection.pin = (command[0] == "watch").then(Default::default);
-        tokio::spawn(login.clone().maintain(connection.pin.clone().unwrap_or_default()));
+        tokio::spawn(
+            login
+                .clone()
+                .keep_renewed(connection.pin.clone().unwrap_or_default()),
+        );
     }
     Ok(login)
 }

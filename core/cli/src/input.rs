@@ -1,5 +1,7 @@
 //! Reads values from arguments, files and standard input, and converts them to the bytes that a command stores.
 
+mod wording;
+
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read};
@@ -13,6 +15,7 @@ use cfgstore_documents::{Format, ParseError, Value};
 use cfgstore_site::application::outranking;
 use serde_json::value::RawValue;
 
+use self::wording::InputWarning;
 use crate::arguments::ValueFormat;
 use crate::failure::Failure;
 
@@ -32,7 +35,7 @@ pub struct Input {
 
 impl Input {
     /// Reads a value argument: `-` is standard input, `@file` is a file, and anything else is literal.
-    pub fn of_argument(argument: &OsStr) -> Result<Input, Failure> {
+    pub fn from_argument(argument: &OsStr) -> Result<Input, Failure> {
         match argument.as_bytes() {
             b"-" => Input::of_file(Path::new("-")),
             // `@-` is a file that is really named `-`.
@@ -79,7 +82,7 @@ impl Input {
 
     /// Returns the bytes that `put` stores, and a warning if readers will not get what the user may expect. `format` is
     /// from --format. `verb` completes a warning such as "the value was stored, but it is not valid JSON".
-    pub fn into_stored(
+    pub fn into_stored_value(
         self,
         format: Option<ValueFormat>,
         verb: &str,
@@ -91,7 +94,9 @@ impl Input {
                 let value = self.document(format)?;
                 let json = value.to_json().into_bytes();
                 let file = self.origin.as_deref().unwrap_or_default();
-                let format_warning = format.warning(&self.bytes, &value).map(|why| self.about(&why));
+                let format_warning = format
+                    .warning(&self.bytes, &value)
+                    .map(|why| self.prefix_with_origin(&why));
                 // Only one warning is returned. That a neighbouring `.env` file overrides some of these variables
                 // matters more than one about the format.
                 let outranked = outranking(Path::new(file), &json).map(|finding| finding.to_string());
@@ -103,7 +108,8 @@ impl Input {
             None => match self.text() {
                 Ok(text) if is_json(text.as_bytes()) => text.into_bytes(),
                 text => {
-                    let warning = self.warning(text.ok(), verb);
+                    let warning = self.check_raw_value(text.ok());
+                    let warning = warning.map(|warning| wording::describe(warning, verb));
                     return Ok((self.bytes, warning));
                 }
             },
@@ -113,7 +119,7 @@ impl Input {
 
     /// Returns the warning for a value that is not JSON, and is stored byte for byte, or `None` if that is no surprise.
     /// `text` is the decoded value, or `None` if it is binary.
-    fn warning(&self, text: Option<String>, verb: &str) -> Option<String> {
+    fn check_raw_value(&self, text: Option<String>) -> Option<InputWarning<'_>> {
         let start = text
             .as_ref()
             .map_or(&self.bytes[..], String::as_bytes)
@@ -122,35 +128,22 @@ impl Input {
         if let Some(origin) = &self.origin
             && self.bytes.is_empty()
         {
-            return Some(format!(
-                "{origin} was empty, and so is the value now; --format json refuses that, and `cfgctl rollback KEY \
-                 --to REVISION` undoes it"
-            ));
+            return Some(InputWarning::EmptyFile { origin });
         }
 
         match self.format.or(looks_like_json.then_some(Format::Json)) {
             Some(Format::Json) => {
                 let error = Format::Json.parse(&self.bytes).err()?;
-                Some(format!(
-                    "the value was {verb}, but it is not valid JSON: {}",
-                    describe(&error, &self.bytes, self.is_secret)
-                ))
+                Some(InputWarning::InvalidJson(describe(
+                    &error,
+                    &self.bytes,
+                    self.is_secret,
+                )))
             }
-            Some(format) => Some(format!(
-                "the value was {verb} as text, because it is not JSON; add --format {} to store a document, or \
-                 --format raw if you mean the text",
-                format.extension()
-            )),
+            Some(format) => Some(InputWarning::UnconvertedDocument(format)),
             // A literal, a binary file and plain UTF-8 with LF are all stored as the user expects.
             None if self.origin.is_none() || text.is_none_or(|text| text.as_bytes() == self.bytes) => None,
-            None => Some(format!(
-                "the value was {verb} byte for byte, {}; add --format text for plain UTF-8 with LF, or --format raw \
-                 if you mean these bytes",
-                match Encoding::of(&self.bytes) {
-                    Encoding::Plain => "with CR in its line ends".to_owned(),
-                    encoding => format!("in {encoding}"),
-                }
-            )),
+            None => Some(InputWarning::UnconvertedText(Encoding::of(&self.bytes))),
         }
     }
 
@@ -172,18 +165,18 @@ impl Input {
     }
 
     /// Parses a document in the format of its file's name, or else in JSON, and returns it as JSON.
-    pub fn any_document(&self) -> Result<String, Failure> {
+    pub fn parse_to_json(&self) -> Result<String, Failure> {
         Ok(self.document(self.format.unwrap_or(Format::Json))?.to_json())
     }
 
     /// Returns a failure that names the file.
     pub fn invalid(&self, why: &str) -> Failure {
-        let origin_only = self.about("");
-        Failure::invalid(Message::naming(&origin_only, &self.about(why)))
+        let origin_only = self.prefix_with_origin("");
+        Failure::invalid(Message::naming(&origin_only, &self.prefix_with_origin(why)))
     }
 
     /// Puts the name of the file before a message.
-    fn about(&self, text: &str) -> String {
+    fn prefix_with_origin(&self, text: &str) -> String {
         format!("{}: {text}", self.origin.as_deref().unwrap_or("the value"))
     }
 }
@@ -233,8 +226,8 @@ pub fn single_document(name: &str) -> Option<(&str, Format)> {
 }
 
 /// Reads a token from an argument, which may be a literal, `@file` or `-`, as for a value.
-pub fn token(argument: &str) -> Result<cfgstore_join::Token, Failure> {
+pub fn read_token(argument: &str) -> Result<cfgstore_join::Token, Failure> {
     Ok(cfgstore_join::Token::parse(
-        &Input::of_argument(argument.as_ref())?.bytes,
+        &Input::from_argument(argument.as_ref())?.bytes,
     )?)
 }

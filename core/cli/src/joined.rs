@@ -8,8 +8,8 @@ use cfgstore_join::{IdentityFolder, Node, enroll, pb};
 use tokio::task::JoinSet;
 
 /// How long a member may take to answer.
-const PATIENCE: std::time::Duration = std::time::Duration::from_secs(3);
-pub const ON_A_MEMBER: &str = "run `sudo cfgctl cluster status` on a member";
+const MEMBER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
+pub const RUN_STATUS_ON_MEMBER: &str = "run `sudo cfgctl cluster status` on a member";
 
 /// This host, if it has joined a cluster.
 pub struct JoinedHost {
@@ -80,7 +80,7 @@ impl JoinedHost {
         let endpoints = node.endpoints();
         let no_last_write = 0;
         let check = enroll::check_as_of(&self.folder, &endpoints, node.cluster_id, no_last_write);
-        let error = match tokio::time::timeout(PATIENCE, check).await {
+        let error = match tokio::time::timeout(MEMBER_TIMEOUT, check).await {
             Ok(Ok(_)) => return None,
             Ok(Err(error)) => error,
             Err(_elapsed) => Error::new(ErrorKind::Timeout, &*self.agent.last_error),
@@ -93,7 +93,7 @@ impl JoinedHost {
                 node,
                 error: error.message,
             },
-            _ => match self.member_without_leader(&node).await {
+            _ => match self.find_leaderless_member(&node).await {
                 Some(member) => Disconnection::NoQuorum { member },
                 None => Disconnection::Unreachable { error: error.message },
             },
@@ -101,23 +101,23 @@ impl JoinedHost {
     }
 
     /// Returns the address of a member that answers, if none of those that answer can write.
-    async fn member_without_leader(&self, node: &Node) -> Option<String> {
+    async fn find_leaderless_member(&self, node: &Node) -> Option<String> {
         let mut calls = JoinSet::new();
         for endpoint in node.endpoints() {
             let client = enroll::anonymous(&self.folder, &endpoint).ok()?;
             calls.spawn(async move {
                 let request = pb::DiscoverRequest::default();
-                let answer = tokio::time::timeout(PATIENCE, client.discover(&request)).await;
-                Some((endpoint, answer.ok()?.ok()?))
+                let response = tokio::time::timeout(MEMBER_TIMEOUT, client.discover(&request)).await;
+                Some((endpoint, response.ok()?.ok()?))
             });
         }
 
-        let mut answers = Vec::from_iter(calls.join_all().await.into_iter().flatten());
-        answers.retain(|(_, answer)| answer.cluster_id == node.cluster_id);
-        if answers.iter().any(|(_, answer)| answer.is_writable) {
+        let mut responses = Vec::from_iter(calls.join_all().await.into_iter().flatten());
+        responses.retain(|(_, response)| response.cluster_id == node.cluster_id);
+        if responses.iter().any(|(_, response)| response.is_writable) {
             return None;
         }
-        answers.into_iter().map(|(endpoint, _)| endpoint).min()
+        responses.into_iter().map(|(endpoint, _)| endpoint).min()
     }
 }
 
@@ -153,13 +153,13 @@ impl Disconnection {
                     "this host reaches the member at {member}, but that has no leader, because it has lost its quorum"
                 ),
                 format!(
-                    "start the missing members; to find them, {ON_A_MEMBER}. If they are gone for good, see docs/operate/incident.md#recover-a-lost-cluster"
+                    "start the missing members; to find them, {RUN_STATUS_ON_MEMBER}. If they are gone for good, see docs/operate/incident.md#recover-a-lost-cluster"
                 ),
             ),
             Disconnection::Unreachable { error } => (
                 cut_off(error),
                 format!(
-                    "check the network, and {ON_A_MEMBER}; if the cluster has other addresses now, run `cfgctl join TOKEN --keep-rights` here"
+                    "check the network, and {RUN_STATUS_ON_MEMBER}; if the cluster has other addresses now, run `cfgctl join TOKEN --keep-rights` here"
                 ),
             ),
         }

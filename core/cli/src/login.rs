@@ -1,8 +1,10 @@
 //! Keeps the certificate of a login current.
 //!
 //! A login is a folder with a client certificate, which a cluster has issued in exchange for a user token. A person
-//! saves one as a context with `cfgctl login`. A CI job sets `$CFGSTORE_TOKEN`, and its commands log in by themselves in
-//! a temporary folder. Each renewal also fetches the cluster's present members and CAs.
+//! saves one as a context with `cfgctl login`. A CI job sets `$CFGSTORE_TOKEN`, and its commands log in by themselves
+//! in a temporary folder. Each renewal also fetches the cluster's present members and CAs.
+
+mod wording;
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
@@ -15,12 +17,13 @@ use tokio::time::{sleep, timeout};
 
 pub const TOKEN_VARIABLE: &str = "CFGSTORE_TOKEN";
 /// How often a person's commands ask for new members and CAs.
-const PERIOD: Duration = Duration::from_secs(300);
-/// Replaces [`PERIOD`] while a long command runs, and for CI jobs, whose logins the cluster may forget after a minute.
-const SHORT_PERIOD: Duration = Duration::from_secs(20);
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(300);
+/// Replaces [`RENEWAL_INTERVAL`] while a long command runs, and for CI jobs, whose logins the cluster may forget after
+/// a minute.
+const SHORT_RENEWAL_INTERVAL: Duration = Duration::from_secs(20);
 
 /// How long a command waits for its first login, at least.
-const FIRST_LOGIN_PATIENCE: Duration = Duration::from_secs(60);
+const MIN_FIRST_LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub struct Login {
@@ -37,16 +40,19 @@ pub fn cannot_write(path: &Path) -> impl Fn(std::io::Error) -> Error {
 }
 
 /// Identifies a user token by all of its text, without revealing it.
-pub fn digest(token: &Token) -> Result<String> {
-    let wrong = "this token is for `cfgctl join`; get one with `cfgctl token create user NAME`";
+pub fn token_digest(token: &Token) -> Result<String> {
     match token.kind {
         Kind::User => Ok(cfgstore_tls::fingerprint(token.expose().as_bytes())),
-        _ => Err(Error::new(ErrorKind::InvalidArgument, wrong)),
+        _ => Err(wording::not_a_user_token()),
     }
 }
 
 /// Gets a user's certificate from a cluster, and saves it in `folder`. The cluster soon forgets an ephemeral login.
-pub async fn join(cluster: &enroll::Cluster, folder: &IdentityFolder, is_ephemeral: bool) -> Result<Node> {
+pub async fn enroll_user(
+    cluster: &enroll::Cluster,
+    folder: &IdentityFolder,
+    is_ephemeral: bool,
+) -> Result<Node> {
     let requested = Node {
         kind: Kind::User,
         is_ephemeral,
@@ -60,7 +66,7 @@ pub async fn join(cluster: &enroll::Cluster, folder: &IdentityFolder, is_ephemer
 }
 
 /// Waits until no other command changes the login in `dir`. Dropping the file releases the lock.
-pub async fn lock(dir: &Path) -> Result<File> {
+pub async fn lock_login_dir(dir: &Path) -> Result<File> {
     let file = File::create(dir.join(".lock")).map_err(cannot_write(dir))?;
     while !cfgstore_os::try_lock(&file).map_err(cannot_write(dir))? {
         sleep(Duration::from_millis(20)).await;
@@ -70,12 +76,12 @@ pub async fn lock(dir: &Path) -> Result<File> {
 
 impl Login {
     /// Returns the login that all of this unix user's commands with the token share.
-    pub fn of_token(text: &[u8]) -> Result<Login> {
+    pub fn from_token(text: &[u8]) -> Result<Login> {
         let token = Token::parse(text)?;
         let user = cfgstore_os::effective_user_id();
         let scratch_dir = Some(cfgstore_os::scratch_dir()).filter(|dir| dir.is_absolute());
         let mut dir = scratch_dir.unwrap_or_else(|| PathBuf::from("/tmp"));
-        dir.push(format!("cfgctl-{user}-{}", digest(&token)?));
+        dir.push(format!("cfgctl-{user}-{}", token_digest(&token)?));
 
         // The directory will hold a private key, and another user could have created it first.
         let metadata = cfgstore_os::create_dirs(&dir, 0o700).and_then(|()| dir.symlink_metadata());
@@ -83,8 +89,7 @@ impl Login {
             metadata.is_dir() && metadata.uid() == user && metadata.mode() & 0o077 == 0
         });
         if !is_private {
-            let message = format!("cannot use {dir:?} as a private directory; set TMPDIR to one of your own");
-            return Err(Error::new(ErrorKind::Denied, message));
+            return Err(wording::directory_not_private(&dir));
         }
 
         Ok(Login {
@@ -95,42 +100,42 @@ impl Login {
     }
 
     /// Renews the login if that is due, and returns its record, which has the members' addresses.
-    pub async fn open(&self, patience: Duration) -> Result<Node> {
-        let period = if self.token.is_some() {
-            SHORT_PERIOD
+    pub async fn refresh_and_load(&self, max_wait: Duration) -> Result<Node> {
+        let interval = if self.token.is_some() {
+            SHORT_RENEWAL_INTERVAL
         } else {
-            PERIOD
+            RENEWAL_INTERVAL
         };
-        self.refresh(period, patience).await?;
+        self.refresh(interval, max_wait).await?;
         self.folder.node()
     }
 
-    /// Renews the login, and waits at most `patience` for that. It does nothing if the last attempt was within
-    /// `period`, and the certificate is in the first half of its life.
+    /// Renews the login, and waits at most `max_wait` for that. It does nothing if the last attempt was within
+    /// `interval`, and the certificate is in the first half of its life.
     ///
     /// It fails only if the cluster rejects the login, or if there is no certificate yet. An outage is no error,
     /// because the present certificate may still work.
-    pub async fn refresh(&self, period: Duration, patience: Duration) -> Result<()> {
+    pub async fn refresh(&self, interval: Duration, max_wait: Duration) -> Result<()> {
         // The modification time of this file is that of the last attempt.
         let stamp = self.folder.0.join(".checked");
         let stamp_age = || stamp.metadata().ok()?.modified().ok()?.elapsed().ok();
         let is_fresh =
-            || stamp_age().is_some_and(|age| age < period) && !is_half_over(&self.folder.certificate());
+            || stamp_age().is_some_and(|age| age < interval) && !is_half_over(&self.folder.certificate());
         if self.has_all_files() && is_fresh() && !self.has_expired() {
             return Ok(());
         }
 
         // Without the first login, the command cannot run at all.
-        let patience = if self.has_all_files() {
-            patience
+        let max_wait = if self.has_all_files() {
+            max_wait
         } else {
-            patience.max(FIRST_LOGIN_PATIENCE)
+            max_wait.max(MIN_FIRST_LOGIN_TIMEOUT)
         };
-        let late = Error::new(ErrorKind::Timeout, "the cluster did not answer in time");
-        let renewed = timeout(patience, self.renew()).await.unwrap_or(Err(late));
+        let timed_out = Error::new(ErrorKind::Timeout, "the cluster did not answer in time");
+        let renewed = timeout(max_wait, self.renew()).await.unwrap_or(Err(timed_out));
         if let Err(error) = renewed {
             if enroll::is_unregistered(&error) || !self.has_all_files() {
-                return Err(self.explain(error));
+                return Err(wording::failed_renewal(&self.name, self.token.is_some(), error));
             }
             self.try_next_member_first();
         }
@@ -154,13 +159,13 @@ impl Login {
 
     /// Renews the certificate. A CI job logs in again if the cluster has forgotten it, or if its files are missing.
     async fn renew(&self) -> Result<Node> {
-        let _lock_guard = lock(&self.folder.0).await?;
+        let _lock_guard = lock_login_dir(&self.folder.0).await?;
         let renewed = enroll::renew(&self.folder).await;
         match (&renewed, &self.token) {
             (Err(error), Some(token)) if error.kind == ErrorKind::NotFound || !self.has_all_files() => {
                 let cluster = enroll::discover(token).await?;
                 let is_ephemeral = true;
-                join(&cluster, &self.folder, is_ephemeral).await
+                enroll_user(&cluster, &self.folder, is_ephemeral).await
             }
             _ => renewed,
         }
@@ -176,37 +181,15 @@ impl Login {
         }
     }
 
-    /// Words a failed renewal, with the way to a new login if this one has ended.
-    fn explain(&self, error: Error) -> Error {
-        let name = &self.name;
-        let message = match error.kind {
-            ErrorKind::Denied if self.token.is_some() => format!(
-                "{name} has expired, is used up or was revoked; replace it with one from `cfgctl token create user`, or use `cfgctl token extend`"
-            ),
-            ErrorKind::Denied | ErrorKind::NotFound => format!(
-                "the login of context {name} has ended or was revoked; get a token from the console or an \
-                 administrator, and run `cfgctl login TOKEN --name {name}`"
-            ),
-            _ => {
-                // The command itself has not been sent yet, so the error must not say that it may have taken effect.
-                return Error {
-                    maybe_committed: false,
-                    ..error.with_code(None).explained(name)
-                };
-            }
-        };
-        Error::new(ErrorKind::Denied, message)
-    }
-
     /// Renews the login for as long as a command runs. The command's next connection reads the new certificate. `pin`
     /// is the list of the cluster's servers that the command's client may share, and gets the present members each
     /// time.
-    pub async fn maintain(self, pin: ClusterPin) {
+    pub async fn keep_renewed(self, pin: ClusterPin) {
         let mut last_attempt_failed = false;
         loop {
             sleep(Duration::from_secs(if last_attempt_failed { 20 } else { 2 })).await;
 
-            let refreshed = self.refresh(SHORT_PERIOD, SHORT_PERIOD).await;
+            let refreshed = self.refresh(SHORT_RENEWAL_INTERVAL, SHORT_RENEWAL_INTERVAL).await;
             // Only the first of several failures in a row is reported.
             if let Err(error) = &refreshed
                 && !last_attempt_failed

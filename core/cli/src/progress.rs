@@ -5,7 +5,7 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
 use crate::output::Output;
-use crate::stderr::BARS;
+use crate::stderr::PROGRESS_BARS;
 
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -38,7 +38,7 @@ impl Progress {
 
     fn start(output: &Output, label: &'static str, total: Option<u64>, template: &str) -> Progress {
         let bar = ProgressBar::hidden();
-        if output.is_json() || BARS.is_hidden() {
+        if output.is_json() || PROGRESS_BARS.is_hidden() {
             return Progress(bar);
         }
         if let Some(total) = total {
@@ -50,7 +50,7 @@ impl Progress {
             .with_style(style.tick_chars("-\\|/ ").progress_chars("=> "))
             .with_message(label)
             .with_finish(ProgressFinish::AndClear);
-        let bar = BARS.add(bar);
+        let bar = PROGRESS_BARS.add(bar);
         bar.tick();
         // A thread of its own redraws the line, so it also moves while the caller computes.
         bar.enable_steady_tick(REDRAW_INTERVAL);

@@ -10,7 +10,7 @@ use cfgstore_client::{Error, ErrorKind, cause};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 /// How long a question waits, unless an interactive shell has started the command.
-const PATIENCE_SECS: i64 = 10;
+const ANSWER_TIMEOUT_SECS: i64 = 10;
 
 /// Returns whether a question would reach a terminal.
 pub fn is_interactive() -> bool {
@@ -18,13 +18,13 @@ pub fn is_interactive() -> bool {
 }
 
 /// Returns whether this command has a terminal to itself, and has not just inherited that of a script.
-pub fn leads_terminal() -> bool {
+pub fn is_foreground_job_leader() -> bool {
     is_interactive() && crate::sys::leads_foreground_job()
 }
 
 /// Returns whether somebody may have typed this command, so that a question would get a real answer.
 pub fn is_typed_at_shell() -> bool {
-    leads_terminal() && !is_script_fed_to_shell()
+    is_foreground_job_leader() && !is_script_fed_to_shell()
 }
 
 /// Returns whether an interactive shell has more input waiting than an answer. A script was then pasted or piped into
@@ -37,8 +37,8 @@ fn is_script_fed_to_shell() -> bool {
 
 /// Fails unless the user agrees.
 pub fn confirm(question: &str) -> Result<(), Error> {
-    let silence_means_yes = false;
-    ask(question, silence_means_yes)
+    let continue_on_timeout = false;
+    prompt_yes_or_no(question, continue_on_timeout)
 }
 
 /// Fails unless the user agrees, or has done so with --yes.
@@ -55,30 +55,30 @@ pub fn confirm_unless(is_agreed: bool, question: &str) -> Result<(), Error> {
 
 /// Fails if the user declines to go on despite a warning. With nobody there, the command goes on, as in a script.
 pub fn confirm_warning(question: &str) -> Result<(), Error> {
-    let silence_means_yes = true;
-    ask(question, silence_means_yes)
+    let continue_on_timeout = true;
+    prompt_yes_or_no(question, continue_on_timeout)
 }
 
-/// Fails unless the answer is yes. `silence_means_yes` decides what it means if nobody answers in time.
-fn ask(question: &str, silence_means_yes: bool) -> Result<(), Error> {
+/// Fails unless the answer is yes. `continue_on_timeout` decides what it means if nobody answers in time.
+fn prompt_yes_or_no(question: &str, continue_on_timeout: bool) -> Result<(), Error> {
     let is_attended = is_child_of_interactive_shell().unwrap_or(false);
     if !is_attended {
-        let outcome = if silence_means_yes { "goes on" } else { "stops" };
+        let outcome = if continue_on_timeout { "goes on" } else { "stops" };
         crate::stderr::say(&format!(
-            "without an answer, this {outcome} in {PATIENCE_SECS} seconds"
+            "without an answer, this {outcome} in {ANSWER_TIMEOUT_SECS} seconds"
         ));
     }
     // The prompt ends in "[y/N]" even where silence means yes, because scripts for `expect` wait for that text.
     eprint!("{question} [y/N] ");
 
-    let patience = Timespec {
-        tv_sec: PATIENCE_SECS,
+    let timeout = Timespec {
+        tv_sec: ANSWER_TIMEOUT_SECS,
         tv_nsec: 0,
     };
     // `poll` returns 0 if no input has arrived in time.
-    let is_silent =
-        !is_attended && poll(&mut [PollFd::new(&io::stdin(), PollFlags::IN)], Some(&patience)) == Ok(0);
-    let answer = if is_silent {
+    let has_timed_out =
+        !is_attended && poll(&mut [PollFd::new(&io::stdin(), PollFlags::IN)], Some(&timeout)) == Ok(0);
+    let answer = if has_timed_out {
         None
     } else {
         io::stdin().lines().next()
@@ -89,7 +89,7 @@ fn ask(question: &str, silence_means_yes: bool) -> Result<(), Error> {
         // Either nobody has answered, or the input has ended, as with Ctrl-D. The latter always means no.
         None => {
             eprintln!();
-            silence_means_yes && is_silent
+            continue_on_timeout && has_timed_out
         }
     };
     if !agrees {

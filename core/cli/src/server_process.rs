@@ -14,14 +14,16 @@ use cfgstore_client::host::HostPaths;
 pub use cfgstore_site::access::Process;
 
 /// How many times `/proc/locks` is read, because it can omit a line while other locks change.
-const TABLE_READINGS: u32 = 5;
+const MAX_LOCK_TABLE_READS: u32 = 5;
 
 /// Returns the process that has an exclusive `flock` on `file`, if this process can see it.
 pub fn locking(file: &File) -> io::Result<Option<Process>> {
     let wanted = name_in_lock_table(file)?;
-    for _ in 0..TABLE_READINGS {
+    for _ in 0..MAX_LOCK_TABLE_READS {
         let table = fs::read_to_string("/proc/locks")?;
-        let mut holders = table.lines().filter_map(|line| exclusive_holder(line, &wanted));
+        let mut holders = table
+            .lines()
+            .filter_map(|line| parse_exclusive_holder(line, &wanted));
         if let Some(first) = holders.next() {
             // Files in different subvolumes of btrfs can have the same device and inode numbers. If several processes
             // match, the holder is unknown.
@@ -32,7 +34,7 @@ pub fn locking(file: &File) -> io::Result<Option<Process>> {
 }
 
 /// Returns the process in a line of `/proc/locks`, if that line is an exclusive `flock` on the wanted file.
-fn exclusive_holder(line: &str, wanted: &str) -> Option<Process> {
+fn parse_exclusive_holder(line: &str, wanted: &str) -> Option<Process> {
     // A line looks like `1: FLOCK ADVISORY WRITE 4242 fd:01:131 0 EOF`.
     match line.split_whitespace().collect::<Vec<_>>()[..] {
         [_, "FLOCK", _, "WRITE", id, locked, ..] if locked == wanted => Process::find(id.parse().ok()?),
@@ -41,7 +43,7 @@ fn exclusive_holder(line: &str, wanted: &str) -> Option<Process> {
 }
 
 /// Returns the path of a process's program if that file was removed or replaced since the start.
-fn replaced_program(process: &Process) -> Option<PathBuf> {
+fn find_replaced_program(process: &Process) -> Option<PathBuf> {
     let proc = PathBuf::from(format!("/proc/{}", process.id));
     let arguments = fs::read(proc.join("cmdline")).ok()?;
     let started_as = std::str::from_utf8(arguments.split(|&byte| byte == 0).next()?).ok()?;
@@ -106,7 +108,7 @@ pub fn outdated_warning(agent: &AgentStatus) -> Option<String> {
     Some(format!(
         "process {} is older than its file: {} was replaced or removed after it started",
         process.id,
-        replaced_program(&process)?.display()
+        find_replaced_program(&process)?.display()
     ))
 }
 

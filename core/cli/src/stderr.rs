@@ -8,7 +8,7 @@ use cfgstore_os::Machine;
 use indicatif::MultiProgress;
 
 /// The progress bars of the process. They are drawn on standard error, unless that is no terminal or a dumb one.
-pub static BARS: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
+pub static PROGRESS_BARS: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 
 /// Prints a line on standard error, which may be closed.
 pub fn say(text: &str) {
@@ -22,5 +22,5 @@ pub fn hint(text: &str) {
 
 /// Runs `print` while no bar is on the screen, so that its lines stay intact. Calls must not be nested.
 pub fn above_bars<T>(print: impl FnOnce() -> T) -> T {
-    BARS.suspend(print)
+    PROGRESS_BARS.suspend(print)
 }

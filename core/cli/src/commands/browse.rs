@@ -27,13 +27,15 @@ pub async fn run(
         BrowseCommand::Ls { prefix, long } => {
             let with_sizes = long || output.is_json();
             let depth = 1;
-            let listing = list::read(&connect(connection)?, prefix.as_bytes(), depth, with_sizes).await?;
-            listing.print(output, |listing| list::lines(&listing.entries, long))?;
+            let listing =
+                list::read_folder(&connect(connection)?, prefix.as_bytes(), depth, with_sizes).await?;
+            listing.print(output, |listing| list::format_entries(&listing.entries, long))?;
         }
         BrowseCommand::Tree { prefix, depth } => {
             let with_sizes = output.is_json();
-            let listing = list::read(&connect(connection)?, prefix.as_bytes(), depth, with_sizes).await?;
-            listing.print(output, tree::lines)?;
+            let listing =
+                list::read_folder(&connect(connection)?, prefix.as_bytes(), depth, with_sizes).await?;
+            listing.print(output, tree::format_tree)?;
         }
         BrowseCommand::Search(search) => return search::run(&connect(connection)?, search, output).await,
         BrowseCommand::Completion { shell } => output.line(completion::script(shell).trim_end())?,
@@ -43,7 +45,7 @@ pub async fn run(
 
 /// Formats a key, or a part of one, for a terminal. Bytes that are not text are escaped one by one, so that the
 /// folders of a binary key stay visible.
-fn shown(name: &[u8]) -> String {
+fn escape_key(name: &[u8]) -> String {
     let mut text = String::new();
     for chunk in name.utf8_chunks() {
         text += &printable(chunk.valid());
@@ -53,13 +55,13 @@ fn shown(name: &[u8]) -> String {
 }
 
 /// Starts the JSON object for a key or a folder, with the members that `get --json` uses.
-fn json_of_key(name: &[u8]) -> Value {
+fn key_to_json(name: &[u8]) -> Value {
     match value::to_text(name) {
         (key, "text") => json!({ "key": key }),
         (key, encoding) => json!({ "key": key, "key_encoding": encoding }),
     }
 }
 
-fn count_of_keys(count: u64) -> String {
+fn format_key_count(count: u64) -> String {
     format!("{count} {}", if count == 1 { "key" } else { "keys" })
 }

@@ -8,6 +8,7 @@ mod editor;
 mod exec;
 mod merge;
 mod text;
+mod wording;
 
 use std::process::ExitCode;
 

@@ -8,6 +8,8 @@
 //! timelines of a change set give each key's values after every pending start and end. An approval covers the period
 //! and those values too. A start is "held back" if it would produce a value that no reviewer has seen.
 
+mod wording;
+
 use bytes::Bytes;
 use cfgstore_client::seal::is_managed;
 use cfgstore_client::{ChangeSet, Client, KeyDifference, Period, Range, Schedule, TimelineOutcome};
@@ -19,10 +21,10 @@ use crate::output::Output;
 use crate::print::change_set::json::{ChangeSetDetails, ChangeSetSummary};
 use crate::print::change_set::text;
 use crate::print::secrets::for_log;
-use crate::question::{confirm, confirm_warning, is_typed_at_shell, leads_terminal};
+use crate::question::{confirm, confirm_warning, is_foreground_job_leader, is_typed_at_shell};
 use crate::stderr;
 use crate::steps::check::{self, unless_refused};
-use crate::steps::proposal::{self, UNDECIDED, explain_refusal, warnings};
+use crate::steps::proposal::{self, UNDECIDED_STATES, collect_review_warnings, explain_refusal};
 use crate::steps::sealed;
 use crate::steps::wait::{Waiter, report_written};
 use crate::time::Time;
@@ -66,7 +68,7 @@ pub async fn run(
         }
         ChangeSetCommand::Erase { id } => {
             client.erase_change_set(id).await?;
-            let text = format!("change set {id} erased; its values leave the store with the next compaction");
+            let text = wording::erased(id);
             return output.print(text, serde_json::json!({ "id": id, "erased": true }));
         }
         ChangeSetCommand::Schedule {
@@ -85,8 +87,8 @@ pub async fn run(
                 grace_ms: grace.max(1),
                 release: release.then(|| plan.into()),
             };
-            let period = (merge || from_permanent || until.is_some()).then(|| period_of(at, until));
-            return set_schedule(client, id, schedule, period, from_permanent, output).await;
+            let period = (merge || from_permanent || until.is_some()).then(|| new_period(at, until));
+            return schedule_change_set(client, id, schedule, period, from_permanent, output).await;
         }
         ChangeSetCommand::Revert {
             step,
@@ -98,7 +100,7 @@ pub async fn run(
             let is_preview = true;
             let preview = revert(is_preview).await?;
             let mut check = proposal::check(client, &preview, strict);
-            check.temporary = ended_temporary_sets(client, step.id, &preview).await?;
+            check.temporary = find_ended_temporary_sets(client, step.id, &preview).await?;
             check.report().await?;
             if dry_run {
                 return Ok(print_dry_run(client, preview, output).await?);
@@ -107,7 +109,7 @@ pub async fn run(
             text::warn_of_timelines(client, &preview);
             // Only a revert that is published at once needs a confirmation. Any other stays open for review.
             let is_direct = !propose && preview.requirements.is_empty();
-            confirm_warnings(&preview.warnings, is_direct && !output.is_json())?;
+            print_and_confirm_warnings(&preview.warnings, is_direct && !output.is_json())?;
             let is_preview = false;
             revert(is_preview).await?
         }
@@ -138,7 +140,7 @@ pub async fn run(
             yes,
             values,
         } => {
-            let stated_period = at.map(|at| period_of(at, until));
+            let stated_period = at.map(|at| new_period(at, until));
             approve(client, &step, stated_period, values, yes, output).await?
         }
         ChangeSetCommand::Reject(step) => client.reject(step.id, &step.comment).await?,
@@ -148,13 +150,13 @@ pub async fn run(
     if output.is_json() {
         output.json(&ChangeSetSummary::of(&set))?;
     } else {
-        output.line(&text::heading(&set))?;
+        output.line(&text::format_heading(&set))?;
     }
     Ok(())
 }
 
 /// Schedules a change set. With a period, only its changed fields are set, and they may be restored later.
-async fn set_schedule(
+async fn schedule_change_set(
     client: &Client,
     id: i64,
     schedule: Schedule,
@@ -180,9 +182,9 @@ async fn set_schedule(
     if output.is_json() {
         return Ok(output.json(&ChangeSetSummary::of(&set))?);
     }
-    output.line(&text::heading(&set))?;
-    let reveals = false;
-    for line in text::timelines(client, &set, reveals) {
+    output.line(&text::format_heading(&set))?;
+    let reveal_secrets = false;
+    for line in text::format_timelines(client, &set, reveal_secrets) {
         output.line(&line)?;
     }
     Ok(())
@@ -190,14 +192,14 @@ async fn set_schedule(
 
 /// Prints what a revert would do. The text hides likely secrets, because it may go to a log.
 async fn print_dry_run(client: &Client, mut preview: ChangeSet, output: &mut Output) -> std::io::Result<()> {
-    let warnings = warnings(client, &preview).await;
+    let warnings = collect_review_warnings(client, &preview).await;
     if !output.is_json() {
         for proposed in &mut preview.differences {
             proposed.change = for_log(client, b"", &proposed.change);
         }
     }
-    let reveals = false;
-    print(client, &preview, reveals, warnings, output)
+    let reveal_secrets = false;
+    print_change_set(client, &preview, reveal_secrets, warnings, output)
 }
 
 /// Approves a change set, and tells the server which period and which values over time the reviewer has agreed to.
@@ -210,20 +212,21 @@ async fn approve(
     yes: bool,
     output: &Output,
 ) -> Result<ChangeSet, Failure> {
-    let (no_time, merges) = (0, false);
-    let previewed = preview(client, step.id, no_time, merges).await?;
+    let no_time = 0;
+    let merges = false;
+    let previewed = preview_publication(client, step.id, no_time, merges).await?;
     if let Some(set) = &previewed {
-        proposal::warn(client, set).await;
+        proposal::print_review_warnings(client, set).await;
     }
     let agreed_period = match (stated_period, &previewed) {
         (Some(period), _) => Some(period),
-        (None, Some(set)) => confirm_period(set, yes, output)?,
+        (None, Some(set)) => ask_to_approve_period(set, yes, output)?,
         (None, None) => None,
     };
 
     // The digest identifies the timelines, and tells the server which future values the reviewer approves. It is:
     // - the one from --values, if that is given;
-    // - or else the present one, if the reviewer has agreed through --yes or the question in `confirm_period`;
+    // - or else the present one, if the reviewer has agreed through --yes or the question in `ask_to_approve_period`;
     // - or else empty, which approves none, because the timelines may have changed since the reviewer ran `change
     //   show`.
     let was_asked = |set: &ChangeSet| stated_period.is_none() && set.period.is_some() && set.amends == 0;
@@ -237,10 +240,7 @@ async fn approve(
 
     let mut steps = approved.timelines.iter().flat_map(|timeline| &timeline.steps);
     if digest.is_empty() && steps.any(|step| step.outcome() == TimelineOutcome::HeldBack) {
-        stderr::hint(&format!(
-            "a start stays held back; if you want its result, approve again with --values {}",
-            approved.timelines_digest
-        ));
+        stderr::hint(&wording::start_stays_held_back(&approved.timelines_digest));
     }
     Ok(approved)
 }
@@ -249,7 +249,7 @@ async fn approve(
 ///
 /// For example, a sale lowers a price for a day, and `id` changes that price during the sale. A revert of `id` in the
 /// next week brings the sale's price back for good.
-async fn ended_temporary_sets(
+async fn find_ended_temporary_sets(
     client: &Client,
     id: i64,
     revert: &ChangeSet,
@@ -286,7 +286,7 @@ async fn amend(
     end: Option<Time>,
     propose: bool,
 ) -> Result<ChangeSet, Failure> {
-    let end_unix_ms = end_in_request(end);
+    let end_unix_ms = encode_end_time(end);
     let set = client
         .amend(step.id, values_from, end_unix_ms, &step.comment, propose)
         .await?;
@@ -295,27 +295,25 @@ async fn amend(
 }
 
 /// Encodes an optional end for the server. 0 means that none is given, so a given time is at least 1.
-fn end_in_request(end: Option<Time>) -> i64 {
+fn encode_end_time(end: Option<Time>) -> i64 {
     end.map_or(0, |end| end.0.max(1))
 }
 
-fn period_of(start: Time, end: Option<Time>) -> Period {
+fn new_period(start: Time, end: Option<Time>) -> Period {
     Period {
         start_unix_ms: start.0,
-        end_unix_ms: end_in_request(end),
+        end_unix_ms: encode_end_time(end),
     }
 }
 
 /// Returns the present period once the reviewer has agreed to it. The author may have changed it since `change show`.
-fn confirm_period(set: &ChangeSet, yes: bool, output: &Output) -> Result<Option<Period>, Failure> {
-    if let Some(period) = text::period(set) {
+fn ask_to_approve_period(set: &ChangeSet, yes: bool, output: &Output) -> Result<Option<Period>, Failure> {
+    if let Some(period) = text::describe_period(set) {
         let period = format!("change set {} {period}", set.id);
         // An amendment (`amends` is not 0) needs no confirmation, because its times never change.
         let yes = yes || set.amends != 0;
-        if !yes && (output.is_json() || !leads_terminal()) {
-            return Err(Failure::invalid(format!(
-                "{period}; to approve that too, state its start with --at and any end with --until, or add --yes"
-            )));
+        if !yes && (output.is_json() || !is_foreground_job_leader()) {
+            return Err(Failure::invalid(wording::period_needs_confirmation(&period)));
         }
         if !output.is_json() {
             stderr::say(&period);
@@ -330,7 +328,7 @@ fn confirm_period(set: &ChangeSet, yes: bool, output: &Output) -> Result<Option<
 /// Reads a change set with the warnings that a publication at `at_unix_ms` would cause. `merges` says that this
 /// publication would write only the changed fields. Returns `None` if the server refuses the preview, because the
 /// action that follows, such as an approval, then reports the reason itself.
-async fn preview(
+async fn preview_publication(
     client: &Client,
     id: i64,
     at_unix_ms: i64,
@@ -342,7 +340,7 @@ async fn preview(
 }
 
 /// Prints the server's warnings about scheduled changes, which the user of a terminal confirms.
-fn confirm_warnings(warnings: &[String], may_ask: bool) -> Result<(), Failure> {
+fn print_and_confirm_warnings(warnings: &[String], may_ask: bool) -> Result<(), Failure> {
     check::print(warnings);
     if may_ask && !warnings.is_empty() && is_typed_at_shell() {
         confirm_warning("Continue?")?;
@@ -358,10 +356,10 @@ async fn warn_before_schedule(
     period: Option<Period>,
     may_ask: bool,
 ) -> Result<(), Failure> {
-    let Some(set) = preview(client, id, at_unix_ms, period.is_some()).await? else {
+    let Some(set) = preview_publication(client, id, at_unix_ms, period.is_some()).await? else {
         return Ok(());
     };
-    check::print(&warnings(client, &set).await);
+    check::print(&collect_review_warnings(client, &set).await);
 
     // The server's warnings are about collisions with other scheduled change sets. Those can be avoided if all of them
     // merge field by field, which the last warning then suggests.
@@ -369,18 +367,16 @@ async fn warn_before_schedule(
     let mut steps = set.timelines.iter().flat_map(|timeline| &timeline.steps);
     let all_merge = period.is_some() && steps.all(|step| step.merges || step.change_set == id);
     if !all_merge && let Some(last) = warnings.last_mut() {
-        *last += " To run both, schedule each with --merge.";
+        *last += wording::HOW_TO_RUN_BOTH;
     }
     let is_approved = set
         .requirements
         .iter()
         .any(|requirement| !requirement.approved_by.is_empty());
     if is_approved && period.is_some() && period != set.period {
-        warnings.push(format!(
-            "The approvals of change set {id} do not cover this schedule, so it needs new ones."
-        ));
+        warnings.push(wording::approvals_become_void(id));
     }
-    confirm_warnings(&warnings, may_ask)
+    print_and_confirm_warnings(&warnings, may_ask)
 }
 
 async fn list(
@@ -391,7 +387,7 @@ async fn list(
     output: &mut Output,
 ) -> Result<(), Failure> {
     // An empty list of states selects all of them, and the limit 0 means no limit.
-    let states = if all { &[] } else { UNDECIDED };
+    let states = if all { &[] } else { UNDECIDED_STATES };
     let mut sets = match &keys {
         Some(keys) => client.change_sets_of(keys, states, None).await?,
         None => client.change_sets(states, limit.map_or(0, usize::from)).await?,
@@ -413,25 +409,23 @@ async fn list(
         let sets = Vec::from_iter(sets.iter().map(ChangeSetSummary::of));
         return Ok(output.json(&serde_json::json!({ "change_sets": sets }))?);
     }
-    Ok(text::list(&sets, output)?)
+    Ok(text::print_list(&sets, output)?)
 }
 
 async fn show(client: &Client, id: i64, reveal: bool, output: &mut Output) -> Result<(), Failure> {
     // A managed secret is an environment variable that the server decrypts, so --reveal needs no keyring for it.
     let stored = client.as_stored().change_set(id).await;
     if reveal && client.options().keyring.is_none() && !stored.as_ref().is_ok_and(has_managed_secret) {
-        return Err(Failure::invalid(
-            "--reveal needs a keyring: use --keyring FILE, or set $CFGSTORE_KEYRING".to_owned(),
-        ));
+        return Err(Failure::invalid(wording::REVEAL_NEEDS_KEYRING.to_owned()));
     }
 
     // The warnings are about the values as they are stored.
     let mut set = stored?;
-    let warnings = warnings(client, &set).await;
+    let warnings = collect_review_warnings(client, &set).await;
     if reveal {
         set = read_decrypted(client, id).await?;
     }
-    print(client, &set, reveal, warnings, output)?;
+    print_change_set(client, &set, reveal, warnings, output)?;
 
     // A value that could not be decrypted fails the command, after all else has been printed.
     let unopened = set
@@ -457,7 +451,7 @@ async fn read_decrypted(client: &Client, id: i64) -> Result<ChangeSet, Failure> 
             key, before, after, ..
         } = &mut proposed.change;
         for value in [before, after].into_iter().flatten() {
-            let mut revealed = sealed::reveal(client, [(&*key, &*value)].into_iter()).await?;
+            let mut revealed = sealed::reveal_managed_secrets(client, [(&*key, &*value)].into_iter()).await?;
             if let Some(plaintext) = revealed.remove(key) {
                 *value = plaintext;
             }
@@ -466,10 +460,10 @@ async fn read_decrypted(client: &Client, id: i64) -> Result<ChangeSet, Failure> 
     Ok(set)
 }
 
-fn print(
+fn print_change_set(
     client: &Client,
     set: &ChangeSet,
-    reveals: bool,
+    reveal_secrets: bool,
     mut warnings: Vec<String>,
     output: &mut Output,
 ) -> std::io::Result<()> {
@@ -477,7 +471,7 @@ fn print(
     if output.is_json() {
         output.json(&ChangeSetDetails::of(set, warnings))
     } else {
-        text::details(client, set, reveals, &warnings, output)
+        text::print_details(client, set, reveal_secrets, &warnings, output)
     }
 }
 
@@ -491,10 +485,10 @@ async fn publish(
     // A publication in an emergency does not wait for a preview.
     let merges = false;
     if emergency.is_none()
-        && let Some(set) = preview(client, id, NOW_UNIX_MS, merges).await?
+        && let Some(set) = preview_publication(client, id, NOW_UNIX_MS, merges).await?
     {
-        proposal::warn(client, &set).await;
-        confirm_warnings(&set.warnings, !output.is_json())?;
+        proposal::print_review_warnings(client, &set).await;
+        print_and_confirm_warnings(&set.warnings, !output.is_json())?;
     }
 
     // With --wait, the command ends only once the hosts have the new values. A single key is its own common prefix.

@@ -22,7 +22,7 @@ pub async fn run(client: &Client, output: &mut Output) -> Result<ExitCode, Failu
 
     // A deployment runs this on an application host, to learn whether that host can work. So a status without details
     // counts as healthy if its only problems concern backups and certificates.
-    let is_upkeep = |finding: &Finding| {
+    let is_backup_or_certificate = |finding: &Finding| {
         matches!(
             Topic::of(&finding.topic),
             Some(Topic::Backup | Topic::Certificate)
@@ -33,14 +33,14 @@ pub async fn run(client: &Client, output: &mut Output) -> Result<ExitCode, Failu
         .iter()
         .filter(|finding| finding.level == Level::Problem.name());
     let lacks_details = status.members.is_empty();
-    if lacks_details && problems.all(is_upkeep) {
+    if lacks_details && problems.all(is_backup_or_certificate) {
         status.healthy = true;
     }
 
     let printed = if output.is_json() {
         output.json(&to_json(&status))
     } else {
-        print(&status, output)
+        print_status(&status, output)
     };
     // An unhealthy cluster must fail the command even if printing has failed, because a closed standard output would
     // otherwise end it with success.
@@ -51,13 +51,13 @@ pub async fn run(client: &Client, output: &mut Output) -> Result<ExitCode, Failu
 }
 
 /// Formats a Unix time. The time 0 stands for a missing one.
-fn time(secs: u64) -> Option<String> {
+fn format_time(secs: u64) -> Option<String> {
     (secs > 0).then(|| utc((secs as i64).saturating_mul(1_000)))
 }
 
 /// Returns the hosts that are gone without signing off ("silent"), and that nobody expects back ("retired"). No finding
 /// names them, because containers may come and go.
-fn silent_hosts(status: &ClusterStatus) -> Vec<String> {
+fn silent_host_names(status: &ClusterStatus) -> Vec<String> {
     status
         .hosts
         .iter()
@@ -70,7 +70,7 @@ fn to_json(status: &ClusterStatus) -> Value {
     let node = |node: &NodeStatus| {
         json!({
             "name": node.name, "role": node.role, "state": node.state, "lag": node.lag, "version": node.version,
-            "certificate_expires": time(node.certificate_expires), "retired": node.retired,
+            "certificate_expires": format_time(node.certificate_expires), "retired": node.retired,
         })
     };
     let is_complete = !status.members.is_empty();
@@ -80,14 +80,14 @@ fn to_json(status: &ClusterStatus) -> Value {
         "failures_tolerated": is_complete.then_some(status.failures_tolerated),
         "members": Vec::from_iter(status.members.iter().map(node)),
         "hosts": Vec::from_iter(status.hosts.iter().map(node)),
-        "silent_hosts": is_complete.then(|| silent_hosts(status).len()),
-        "ca_expires": time(status.ca_expires),
-        "last_backup": time(status.last_backup),
+        "silent_hosts": is_complete.then(|| silent_host_names(status).len()),
+        "ca_expires": format_time(status.ca_expires),
+        "last_backup": format_time(status.last_backup),
         "findings": Vec::from_iter(status.findings.iter().map(health::to_json)),
     })
 }
 
-fn print(status: &ClusterStatus, output: &mut Output) -> std::io::Result<()> {
+fn print_status(status: &ClusterStatus, output: &mut Output) -> std::io::Result<()> {
     let verdict = if status.healthy { "Healthy" } else { "Unhealthy" };
     if !status.members.is_empty() {
         let tolerated = status.failures_tolerated;
@@ -118,12 +118,12 @@ fn print_details(status: &ClusterStatus, output: &mut Output) -> std::io::Result
     hosts.sort_by_cached_key(|host| (host.retired, std::cmp::Reverse(NodeState::of(&host.state))));
     hosts.truncate(MAX_HOST_ROWS);
 
-    let when = |secs| time(secs).unwrap_or("-".to_owned());
+    let time_or_dash = |secs| format_time(secs).unwrap_or("-".to_owned());
     let rows = status.members.iter().chain(hosts).map(|node| {
         let lag = node.lag.to_string();
         // A node without a version has not reported, so its lag is unknown.
         let lag = if node.version.is_empty() { "-" } else { &lag };
-        let expires = when(node.certificate_expires);
+        let expires = time_or_dash(node.certificate_expires);
         [node.name.as_str(), &node.role, &node.state, lag, &expires].map(str::to_owned)
     });
     let titles = ["NAME", "ROLE", "STATE", "LAG", "CERTIFICATE EXPIRES"].map(str::to_owned);
@@ -133,10 +133,10 @@ fn print_details(status: &ClusterStatus, output: &mut Output) -> std::io::Result
     }
 
     output.line(&format!("\nhosts up     {up} of {expected}"))?;
-    let silent = silent_hosts(status);
+    let silent = silent_host_names(status);
     if !silent.is_empty() {
         output.line(&format!("hosts silent {}, killed or cut off with old values: {}. `cfgctl cluster remove NAME` forgets one that is gone", silent.len(), cfgstore_common::listed(silent)))?;
     }
-    output.line(&format!("CA expires   {}", when(status.ca_expires)))?;
-    output.line(&format!("last backup  {}", when(status.last_backup)))
+    output.line(&format!("CA expires   {}", time_or_dash(status.ca_expires)))?;
+    output.line(&format!("last backup  {}", time_or_dash(status.last_backup)))
 }

@@ -2,6 +2,8 @@
 //!
 //! Enabling checks the settings in a dry run first, and then creates an administrator if nobody could log in otherwise.
 
+mod wording;
+
 use std::path::{Path, absolute};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
@@ -27,19 +29,19 @@ pub async fn run(
     output: &mut Output,
 ) -> Result<(), Failure> {
     let server = LocalServer::connect(connection).await?;
-    let ConsoleCommand::Enable(asked) = command else {
+    let ConsoleCommand::Enable(arguments) = command else {
         return disable(&server, output).await;
     };
 
-    let mut request = dry_run_request(&asked)?;
-    let checked: Enabled = server.call("console/enable", &request).await?;
+    let mut request = build_dry_run_request(&arguments)?;
+    let preview: Enabled = server.call("console/enable", &request).await?;
 
     // A user is created if --admin names a new one, or as "admin" if nobody could log in otherwise.
-    let wanted_admin = asked
+    let wanted_admin = arguments
         .admin
-        .or(checked.needs_administrator.then(|| "admin".to_owned()));
+        .or(preview.needs_administrator.then(|| "admin".to_owned()));
     let password = match &wanted_admin {
-        Some(name) if !checked.administrators.contains(name) => {
+        Some(name) if !preview.administrators.contains(name) => {
             Some(add_administrator(&server.0, name).await?)
         }
         _ => None,
@@ -51,21 +53,18 @@ pub async fn run(
         output.warn(&format!("warning: {warning}"));
     }
     // In a container, the default address cannot be reached through a published port.
-    if Machine::this() == Machine::Container && asked.listen.is_none() && listen.ip().is_loopback() {
-        output.warn(&format!(
-            "warning: the console listens on the container's loopback, which only `kubectl port-forward` reaches; for a published port, add --listen 0.0.0.0:{} --allow-plain-text",
-            listen.port()
-        ));
+    if Machine::this() == Machine::Container && arguments.listen.is_none() && listen.ip().is_loopback() {
+        output.warn(&wording::unreachable_in_container(listen.port()));
     }
 
-    let admin = wanted_admin.or(checked.administrators.into_iter().next());
-    let mut text = how_to_log_in(admin.as_deref(), password.as_deref());
-    if asked.behind_proxy {
-        text += &format!("Point your proxy at it. For nginx: location / {{ proxy_pass http://{listen}; }}\n");
-    } else if asked.certificate.is_some() {
-        text += "The member has a copy of the certificate, so repeat this command after each renewal.\n";
+    let admin = wanted_admin.or(preview.administrators.into_iter().next());
+    let mut text = wording::how_to_log_in(admin.as_deref(), password.as_deref());
+    if arguments.behind_proxy {
+        text += &wording::how_to_set_up_proxy(listen);
+    } else if arguments.certificate.is_some() {
+        text += wording::REPEAT_AFTER_RENEWAL;
     }
-    let url = asked.url;
+    let url = arguments.url;
     let json = json!({ "enabled": true, "url": url, "listen": listen, "user": admin, "password": password });
     output.print(
         // `fit` adapts the commands in the text if this is a container.
@@ -75,58 +74,40 @@ pub async fn run(
 }
 
 async fn disable(server: &LocalServer, output: &mut Output) -> Result<(), Failure> {
-    let answer: serde_json::Value = server.call("console/disable", &json!({})).await?;
-    let text = match answer["url"].as_str() {
-        Some(url) => format!(
-            "Only --listen-console-urls still serves the console, at {url}. Remove that option to end it."
-        ),
+    let response: serde_json::Value = server.call("console/disable", &json!({})).await?;
+    let text = match response["url"].as_str() {
+        Some(url) => wording::still_served_at(url),
         None => "The console is off.".to_owned(),
     };
-    output.print(text, answer)
-}
-
-/// Returns the line that says how to log in. `new_password` is set only for an administrator who was just created.
-fn how_to_log_in(admin: Option<&str>, new_password: Option<&str>) -> String {
-    match (admin.map(quoted), new_password) {
-        (Some(name), Some(password)) => {
-            format!("Log in as {name} with this password, which is shown only once: {password}\n")
-        }
-        (Some(name), None) => {
-            format!("Log in as {name}. To set a new password, run `sudo cfgctl user passwd {name}`.\n")
-        }
-        (None, _) => String::new(),
-    }
+    output.print(text, response)
 }
 
 /// Builds the request from the options, with the content of the certificate's files. The caller clears `dry_run` to
 /// apply it.
-fn dry_run_request(asked: &EnableConsole) -> Result<Enable, Failure> {
-    let is_https = asked.url.to_lowercase().starts_with("https://");
-    let has_tls = asked.behind_proxy || asked.certificate.is_some();
+fn build_dry_run_request(arguments: &EnableConsole) -> Result<Enable, Failure> {
+    let is_https = arguments.url.to_lowercase().starts_with("https://");
+    let has_tls = arguments.behind_proxy || arguments.certificate.is_some();
     if is_https != has_tls {
-        let hint = "use https://HOST with --cert-file and --key-file or with --behind-proxy, or else http://localhost:PORT";
-        return Err(Failure::invalid(
-            cause!("the URL does not match the options").hint(hint),
-        ));
+        return Err(wording::url_contradicts_options());
     }
 
     // The settings include the command line that recreates them, which the server's messages quote.
-    let mut command = format!("sudo cfgctl ui enable {}", quoted(&asked.url));
-    if asked.behind_proxy {
+    let mut command = format!("sudo cfgctl ui enable {}", quoted(&arguments.url));
+    if arguments.behind_proxy {
         command += " --behind-proxy";
     }
-    if let Some(address) = asked.listen {
+    if let Some(address) = arguments.listen {
         command += &format!(" --listen {}", quoted(address.to_string()));
     }
-    if asked.allow_plain_text {
+    if arguments.allow_plain_text {
         command += " --allow-plain-text";
     }
 
     let mut files = None;
     let mut pem = Default::default();
-    if let Some(cert) = &asked.certificate {
+    if let Some(cert) = &arguments.certificate {
         // Without --key-file, the key is in the certificate's file.
-        let key = asked.private_key.as_ref().unwrap_or(cert);
+        let key = arguments.private_key.as_ref().unwrap_or(cert);
         pem = [read_pem(cert)?, read_pem(key)?];
         let [cert, key] = [cert, key].map(|path| quoted(absolute(path).unwrap_or_default()));
         command += &format!(" --cert-file {cert} --key-file {key}");
@@ -134,10 +115,10 @@ fn dry_run_request(asked: &EnableConsole) -> Result<Enable, Failure> {
     }
 
     let settings = Settings {
-        url: asked.url.clone(),
-        listen: asked.listen,
+        url: arguments.url.clone(),
+        listen: arguments.listen,
         files,
-        allows_plain_text: asked.allow_plain_text,
+        allows_plain_text: arguments.allow_plain_text,
         command,
     };
     Ok(Enable {
@@ -169,8 +150,7 @@ async fn add_administrator(client: &Client, name: &str) -> Result<String, Failur
     let password = BASE64_URL_SAFE_NO_PAD.encode(random);
     match client.add_user(name, Some(&Secret::new(&password))).await {
         Err(error) if error.kind == ErrorKind::Conflict => {
-            let taken = cause!("the user {name:?} exists, but lacks a password or the root role");
-            return Err(Failure::invalid(taken.hint("name a new one with --admin USER")));
+            return Err(wording::user_is_no_administrator(name));
         }
         added => added?,
     }

@@ -7,6 +7,7 @@
 mod edit;
 mod file;
 mod kill;
+mod wording;
 
 use std::fmt::Display;
 use std::process::ExitCode;
@@ -38,10 +39,10 @@ pub async fn run(client: &Client, command: FlagCommand, output: &mut Output) -> 
         }
         FlagCommand::Kill { key, comment } => return kill::run(client, key, comment, output).await,
         FlagCommand::Import { file, prefix, intent } => {
-            return file::import(client, &file, &folder(&prefix), intent, output).await;
+            return file::import(client, &file, &flags_folder(&prefix), intent, output).await;
         }
         FlagCommand::Export { prefix } => file::export(&read_flags(client, &prefix).await?, output)?,
-        FlagCommand::List { prefix } => list(&read_flags(client, &prefix).await?, output)?,
+        FlagCommand::List { prefix } => print_flags(&read_flags(client, &prefix).await?, output)?,
         FlagCommand::Eval {
             key,
             attributes,
@@ -62,9 +63,9 @@ fn evaluation_context(json: &str, attributes: &[String], id: Option<String>) -> 
         return Err(Failure::invalid("--context must be a JSON object".to_owned()));
     };
     for attribute in attributes {
-        let (path, value) = assignment(attribute, "country=DE; name the user with --for")?;
+        let (path, value) = parse_assignment(attribute, "country=DE; name the user with --for")?;
         if value.as_str().is_some_and(|text| text.starts_with('[')) {
-            warn([format!(
+            print_warnings([format!(
                 "{path} is taken as a string; write a list as '{path}=[\"a\",\"b\"]'"
             )]);
         }
@@ -77,7 +78,7 @@ fn evaluation_context(json: &str, attributes: &[String], id: Option<String>) -> 
 
 /// Returns the folder of an application's flags, such as `/shop/flags/` for `/shop/`. People may also name that folder
 /// itself, or leave out the last slash.
-fn folder(prefix: &str) -> String {
+fn flags_folder(prefix: &str) -> String {
     match prefix.trim_end_matches('/') {
         _ if prefix.is_empty() => FOLDER.to_owned(),
         bare if bare.rsplit('/').next() == Some("flags") => format!("{bare}/"),
@@ -86,7 +87,7 @@ fn folder(prefix: &str) -> String {
 }
 
 /// Returns the name of a flag, such as `checkout`. Fails if the key is not in a folder of flags.
-fn name_of(key: &str) -> Result<&str, Failure> {
+fn parse_flag_name(key: &str) -> Result<&str, Failure> {
     cfgstore_flags::name_of(key).ok_or_else(|| {
         let key = printable(key);
         Failure::invalid(
@@ -97,7 +98,7 @@ fn name_of(key: &str) -> Result<&str, Failure> {
 }
 
 /// Reads `NAME=VALUE`. A value that is not JSON is a text.
-fn assignment<'a>(text: &'a str, example: &str) -> Result<(&'a str, Value), Failure> {
+fn parse_assignment<'a>(text: &'a str, example: &str) -> Result<(&'a str, Value), Failure> {
     let wrong = || {
         Failure::invalid(cause!(
             "'{}' is not NAME=VALUE, such as {example}",
@@ -111,14 +112,14 @@ fn assignment<'a>(text: &'a str, example: &str) -> Result<(&'a str, Value), Fail
     Ok((name, typed_value(value)))
 }
 
-fn warn(warnings: impl IntoIterator<Item = impl Display>) {
+fn print_warnings(warnings: impl IntoIterator<Item = impl Display>) {
     for warning in warnings {
         stderr::say(&format!("warning: {warning}"));
     }
 }
 
 /// Returns the warning, or a general one if the flag is sealed, because a warning may quote the rule or its users.
-fn masked(warning: String, is_secret: bool) -> String {
+fn redact_warning(warning: String, is_secret: bool) -> String {
     if !is_secret {
         return warning;
     }
@@ -128,8 +129,9 @@ fn masked(warning: String, is_secret: bool) -> String {
     )
 }
 
-/// Says why a flag is invalid. For a sealed flag it gives neither the place nor the cause, which may quote the definition.
-fn problem(invalid: &InvalidFlag, is_secret: bool) -> String {
+/// Says why a flag is invalid. For a sealed flag it gives neither the place nor the cause, which may quote the
+/// definition.
+fn describe_invalid_flag(invalid: &InvalidFlag, is_secret: bool) -> String {
     if is_secret {
         "the flag or its change is invalid; the details are hidden, because the flag is sealed".to_owned()
     } else {
@@ -138,28 +140,28 @@ fn problem(invalid: &InvalidFlag, is_secret: bool) -> String {
 }
 
 /// Returns the failure for an invalid flag, without details if the flag is sealed.
-fn refusal(key: &str, invalid: &InvalidFlag, is_secret: bool) -> Failure {
+fn invalid_flag_failure(key: &str, invalid: &InvalidFlag, is_secret: bool) -> Failure {
     Failure::invalid(cause!(
         "{}: {}",
         printable(key),
-        printable(&problem(invalid, is_secret))
+        printable(&describe_invalid_flag(invalid, is_secret))
     ))
 }
 
 /// Reads a flag's key. If it is missing, the failure suggests a similar key or the command that creates it.
-async fn existing(client: &Client, key: &str) -> Result<KeyValue, Failure> {
+async fn read_existing_flag(client: &Client, key: &str) -> Result<KeyValue, Failure> {
     if let Some(found) = client.get(key).await? {
         return Ok(found);
     }
     let otherwise = "create it with `cfgctl flag init`, or see `cfgctl flag list PREFIX`";
-    let question = hints::did_you_mean(client, key).await;
-    Err(Failure::not_found(key).with_hint(question.as_deref().unwrap_or(otherwise)))
+    let suggestion = hints::find_similar_name(client, key).await;
+    Err(Failure::not_found(key).with_hint(suggestion.as_deref().unwrap_or(otherwise)))
 }
 
 /// Returns the most specific protection rule that covers a key. Such a rule demands a review for writes below a prefix.
 /// The rules are sorted, so the last match has the longest prefix. A server that refuses the call, as etcd does, counts
 /// as having none.
-async fn nearest_rule(client: &Client, key: &str) -> Result<Option<ProtectionRule>, Failure> {
+async fn find_protection_rule(client: &Client, key: &str) -> Result<Option<ProtectionRule>, Failure> {
     let rules = check::unless_refused(client.protection().await)?.unwrap_or_default();
     Ok(rules
         .into_iter()
@@ -175,7 +177,7 @@ struct StoredFlag {
 }
 
 async fn read_flags(client: &Client, prefix: &str) -> Result<Vec<StoredFlag>, Failure> {
-    let folder = folder(prefix);
+    let folder = flags_folder(prefix);
     let mut found = client.range(&Range::prefix(folder.as_bytes())).await?;
     // The folder's own key may list the flags that `cfgctl promote` leaves out. It is no flag.
     found.kvs.retain(|kv| !is_promotion_list(&kv.key, &kv.value));
@@ -192,7 +194,7 @@ async fn read_flags(client: &Client, prefix: &str) -> Result<Vec<StoredFlag>, Fa
             Some(error) => Some(error.message.clone()),
             None => Flag::compile(name, &kv.value)
                 .err()
-                .map(|invalid| problem(&invalid, seals(client, &kv.key))),
+                .map(|invalid| describe_invalid_flag(&invalid, seals(client, &kv.key))),
         };
         StoredFlag {
             name: String::from_utf8_lossy(name).into_owned(),
@@ -203,7 +205,7 @@ async fn read_flags(client: &Client, prefix: &str) -> Result<Vec<StoredFlag>, Fa
     Ok(found.kvs.into_iter().map(read).collect())
 }
 
-fn list(flags: &[StoredFlag], output: &mut Output) -> Result<(), Failure> {
+fn print_flags(flags: &[StoredFlag], output: &mut Output) -> Result<(), Failure> {
     let rows = flags.iter().map(|flag| {
         // `summary` returns whether the flag is on, and a description of the users who get it.
         let (state, detail) = match (&flag.problem, summary(&flag.definition)) {
@@ -223,11 +225,11 @@ fn list(flags: &[StoredFlag], output: &mut Output) -> Result<(), Failure> {
 
 /// Prints the value that a flag has for a user, and the steps of its rule that lead there.
 async fn evaluate(client: &Client, key: &str, context: &Value, output: &mut Output) -> Result<(), Failure> {
-    let name = name_of(key)?;
-    let stored = existing(client, key).await?;
+    let name = parse_flag_name(key)?;
+    let stored = read_existing_flag(client, key).await?;
     let flag = Flag::compile(name.as_bytes(), &stored.value)
-        .map_err(|invalid| refusal(key, &invalid, seals(client, key)))?;
-    warn(flag.warnings(context));
+        .map_err(|invalid| invalid_flag_failure(key, &invalid, seals(client, key)))?;
+    print_warnings(flag.warnings(context));
 
     let (outcome, steps) = flag.explain(context, cfgstore_os::now_unix_ms);
     let callers_default = "null";

@@ -1,5 +1,5 @@
-//! `cfgctl invite` creates, lists and revokes invitations. An invitation is a link to the web console that works once, and
-//! makes its recipient a user with a role.
+//! `cfgctl invite` creates, lists and revokes invitations. An invitation is a link to the web console that works once,
+//! and makes its recipient a user with a role.
 
 use cfgstore_client::Client;
 use cfgstore_join::pb;
@@ -29,13 +29,13 @@ pub async fn run(client: &Client, command: InviteCommand, output: &mut Output) -
             create(client, &request, output).await
         }
         InviteCommand::List => {
-            let listed = client.invitations(&pb::ListInvitationsRequest {}).await?;
-            let rows = listed.invitations.into_iter().map(fields);
+            let response = client.invitations(&pb::ListInvitationsRequest {}).await?;
+            let rows = response.invitations.into_iter().map(field_values);
             if output.is_json() {
                 return Ok(output.json(&json!({ "invitations": Value::from_iter(rows.map(to_json)) }))?);
             }
-            let head = FIELDS.map(|field| field.to_uppercase().replace('_', " "));
-            Ok(output.table("", [head].into_iter().chain(rows))?)
+            let titles = FIELD_NAMES.map(|field| field.to_uppercase().replace('_', " "));
+            Ok(output.table("", [titles].into_iter().chain(rows))?)
         }
         InviteCommand::Revoke { name } => {
             let request = pb::RevokeInvitationRequest { user: name };
@@ -55,7 +55,7 @@ async fn create(
     output: &mut Output,
 ) -> Result<(), Failure> {
     let created = client.create_invitation(request).await?;
-    let fields = fields(created.invitation.unwrap_or_default());
+    let fields = field_values(created.invitation.unwrap_or_default());
     let [user, role, scope, .., expires] = fields.clone();
 
     let mut json = to_json(fields);
@@ -75,10 +75,10 @@ async fn create(
 }
 
 /// The names of an invitation's fields in JSON, and in upper case the titles of the table.
-const FIELDS: [&str; 6] = ["user", "role", "scope", "state", "invited_by", "expires"];
+const FIELD_NAMES: [&str; 6] = ["user", "role", "scope", "state", "invited_by", "expires"];
 
-/// Returns the values for [`FIELDS`], in that order.
-fn fields(invitation: pb::Invitation) -> [String; 6] {
+/// Returns the values for [`FIELD_NAMES`], in that order.
+fn field_values(invitation: pb::Invitation) -> [String; 6] {
     let expires = utc(invitation.expires.cast_signed().saturating_mul(1_000));
     [
         invitation.user,
@@ -91,5 +91,5 @@ fn fields(invitation: pb::Invitation) -> [String; 6] {
 }
 
 fn to_json(fields: [String; 6]) -> Value {
-    FIELDS.into_iter().zip(fields).collect()
+    FIELD_NAMES.into_iter().zip(fields).collect()
 }

@@ -1,4 +1,5 @@
-//! The commands that change which machines form a cluster: `join`, `leave`, and `cluster create`, `remove` and `rotate-ca`.
+//! The commands that change which machines form a cluster: `join`, `leave`, and `cluster create`, `remove` and
+//! `rotate-ca`.
 //!
 //! A machine joins with a token, either as a member, which holds a replica of the store, or as an application host,
 //! which only uses it. This host's server does that work itself, and these commands ask it to. Its `Role` says what it
@@ -30,7 +31,7 @@ use cfgstore_site::host_server::expected_place;
 use wording::AfterLeaving;
 
 /// How many times `rotate-ca` asks, once a second, whether all members use the new certificate authority (CA).
-const ROTATION_POLLS: usize = 15;
+const MAX_ROTATION_POLLS: usize = 15;
 
 /// Makes this host's store the first member of a cluster, and prints tokens for further machines.
 pub async fn create(
@@ -46,15 +47,13 @@ pub async fn create(
     };
     // No other member can check the address yet, so it must at least belong to this host.
     if request.address.check().is_ok() && !create.nat && !request.address.is_local() {
-        return Err(Failure::invalid(format!(
-            "{} is not an address of this host; correct --address, or add --nat if it is forwarded here",
-            request.address.host
+        return Err(Failure::invalid(wording::address_is_not_local(
+            &request.address.host,
         )));
     }
 
-    backup_folder::prepare(host_paths(connection)?.data_dir());
+    backup_folder::create_for_store_owner(host_paths(connection)?.data_dir());
     let server = LocalServer::connect(connection).await?;
-    // `switch` asks the server to change its role, and waits until it has restarted in the new one.
     let (role, _) = server.switch("create", &request).await?;
 
     let token = async |kind: Kind, uses| {
@@ -66,23 +65,20 @@ pub async fn create(
         server.0.create_token(&request).await.map(|created| created.token)
     };
     // Two further members make a cluster of three, which survives the loss of one.
-    let (member_uses, host_uses) = (2, 1);
+    let member_uses = 2;
+    let host_uses = 1;
     let member = token(Kind::Member, member_uses).await?;
     let host = token(Kind::Host, host_uses).await?;
 
-    warn_of_rights(&role, output);
+    warn_if_member_is_autostarted(&role, output);
     if !create.nat {
-        warn_of_changing_address(
-            &request.address,
-            "`cfgctl backup create` and `cfgctl backup restore --address NAME`",
-            output,
-        );
+        warn_of_changing_address(&request.address, wording::HOW_TO_MOVE_FIRST_MEMBER, output);
     }
 
     let name = role.node.unwrap_or_default().name;
     let environments = server.0.environments().await.unwrap_or_default();
     let example = environments.first().map(|environment| environment.name.as_str());
-    let text = wording::created(&name, &request.address.endpoint(), &member, &host, example);
+    let text = wording::cluster_created(&name, &request.address.endpoint(), &member, &host, example);
     output.print(
         text,
         json!({ "name": name, "member_token": member, "host_token": host }),
@@ -92,7 +88,7 @@ pub async fn create(
 /// Joins a cluster. A host that has joined before may do so again, to get other rights or another address.
 pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> Result<(), Failure> {
     let mut request = local::Join {
-        token: input::token(join.token.expose())?.expose(),
+        token: input::read_token(join.token.expose())?.expose(),
         address: join.placement.member_address(),
         name: join.placement.name.clone(),
         keep_rights: join.keep_rights,
@@ -110,7 +106,7 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
         .await?;
     }
     if token.kind == Kind::Member {
-        backup_folder::prepare(host_paths(connection)?.data_dir());
+        backup_folder::create_for_store_owner(host_paths(connection)?.data_dir());
     }
 
     // Ignore `$CFGSTORE_JOIN_TOKEN`. A server that this command starts would otherwise join by itself, without these
@@ -120,7 +116,7 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
     let server = LocalServer::connect(connection).await?;
     let before = server.role().await?;
     if before.node.is_some() && !before.can_rejoin {
-        output.warn("warning: the running cfgstored is too old to change this host's rights; restart it after its upgrade");
+        output.warn(wording::SERVER_TOO_OLD_TO_REJOIN);
     }
     // Only a member has an address. It keeps the parts of it that the options do not name.
     let present_address = before.node.and_then(|node| node.address);
@@ -132,18 +128,14 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
     for warning in &changed.warnings {
         output.warn(&format!("warning: {warning}"));
     }
-    warn_of_rights(&role, output);
+    warn_if_member_is_autostarted(&role, output);
     let node = role.node.unwrap_or_default();
-    warn_of_own_environments(&server.0, &node.name, output).await;
+    warn_of_environments_not_in_cluster(&server.0, &node.name, output).await;
     if let Some(address) = &node.address {
-        warn_of_changing_address(
-            address,
-            "`cfgctl join TOKEN --address NAME` with a new token",
-            output,
-        );
+        warn_of_changing_address(address, wording::HOW_TO_MOVE_JOINED_MEMBER, output);
     }
 
-    let mut text = wording::joined(&node, &changed, was_member);
+    let mut text = wording::host_joined(&node, &changed, was_member);
     let affects_members = was_member || node.kind == Kind::Member;
     if affects_members && server.0.members().await.is_ok_and(|list| list.members.len() == 2) {
         text.push_str(wording::ADD_THIRD_MEMBER);
@@ -164,17 +156,13 @@ fn warn_of_changing_address(address: &cfgstore_join::Address, commands: &str, ou
         .parse()
         .is_ok_and(|ip: std::net::IpAddr| !ip.is_loopback());
     if Machine::this() == Machine::Container && is_ip && address.is_local() {
-        output.warn(&format!(
-            "warning: the cluster knows this member as {}, but a container may get another IP address at each start; unless this one is fixed, run {commands}, where NAME is the container's name in DNS",
-            address.host
-        ));
+        output.warn(&wording::address_may_change(&address.host, commands));
     }
 }
 
-/// Warns of the environments (sets of an application's variables) that this host had in its own store, and that the
-/// cluster does not give to it. The host's fallback copies keep serving them, and the warning says how to move each
-/// into the cluster.
-async fn warn_of_own_environments(client: &Client, host: &str, output: &mut Output) {
+/// Warns of the environments that this host had in its own store, and that the cluster does not give to it. The host's
+/// saved copies keep serving their variables.
+async fn warn_of_environments_not_in_cluster(client: &Client, host: &str, output: &mut Output) {
     let Some((paths, _)) = expected_place(client.options()) else {
         return;
     };
@@ -182,18 +170,13 @@ async fn warn_of_own_environments(client: &Client, host: &str, output: &mut Outp
     for name in folder.environments() {
         let is_served_from_copy = matches!(folder.read(&name), Ok(Some(copy)) if copy.stands_in.is_some());
         if is_served_from_copy && client.environment(&name).await.is_err() {
-            output.warn(&format!(
-                "warning: the cluster does not give {name} to this host, so its sites keep their present values. If the cluster lacks it, \
-                 run the first command here and the others on a member, and then delete the file:\n    \
-                 sudo cfgctl env export {name} --host-copy -o moved.env\n    \
-                 sudo cfgctl env import {name} moved.env\n    \
-                 sudo cfgctl env grant {name} --host {host}"
-            ));
+            output.warn(&wording::environment_not_in_cluster(&name, host));
         }
     }
 }
 
-/// Takes this host out of its cluster. With `force`, that works even if the cluster or this host's server does not answer.
+/// Takes this host out of its cluster. With `force`, that works even if the cluster or this host's server does not
+/// answer.
 pub async fn leave(connection: &Connection, force: bool, output: &mut Output) -> Result<(), Failure> {
     // A server that this command starts must not join with `$CFGSTORE_JOIN_TOKEN`.
     cfgstore_client::join_token::ignore();
@@ -245,7 +228,7 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
     let Some(node) = node else {
         return output.print("This host is in no cluster.".to_owned(), json!({ "left": false }));
     };
-    let text = wording::left(&node, after, &changed, force);
+    let text = wording::host_left(&node, after, &changed, force);
     output.print(text, json!({ "left": true, "name": node.name }))
 }
 
@@ -262,14 +245,10 @@ enum LeavingServer {
 /// Says what stops working on this host, and asks the user of a terminal whether to go on.
 fn confirm_leaving(links: &[Link], output: &mut Output) -> Result<(), Failure> {
     for link in links {
-        output.warn(&format!(
-            "warning: PHP in {:?} fails without {}; import it here, or run `cfgctl env unlink`",
-            link.directory,
-            link.environment()
-        ));
+        output.warn(&wording::link_loses_environment(link));
     }
     if question::is_typed_at_shell() {
-        output.warn("warning: this host's programs lose the cluster's keys and their locks");
+        output.warn(wording::LEAVING_LOSES_KEYS);
         question::confirm_warning("Leave the cluster?")?;
     }
     Ok(())
@@ -287,12 +266,9 @@ fn remove_mirrors(paths: &HostPaths) {
 }
 
 /// Warns if a member was started on demand by a client program, and so runs as that program's user.
-fn warn_of_rights(role: &Role, output: &mut Output) {
+fn warn_if_member_is_autostarted(role: &Role, output: &mut Output) {
     if role.is_autostarted && role.node.as_ref().is_some_and(|node| node.kind == Kind::Member) {
-        output.warn(
-            "warning: this member was started by a program, not as a service. PHP that runs as the same user can \
-             administer the whole cluster, and after a reboot the member is down until a program uses it",
-        );
+        output.warn(wording::MEMBER_IS_NO_SERVICE);
     }
 }
 
@@ -304,12 +280,10 @@ pub async fn remove(client: &Client, name: String, output: &mut Output) -> Resul
         .await?;
 
     if !removed.linked_environments.is_empty() {
-        let names = cfgstore_common::listed(removed.linked_environments.clone());
-        output.warn(&format!(
-            "warning: the sites of {names} on {name} fail once it learns of this, until it joins again"
-        ));
+        let environments = cfgstore_common::listed(removed.linked_environments.clone());
+        output.warn(&wording::removal_breaks_sites(&name, &environments));
     }
-    let text = wording::removed(&name, &removed, members_before);
+    let text = wording::machine_removed(&name, &removed, members_before);
     output.print(text, json!({ "removed": name, "was_member": removed.was_member }))
 }
 
@@ -319,7 +293,7 @@ pub async fn rotate_ca(client: &Client, output: &mut Output) -> Result<(), Failu
         .rotate_ca(&pb::RotateCaRequest { only_report: false })
         .await?
         .waiting_for;
-    for _ in 0..ROTATION_POLLS {
+    for _ in 0..MAX_ROTATION_POLLS {
         if let Ok(report) = client.rotate_ca(&pb::RotateCaRequest { only_report: true }).await {
             waiting_for = report.waiting_for;
         }
@@ -329,8 +303,7 @@ pub async fn rotate_ca(client: &Client, output: &mut Output) -> Result<(), Failu
             return output.print(wording::ROTATED.to_owned(), json!({ "rotated": true }));
         }
     }
-    Err(Failure::unconfirmed(format!(
-        "the old CA is still trusted, because the rotation waits for {}; it finishes once each is started or removed",
-        waiting_for.join(", ")
+    Err(Failure::unconfirmed(wording::rotation_is_unfinished(
+        &waiting_for,
     )))
 }

@@ -18,7 +18,7 @@ use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
 use crate::steps::check::{WriteCheck, refuse_if};
-use crate::steps::paths::{self, ValueShape};
+use crate::steps::paths::{self, OutputForm};
 use crate::steps::wait::{Waiter, report_written};
 use crate::steps::{hints, proposal};
 use crate::time::seconds;
@@ -75,7 +75,7 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                 return Ok(Failure::code_of_unopened());
             }
             if found.kvs.is_empty() && rev.is_none() && !key.is_empty() {
-                hints::about_unmatched(client, &key, output).await;
+                hints::warn_if_unmatched(client, &key, output).await;
             }
         }
         KeysCommand::Get {
@@ -102,9 +102,9 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             ..
         } => {
             let shape = match format {
-                Some(format) => ValueShape::File(format),
-                None if raw => ValueShape::Raw,
-                None => ValueShape::Stored,
+                Some(format) => OutputForm::File(format),
+                None if raw => OutputForm::Raw,
+                None => OutputForm::Stored,
             };
             return paths::get(client, &key, exact, rev.unwrap_or(0), &from, shape, output).await;
         }
@@ -114,16 +114,16 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             value,
             text,
         } => {
-            let value = Input::of_argument(&value)?.text()?;
+            let value = Input::from_argument(&value)?.text()?;
             // A number such as 12e4567, which no float can hold, is stored as a string. The user has not chosen that
             // change of type, so they are not asked to confirm it.
-            target.yes |= set::is_beyond_floats(&value);
-            let json = set::as_json(value, text)?;
-            return set::write(client, target, Some(json), output).await;
+            target.yes |= set::is_out_of_float_range(&value);
+            let json = set::argument_to_json(value, text)?;
+            return set::write_field(client, target, Some(json), output).await;
         }
         KeysCommand::Unset(target) => {
             let no_value = None;
-            return set::write(client, target, no_value, output).await;
+            return set::write_field(client, target, no_value, output).await;
         }
         KeysCommand::Put {
             key,
@@ -166,7 +166,7 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                 WatchOptions::key(&key)
             };
             let watch = client.watch(options.from_revision(from_revision.unwrap_or(0)))?;
-            print_watch(client, watch, &key, prefix, max_changes, output).await?;
+            print_changes_with_hints(client, watch, &key, prefix, max_changes, output).await?;
         }
         KeysCommand::Lock {
             name,
@@ -207,15 +207,15 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
     } else {
         "stored"
     };
-    let input = Input::of_argument(&argument)?.secret(seals(client, &key));
-    let (value, warning) = input.into_stored(format, verb)?;
+    let input = Input::from_argument(&argument)?.secret(seals(client, &key));
+    let (value, warning) = input.into_stored_value(format, verb)?;
     refuse_if(intent.strict, warning.as_slice())?;
     let warn_of_input = |output: &mut Output| {
         if let Some(warning) = warning {
             output.warn(&format!("warning: {warning}"));
         }
         if !output.is_json() {
-            hints::about_value(&argument);
+            hints::suggest_at_sign_for_file(&argument);
         }
     };
 
@@ -237,8 +237,8 @@ async fn put(client: &Client, arguments: PutArguments, output: &mut Output) -> R
         ..PutOptions::default()
     };
     check.writes[0].expires = ttl.is_some();
-    check.asks_about = warnings_to_confirm(yes, output);
-    let revision = check.write_at_once(client.put(&key, value, &options)).await?;
+    check.kinds_to_confirm = warnings_to_confirm(yes, output);
+    let revision = check.write_then_check(client.put(&key, value, &options)).await?;
     warn_of_input(output);
     report_written(revision, waiter, output).await?;
     Ok(ExitCode::SUCCESS)
@@ -267,7 +267,7 @@ async fn delete(
         existed = deleted.deleted;
         Ok(deleted.revision)
     };
-    let revision = check.write_at_once(deletion).await?;
+    let revision = check.write_then_check(deletion).await?;
     if existed {
         output.written(revision)?;
         return Ok(ExitCode::SUCCESS);
@@ -290,7 +290,7 @@ async fn delete(
 
 /// Prints the changes of a watch. Hints about a mistyped key are looked up concurrently, because a delayed watch would
 /// miss changes.
-async fn print_watch(
+async fn print_changes_with_hints(
     client: &Client,
     watch: Watch,
     key: &str,
@@ -301,7 +301,7 @@ async fn print_watch(
     let is_json = output.is_json();
     let hint = async {
         if !is_json && !is_prefix {
-            hints::about_watched(client, key).await;
+            hints::suggest_prefix_watch(client, key).await;
         }
         if !is_json {
             paths::hint_if_watch_of_field(client, key).await;
@@ -321,13 +321,17 @@ fn conditional_txn(key: &str, if_revision: Option<i64>) -> Txn {
     if_revision.map_or_else(Txn::new, |revision| Txn::new().if_revision(key, revision))
 }
 
-/// Prints the changes of a watch, and returns after `left` of them.
-async fn print_changes(mut watch: Watch, mut left: u64, output: &mut Output) -> Result<(), Failure> {
-    while left > 0 {
+/// Prints the changes of a watch, and returns after `remaining` of them.
+async fn print_changes(mut watch: Watch, mut remaining: u64, output: &mut Output) -> Result<(), Failure> {
+    while remaining > 0 {
         let batch = watch.next().await?;
-        for change in batch.changes.iter().take(left.try_into().unwrap_or(usize::MAX)) {
+        for change in batch
+            .changes
+            .iter()
+            .take(remaining.try_into().unwrap_or(usize::MAX))
+        {
             output.change(change)?;
-            left -= 1;
+            remaining -= 1;
         }
     }
     Ok(())

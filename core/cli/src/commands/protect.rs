@@ -69,38 +69,38 @@ async fn set_rule(
     client.protect(&rule).await?;
 
     // If the options name no role for the kill switch, the stored rule tells which one it has.
-    let all = client.protection().await.unwrap_or_default();
-    if let Some(stored) = all.iter().find(|stored| stored.prefix == rule.prefix) {
+    let rules = client.protection().await.unwrap_or_default();
+    if let Some(stored) = rules.iter().find(|stored| stored.prefix == rule.prefix) {
         rule.kill_switch_role.clone_from(&stored.kill_switch_role);
     }
 
-    warn_of_blocked_kill_switches(&all, &rule, output);
+    warn_of_blocked_kill_switches(&rules, &rule, output);
     if is_open_ended(prefix) {
         output.warn(&format!(
             "warning: the prefix {prefix:?} does not end with /, so it also protects the keys beside that \
              folder that begin with it"
         ));
     } else if prefix.ends_with('/') {
-        hints::about_unmatched(client, prefix, output).await;
+        hints::warn_if_unmatched(client, prefix, output).await;
     }
     warn_if_field(Some(client), &rule.prefix, output).await;
-    warn_of_releases(&running.unwrap_or_default(), &rule, output);
+    warn_of_affected_releases(&running.unwrap_or_default(), &rule, output);
     output.print(rule_line(&rule), rule_json(&rule))
 }
 
-/// Prints the server's warnings about kill switches at or below the new rule. Nobody should learn only during an incident
-/// that nested rules disagree about who may turn a flag off.
-fn warn_of_blocked_kill_switches(all: &[ProtectionRule], new: &ProtectionRule, output: &mut Output) {
-    for rule in all.iter().filter(|rule| rule.prefix.starts_with(&new.prefix)) {
+/// Prints the server's warnings about kill switches at or below the new rule. Nobody should learn only during an
+/// incident that nested rules disagree about who may turn a flag off.
+fn warn_of_blocked_kill_switches(rules: &[ProtectionRule], new: &ProtectionRule, output: &mut Output) {
+    for rule in rules.iter().filter(|rule| rule.prefix.starts_with(&new.prefix)) {
         if !rule.kill_switch_warning.is_empty() {
             output.warn(&format!("warning: {}", rule.kill_switch_warning));
         }
     }
 }
 
-/// Warns of the releases that the new rule may end. `running` is from before the rule was set, because the server may have
-/// ended one of them since.
-fn warn_of_releases(running: &[ChangeSet], rule: &ProtectionRule, output: &mut Output) {
+/// Warns of the releases that the new rule may end. `running` is from before the rule was set, because the server may
+/// have ended one of them since.
+fn warn_of_affected_releases(running: &[ChangeSet], rule: &ProtectionRule, output: &mut Output) {
     // A change set's `prefix` is the common prefix of its keys. A rule for `/shop/db/` certainly covers a set with the
     // prefix `/shop/db/pool`. It may also cover a part of one with several keys and the prefix `/shop/`.
     let overlaps = |set: &&ChangeSet| {

@@ -17,7 +17,7 @@ use crate::input::{Input, is_json};
 use crate::output::Output;
 use crate::print::rules::violation_line;
 use crate::steps::hints;
-use crate::steps::paths::{refuse_path, warn_if_field};
+use crate::steps::paths::{refuse_field_path, warn_if_field};
 use crate::{stderr, value};
 
 pub async fn run(
@@ -53,16 +53,19 @@ pub async fn run(
         }
 
         // A schema would reveal the structure of a secret, so none is drafted for a key that the keyring encrypts.
-        SchemaCommand::Infer { key } if seals(client, &key) => Err(no_draft(&key, &InferError::Sealed)),
+        SchemaCommand::Infer { key } if seals(client, &key) => Err(cannot_infer(&key, &InferError::Sealed)),
         // A key outside the keyring's patterns may be encrypted too. A client without a keyring cannot reveal that one.
         SchemaCommand::Infer { key } => infer(&connect(connection)?, &key, output).await,
 
-        SchemaCommand::List => list(&client.schemas().await?, output),
+        SchemaCommand::List => print_schemas(&client.schemas().await?, output),
         SchemaCommand::Check { key, file } => {
             let (value, parse_error) = read_value(&file, seals(client, &key))?;
             let violations = client.check_value(&key, value).await?;
             if violations.count > 0 {
-                let lines: Vec<_> = [describe(&violations)].into_iter().chain(parse_error).collect();
+                let lines: Vec<_> = [format_violations(&violations)]
+                    .into_iter()
+                    .chain(parse_error)
+                    .collect();
                 return Err(Failure::schema_violation(lines.join("\n")));
             }
             output.print("valid".to_owned(), json!({ "key": key, "valid": true }))
@@ -85,7 +88,7 @@ async fn bind(
             "this pattern is one key; for the keys below it, write '{pattern}*'"
         ));
     } else if pattern.ends_with("/*") || !pattern.ends_with('*') {
-        hints::about_unmatched(client, pattern.trim_end_matches('*'), output).await;
+        hints::warn_if_unmatched(client, pattern.trim_end_matches('*'), output).await;
     }
     // Warn if the pattern looks like a path in a document instead of a key, unless the server may have done so already.
     if warnings.is_empty() {
@@ -111,10 +114,10 @@ async fn bind(
 /// Prints a draft of a schema that accepts a key's present value.
 async fn infer(client: &Client, key: &str, output: &mut Output) -> Result<(), Failure> {
     let Some(stored) = client.get(key).await? else {
-        refuse_path(client, key).await?;
+        refuse_field_path(client, key).await?;
         return Err(Failure::not_found(key));
     };
-    let schema = cfgstore_schema::infer(&stored.value).map_err(|error| no_draft(key, &error))?;
+    let schema = cfgstore_schema::infer(&stored.value).map_err(|error| cannot_infer(key, &error))?;
     output.print(format!("{schema:#}"), json!({ "key": key, "schema": schema }))?;
     if stdout().is_terminal() && !output.is_json() {
         stderr::hint("this is a draft; to use it, run `cfgctl schema infer KEY | cfgctl schema bind KEY -`");
@@ -122,11 +125,11 @@ async fn infer(client: &Client, key: &str, output: &mut Output) -> Result<(), Fa
     Ok(())
 }
 
-fn no_draft(key: &str, error: &InferError) -> Failure {
+fn cannot_infer(key: &str, error: &InferError) -> Failure {
     Failure::invalid(format!("cannot draft a schema for {key:?}: {error}"))
 }
 
-fn list(schemas: &[BoundSchema], output: &mut Output) -> Result<(), Failure> {
+fn print_schemas(schemas: &[BoundSchema], output: &mut Output) -> Result<(), Failure> {
     if output.is_json() {
         let schema = |schema: &BoundSchema| {
             json!({
@@ -150,7 +153,7 @@ fn list(schemas: &[BoundSchema], output: &mut Output) -> Result<(), Failure> {
 }
 
 /// Formats one line per violation.
-fn describe(violations: &Violations) -> String {
+fn format_violations(violations: &Violations) -> String {
     let mut lines: Vec<String> = violations.list.iter().map(violation_line).collect();
     let more = violations.count - violations.list.len() as u64;
     if more > 0 {
@@ -159,7 +162,7 @@ fn describe(violations: &Violations) -> String {
     lines.join("\n")
 }
 
-fn format_of(file: &Path) -> Format {
+fn format_from_extension(file: &Path) -> Format {
     let extension = file.extension().unwrap_or_default().to_string_lossy();
     match Format::of_extension(&extension) {
         Some(Format::Yaml) => Format::Yaml,
@@ -174,10 +177,14 @@ fn read_schema(file: &Path) -> Result<Vec<u8>, Failure> {
     if input.bytes.len() <= MAX_SCHEMA_TEXT_BYTES && is_json(&input.bytes) {
         return Ok(input.bytes);
     }
-    let schema = input.document(format_of(file))?;
+    let schema = input.document(format_from_extension(file))?;
     // A file without content parses as `{}` with a warning. That schema accepts everything, so it would turn the checks
     // off.
-    if schema.to_json() == "{}" && format_of(file).warning(&input.bytes, &schema).is_some() {
+    if schema.to_json() == "{}"
+        && format_from_extension(file)
+            .warning(&input.bytes, &schema)
+            .is_some()
+    {
         return Err(input.invalid("it has no schema; write {} for one that accepts every value"));
     }
     Ok(schema.to_json().into_bytes())
@@ -187,7 +194,7 @@ fn read_schema(file: &Path) -> Result<Vec<u8>, Failure> {
 /// together with its syntax error, because it is valid for a key without a schema. Invalid YAML is a failure.
 fn read_value(file: &Path, is_secret: bool) -> Result<(Vec<u8>, Option<String>), Failure> {
     let input = Input::of_file(file)?.secret(is_secret);
-    let format = format_of(file);
+    let format = format_from_extension(file);
     if is_json(&input.bytes) {
         return Ok((input.bytes, None));
     }

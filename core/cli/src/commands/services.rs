@@ -7,11 +7,12 @@
 mod registration;
 mod stored;
 mod text;
+mod wording;
 
 use std::hash::{BuildHasher, RandomState};
 
 use cfgstore_client::services::{Choice, Instance, Query, ServiceChange};
-use cfgstore_client::{Address, Client, Error, ErrorKind};
+use cfgstore_client::{Address, Client, Error};
 use cfgstore_common::printable;
 use serde_json::json;
 
@@ -20,30 +21,30 @@ use crate::failure::{Failure, is_outage};
 use crate::output::Output;
 use crate::stderr;
 
-const HOW_TO_REGISTER: &str = "`cfgctl service register NAME --port PORT` adds an instance";
-
 pub async fn run(
     connection: &Connection,
     command: ServiceCommand,
     output: &mut Output,
 ) -> Result<(), Failure> {
     // The commands that change an instance yield the agent's answer, and the words for their success.
-    let (change, done) = match command {
+    let (change, success_text) = match command {
         ServiceCommand::List => return list(&crate::clients::connect(connection)?, output).await,
         ServiceCommand::Find(arguments) => return find(connection, arguments, output).await,
-        ServiceCommand::Local => return local(&connect_to_agent(connection, AgentUse::Other)?, output).await,
+        ServiceCommand::Local => {
+            return list_local_instances(&connect_to_agent(connection, ConnectPurpose::Other)?, output).await;
+        }
 
         ServiceCommand::Register(arguments) => {
-            let registration = registration::read(*arguments)?;
-            let client = connect_to_agent(connection, AgentUse::Registration)?;
+            let registration = registration::parse(*arguments)?;
+            let client = connect_to_agent(connection, ConnectPurpose::Registration)?;
             let change = client.register_service(&registration).await;
             if change.is_ok() && registration.checks.is_empty() && !output.is_json() {
-                output.warn("note: without a check, the instance stays listed after its program has ended");
+                output.warn(wording::INSTANCE_HAS_NO_CHECK);
             }
             (change, "is registered")
         }
         ServiceCommand::Deregister { id } => {
-            let client = connect_to_agent(connection, AgentUse::Other)?;
+            let client = connect_to_agent(connection, ConnectPurpose::Other)?;
             (client.deregister_service(&id).await, "is deregistered")
         }
         ServiceCommand::Heartbeat {
@@ -52,28 +53,28 @@ pub async fn run(
             check,
             note,
         } => {
-            let client = connect_to_agent(connection, AgentUse::Other)?;
+            let client = connect_to_agent(connection, ConnectPurpose::Other)?;
             let change = client.service_heartbeat(&id, &check, status, &note).await;
             (change, "has sent a heartbeat")
         }
         ServiceCommand::Maintain { id, reason, off } => {
-            let client = connect_to_agent(connection, AgentUse::Other)?;
-            let done = if off {
+            let client = connect_to_agent(connection, ConnectPurpose::Other)?;
+            let success_text = if off {
                 "is out of maintenance"
             } else {
                 "is in maintenance"
             };
             // A reason begins the maintenance, and `None` ends it.
             let change = client.maintain_service(&id, (!off).then_some(&reason)).await;
-            (change, done)
+            (change, success_text)
         }
     };
-    report(&change.map_err(explain_old_agent)?, done, output)
+    print_change(&change.map_err(wording::explain_old_agent)?, success_text, output)
 }
 
 /// The purpose of a connection to the agent.
 #[derive(PartialEq)]
-enum AgentUse {
+enum ConnectPurpose {
     Registration,
     Other,
 }
@@ -81,71 +82,56 @@ enum AgentUse {
 /// Connects to the server of this host. If the endpoints name members, that is this host's agent for those members.
 ///
 /// Only a registration starts that agent, because the other commands would leave one behind that has nothing to do.
-fn connect_to_agent(connection: &Connection, purpose: AgentUse) -> Result<Client, Failure> {
+fn connect_to_agent(connection: &Connection, purpose: ConnectPurpose) -> Result<Client, Failure> {
     let mut options = crate::clients::options(connection, !connection.no_start)?;
     if let Address::Members(members) = options.address {
         options.address = Address::Agent(members);
-        options.autostart &= purpose == AgentUse::Registration;
+        options.autostart &= purpose == ConnectPurpose::Registration;
         if !options.autostart && crate::clients::has_never_run(&options) {
-            return Err(Failure::unreachable(
-                "this command needs the agent of this host, and none has run for these members; name its socket \
-                 with --endpoints unix:///PATH, or run the command on the host of the instance"
-                    .to_owned(),
-            ));
+            return Err(Failure::unreachable(wording::AGENT_HAS_NEVER_RUN.to_owned()));
         }
     }
     Ok(Client::new(options)?)
 }
 
-fn explain_old_agent(error: Error) -> Failure {
-    match error.kind {
-        ErrorKind::Unsupported => Failure::from(error)
-            .explained("this host's cfgstored is too old for service discovery")
-            .with_hint("upgrade it"),
-        _ => error.into(),
-    }
-}
-
-/// Prints the result of a change. `done` completes the sentence "instance ID …". A change is pending if the agent has
-/// recorded it, but has not written it to the store yet. That is a success, because the agent retries by itself.
-fn report(change: &ServiceChange, done: &str, output: &mut Output) -> Result<(), Failure> {
+/// Prints the result of a change. `success_text` completes the sentence "instance ID …". A change is pending if the
+/// agent has recorded it, but has not written it to the store yet. That is a success, because the agent retries by
+/// itself.
+fn print_change(change: &ServiceChange, success_text: &str, output: &mut Output) -> Result<(), Failure> {
     let pending = Some(&change.pending).filter(|reason| !reason.is_empty());
-    let text = format!("instance {} {done}", printable(&change.id));
+    let text = format!("instance {} {success_text}", printable(&change.id));
     output.print(text, json!({ "id": change.id, "pending": pending }))?;
     if let Some(reason) = pending
         && !output.is_json()
     {
-        output.warn(&format!(
-            "warning: the change is pending, so look-ups do not show it yet; the agent keeps trying: {reason}"
-        ));
+        output.warn(&wording::change_is_pending(reason));
     }
     Ok(())
 }
 
 async fn list(client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let services = stored::summaries(client).await?;
+    let services = stored::summarize_services(client).await?;
     if output.is_json() {
         output.json(&json!({ "services": services }))?;
     } else if services.is_empty() {
-        stderr::say(&format!(
-            "there is no service that you may read; {HOW_TO_REGISTER}"
-        ));
+        stderr::say(&wording::no_services());
     } else {
-        text::services(&services, output)?;
+        text::print_services(&services, output)?;
     }
     Ok(())
 }
 
-async fn local(client: &Client, output: &mut Output) -> Result<(), Failure> {
-    let local = client.local_services().await.map_err(explain_old_agent)?;
+async fn list_local_instances(client: &Client, output: &mut Output) -> Result<(), Failure> {
+    let local = client
+        .local_services()
+        .await
+        .map_err(wording::explain_old_agent)?;
     if output.is_json() {
         output.json(&json!({ "instances": local.instances, "datacenters": local.datacenters }))?;
     } else if local.instances.is_empty() {
-        stderr::say(&format!(
-            "this host has no instance that you may read; {HOW_TO_REGISTER}"
-        ));
+        stderr::say(&wording::no_local_instances());
     } else {
-        text::checks(&local.instances, output)?;
+        text::print_checks(&local.instances, output)?;
     }
     Ok(())
 }
@@ -164,13 +150,13 @@ async fn find(connection: &Connection, arguments: Find, output: &mut Output) -> 
 
     // Only the agent can ask other datacenters.
     let found = if query.datacenter.is_empty() && !query.fallback {
-        find_here(&crate::clients::connect(connection)?, &query, output).await?
+        find_in_this_datacenter(&crate::clients::connect(connection)?, &query, output).await?
     } else {
-        let client = connect_to_agent(connection, AgentUse::Other)?;
+        let client = connect_to_agent(connection, ConnectPurpose::Other)?;
         client
             .find_service_by_agent(&query)
             .await
-            .map_err(explain_old_agent)?
+            .map_err(wording::explain_old_agent)?
     };
 
     if arguments.one {
@@ -178,18 +164,22 @@ async fn find(connection: &Connection, arguments: Find, output: &mut Output) -> 
         // random.
         let random = RandomState::new().hash_one(0);
         let chosen = Choice::of(&found).pick(random);
-        let instance = &found[chosen.ok_or_else(|| nothing_found(&query))?];
+        let instance = &found[chosen.ok_or_else(|| wording::no_matching_instance(&query))?];
         return output.print(printable(&instance.endpoint()).into_owned(), json!(instance));
     }
     if found.is_empty() {
-        return Err(nothing_found(&query));
+        return Err(wording::no_matching_instance(&query));
     }
     print_instances(&found, output)
 }
 
 /// Finds instances in this datacenter. During an outage of the members, it asks the agent for its last known answer, if
 /// the client goes through an agent.
-async fn find_here(client: &Client, query: &Query, output: &mut Output) -> Result<Vec<Instance>, Error> {
+async fn find_in_this_datacenter(
+    client: &Client,
+    query: &Query,
+    output: &mut Output,
+) -> Result<Vec<Instance>, Error> {
     let error = match stored::ServiceInstances::read(client, &query.name).await {
         Ok(service) => return Ok(service.matching(query)),
         Err(error) => error,
@@ -217,7 +207,7 @@ async fn watch(client: &Client, query: &Query, output: &mut Output) -> Result<()
             output.line("")?;
         }
         while service.matching(query) == shown {
-            service.advance(client).await?;
+            service.apply_next_change(client).await?;
         }
     }
 }
@@ -226,23 +216,5 @@ fn print_instances(instances: &[Instance], output: &mut Output) -> Result<(), Fa
     if output.is_json() {
         return Ok(output.json(&json!({ "instances": instances }))?);
     }
-    Ok(text::instances(instances, output)?)
-}
-
-fn nothing_found(query: &Query) -> Failure {
-    let (healthy, hint) = if query.all {
-        ("", "`cfgctl service list` prints the services")
-    } else {
-        (
-            "healthy ",
-            "`cfgctl service find NAME --all` also prints critical instances",
-        )
-    };
-    let tagged = if query.tags.is_empty() {
-        ""
-    } else {
-        " with these tags"
-    };
-    let message = format!("service {:?} has no {healthy}instance{tagged}", query.name);
-    Failure::from(Error::new(ErrorKind::NotFound, message)).with_hint(hint)
+    Ok(text::print_instances(instances, output)?)
 }

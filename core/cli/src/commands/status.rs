@@ -15,7 +15,7 @@ use crate::output::Output;
 use crate::server_process;
 
 /// The timeout for optional calls, so that a member that is down does not delay the status for a whole --timeout.
-const PATIENCE: Duration = Duration::from_secs(3);
+const OPTIONAL_CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
     let mut status = client.status().await?;
@@ -23,36 +23,36 @@ pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
     let outdated = status.agent.as_ref().and_then(server_process::outdated_warning);
     let remedy = "Restart its service, or run `cfgctl stop` if clients start it";
     let mut warnings = Vec::from_iter(outdated.map(|warning| format!("{warning}. {remedy}")));
-    warnings.extend(own_warnings(&client.options().tls));
+    warnings.extend(check_client_certificates(&client.options().tls));
 
     let mut calls = JoinSet::new();
-    for (url, name) in other_members(client, &status).await {
-        calls.spawn(member_warnings(client.options().clone(), url, name));
+    for (url, name) in list_other_tls_members(client, &status).await {
+        calls.spawn(check_member_certificates(client.options().clone(), url, name));
     }
-    let mut of_members = calls.join_all().await.concat();
-    of_members.sort();
+    let mut member_warnings = calls.join_all().await.concat();
+    member_warnings.sort();
     status
         .warnings
-        .extend(warnings.into_iter().chain(of_members).map(Into::into));
+        .extend(warnings.into_iter().chain(member_warnings).map(Into::into));
 
     // The size of the history is optional, because the status must also work without a leader (whose id is then 0),
     // without a login and against etcd.
     let history = match status.leader_id {
         0 => None,
-        _ => timeout(PATIENCE, client.history_usage()).await.ok(),
+        _ => timeout(OPTIONAL_CALL_TIMEOUT, client.history_usage()).await.ok(),
     };
     Ok(output.status(&status, history.and_then(Result::ok))?)
 }
 
 /// Returns the names of the other members that use TLS, by URL.
-async fn other_members(client: &Client, status: &Status) -> BTreeMap<String, String> {
+async fn list_other_tls_members(client: &Client, status: &Status) -> BTreeMap<String, String> {
     // Members that have joined with a token renew their certificates by themselves, so they need no check.
     if crate::joined::JoinedHost::of(client).await.is_some() {
         return BTreeMap::new();
     }
     let is_tls = |url: &String| url.starts_with("https://");
     if status.leader_id != 0
-        && let Ok(Ok(list)) = timeout(PATIENCE, client.members()).await
+        && let Ok(Ok(list)) = timeout(OPTIONAL_CALL_TIMEOUT, client.members()).await
     {
         let others = list.members.iter().filter(|member| {
             member.id != status.member_id && member.client_urls.iter().chain(&member.peer_urls).any(is_tls)
@@ -73,15 +73,15 @@ async fn other_members(client: &Client, status: &Status) -> BTreeMap<String, Str
 }
 
 /// Describes the certificates of a member that have expired or expire soon.
-async fn member_warnings(mut options: Options, url: String, name: String) -> Vec<String> {
+async fn check_member_certificates(mut options: Options, url: String, name: String) -> Vec<String> {
     // If the user has connected to the members directly, each should be reachable, and a failure deserves a warning. A
     // user of this host's socket may have no access to them. Then no credentials are sent, and a failure is ignored.
     let expects_access = matches!(options.address, Address::Members(_));
-    options.call_timeout = options.call_timeout.min(PATIENCE);
+    options.call_timeout = options.call_timeout.min(OPTIONAL_CALL_TIMEOUT);
     if !expects_access {
         options.credentials = None;
     }
-    let answer = async {
+    let response = async {
         options.address = Address::parse_with(&url, &options.tls)?;
         Client::new(options)?.status().await
     };
@@ -92,7 +92,7 @@ async fn member_warnings(mut options: Options, url: String, name: String) -> Vec
             Some(ErrorCode::CertificateExpired | ErrorCode::CertificateExpiring)
         )
     };
-    match answer.await {
+    match response.await {
         Ok(status) => {
             let expiries = status.warnings.iter().filter(|warning| is_expiry(&warning.code));
             expiries
@@ -108,7 +108,7 @@ async fn member_warnings(mut options: Options, url: String, name: String) -> Vec
 }
 
 /// Describes the certificates of this command that expire soon.
-fn own_warnings(settings: &ClientSettings) -> Vec<String> {
+fn check_client_certificates(settings: &ClientSettings) -> Vec<String> {
     // The files have been read once already, for the status call. A pipe cannot be read again, so only regular files
     // are examined.
     let files = [&settings.ca_file, &settings.cert_file, &settings.key_file];

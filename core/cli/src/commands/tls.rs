@@ -4,6 +4,7 @@
 //! are the cluster's servers. A member gets a certificate from each.
 
 pub mod cluster;
+mod wording;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -12,23 +13,23 @@ use cfgstore_client::cause;
 use cfgstore_tls::{Authority, IssueError, Issued, KeyFiles, Subject};
 use serde_json::json;
 
+use self::wording::CertificateError;
 use crate::arguments::TlsInit;
 use crate::failure::Failure;
 use crate::output::Output;
 
 /// The subdirectory of the authority for connections between members.
-const PEER: &str = "peer";
-const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+const PEER_SUBDIR: &str = "peer";
+const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// Runs the command. It issues all certificates before it writes the first file, so that an invalid argument changes
 /// nothing.
 pub fn init(arguments: &TlsInit, output: &mut Output) -> Result<(), Failure> {
-    let [mut for_clients, mut for_peers] = AuthorityDirectory::open_both(&arguments.dir)?;
+    let [mut client_ca, mut peer_ca] = AuthorityDirectory::open_both(&arguments.dir)?;
     // Without any name, the command sets up a single member for this machine.
     let default = (arguments.members.is_empty() && arguments.clients.is_empty()).then_some("localhost");
     if default.is_some() && arguments.renew {
-        output
-            .warn("warning: without --member or --client, --renew renews only the certificate of localhost");
+        output.warn(wording::RENEWS_ONLY_LOCALHOST);
     }
     for member in arguments.members.iter().map(String::as_str).chain(default) {
         // The argument is `NAME` or `NAME=HOST,…`.
@@ -37,8 +38,8 @@ pub fn init(arguments: &TlsInit, output: &mut Output) -> Result<(), Failure> {
             .map_or((member, None), |(name, hosts)| (name, Some(hosts)));
         // A common name in a certificate from the clients' authority would be taken for a user's name. So a member gets
         // one only in its peer certificate.
-        for (directory, common_name) in [(&mut for_clients, ""), (&mut for_peers, name)] {
-            let hosts = hosts_of(name, given, &directory.path, arguments)?;
+        for (directory, common_name) in [(&mut client_ca, ""), (&mut peer_ca, name)] {
+            let hosts = certificate_hosts(name, given, &directory.path, arguments)?;
             let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
             directory.issue(name, Subject::member(common_name, &hosts), arguments)?;
         }
@@ -49,45 +50,45 @@ pub fn init(arguments: &TlsInit, output: &mut Output) -> Result<(), Failure> {
             .hosts()
             .is_ok_and(|hosts| !hosts.is_empty())
         {
-            return Err(Failure::invalid(format!(
-                "{user:?} has the certificate of a member: use --member, or choose another name"
-            )));
+            return Err(CertificateError::NameBelongsToMember { user }.into());
         }
-        for_clients.issue(user, Subject::client(user), arguments)?;
+        client_ca.issue(user, Subject::client(user), arguments)?;
     }
 
-    for_clients.write(arguments.renew, output)?;
-    for_peers.write(arguments.renew, output)
+    client_ca.write(arguments.renew, output)?;
+    peer_ca.write(arguments.renew, output)
 }
 
 /// Returns the hosts for a member's certificate in `directory`: the given ones, or else those of the certificate
 /// that it replaces, or else the member's name.
-fn hosts_of(
+fn certificate_hosts(
     name: &str,
     given: Option<&str>,
     directory: &Path,
     arguments: &TlsInit,
 ) -> Result<BTreeSet<String>, Failure> {
     // If one of a member's two certificates is lost, the other still has its hosts.
-    let candidates =
-        [directory, &arguments.dir, &arguments.dir.join(PEER)].map(|folder| KeyFiles::named(folder, name));
+    let candidates = [directory, &arguments.dir, &arguments.dir.join(PEER_SUBDIR)]
+        .map(|folder| KeyFiles::named(folder, name));
     let previous = candidates
         .iter()
         .find(|files| arguments.renew && files.cert_file.exists());
     let hosts = match (given, previous.map(KeyFiles::hosts)) {
         // Only the certificate of a user has no hosts.
         (_, Some(Ok(hosts))) if hosts.is_empty() => {
-            return Err(Failure::invalid(format!(
-                "{name:?} does not have the certificate of a member: use --client, or choose another name"
-            )));
+            return Err(CertificateError::NameBelongsToUser { name }.into());
         }
         (Some(given), _) => given.split(',').map(str::to_owned).collect(),
-        (None, Some(hosts)) => hosts.map_err(|error| {
-            Failure::invalid(format!("{error}; name the hosts with --member {name}=HOST,…"))
+        (None, Some(hosts)) => hosts.map_err(|error| CertificateError::UnreadableHosts {
+            name,
+            error: error.to_string(),
         })?,
         (None, None) => name.split(',').map(str::to_owned).collect(),
     };
-    Ok(hosts.into_iter().chain(LOOPBACK.map(str::to_owned)).collect())
+    Ok(hosts
+        .into_iter()
+        .chain(LOOPBACK_HOSTS.map(str::to_owned))
+        .collect())
 }
 
 /// The directory of one authority, and the certificates that are to be added to it.
@@ -104,12 +105,12 @@ impl AuthorityDirectory {
     fn open_both(path: &Path) -> Result<[AuthorityDirectory; 2], Failure> {
         Ok([
             AuthorityDirectory::open(path.to_owned(), "cfgstore development CA")?,
-            AuthorityDirectory::open(path.join(PEER), "cfgstore development peer CA")?,
+            AuthorityDirectory::open(path.join(PEER_SUBDIR), "cfgstore development peer CA")?,
         ])
     }
 
     fn open(path: PathBuf, name: &str) -> Result<AuthorityDirectory, Failure> {
-        let is_new = existing(&Authority::files(&path)).is_none();
+        let is_new = first_existing_file(&Authority::files(&path)).is_none();
         let authority = if is_new {
             Authority::new(name)?
         } else {
@@ -127,19 +128,15 @@ impl AuthorityDirectory {
     fn issue(&mut self, name: &str, subject: Subject, arguments: &TlsInit) -> Result<(), Failure> {
         let files = KeyFiles::named(&self.path, name);
         if name.is_empty() || name.contains('/') || files == Authority::files(&self.path) {
-            return Err(Failure::invalid(format!(
-                "{name:?} cannot name the files of a certificate: choose another name"
-            )));
+            return Err(CertificateError::InvalidName { name }.into());
         }
         if self.issued.iter().any(|(other, _)| *other == files) {
-            return Err(Failure::invalid(format!("the name {name:?} is given twice")));
+            return Err(CertificateError::DuplicateName { name }.into());
         }
-        if let Some(path) = existing(&files)
+        if let Some(path) = first_existing_file(&files)
             && !arguments.renew
         {
-            return Err(Failure::invalid(
-                cause!("{} already exists", path.display()).hint_after(": ", "add --renew to replace it"),
-            ));
+            return Err(CertificateError::AlreadyExists { path }.into());
         }
 
         let subject = match arguments.days {
@@ -158,39 +155,31 @@ impl AuthorityDirectory {
 
         // Renewing a certificate that does not exist suggests a mistyped name or directory. It is only a warning,
         // because scripts may use --renew for their first run too.
-        let is_first = |(files, _): &&(KeyFiles, Issued)| is_renewal && existing(files).is_none();
+        let is_first = |(files, _): &&(KeyFiles, Issued)| is_renewal && first_existing_file(files).is_none();
         for (files, _) in self.issued.iter().filter(is_first) {
-            let signer = if self.is_new {
-                ", from a NEW authority that nobody trusts yet"
-            } else {
-                ""
-            };
-            output.warn(&format!(
-                "warning: there is no {} to renew, so it is created{signer}; check --dir and the name",
-                files.cert_file.display()
-            ));
+            output.warn(&wording::nothing_to_renew(&files.cert_file, self.is_new));
         }
 
         if self.is_new {
             self.authority.write(&self.path)?;
-            report(&Authority::files(&self.path), output)?;
+            print_written_files(&Authority::files(&self.path), output)?;
         }
         for (files, issued) in &self.issued {
             issued.write_to(files)?;
-            report(files, output)?;
+            print_written_files(files, output)?;
         }
         Ok(())
     }
 }
 
 /// Returns the certificate's file, or else the key's, if either exists.
-fn existing(files: &KeyFiles) -> Option<&Path> {
+fn first_existing_file(files: &KeyFiles) -> Option<&Path> {
     [files.cert_file.as_path(), &files.key_file]
         .into_iter()
         .find(|path| path.exists())
 }
 
-fn report(files: &KeyFiles, output: &mut Output) -> Result<(), Failure> {
+fn print_written_files(files: &KeyFiles, output: &mut Output) -> Result<(), Failure> {
     let cert = files.cert_file.to_string_lossy();
     let key = files.key_file.to_string_lossy();
     output.print(

@@ -1,4 +1,5 @@
-//! `cfgctl token` creates, lists, extends and revokes tokens. With a token, a machine joins a cluster or a person logs in.
+//! `cfgctl token` creates, lists, extends and revokes tokens. With a token, a machine joins a cluster or a person logs
+//! in.
 
 mod read_only;
 
@@ -15,18 +16,18 @@ use crate::print::tokens::{creator, expiry, to_json};
 
 pub async fn run(client: &Client, command: TokenCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
-        TokenCommand::Create(asked) => create(client, asked, output).await,
+        TokenCommand::Create(arguments) => create(client, arguments, output).await,
         TokenCommand::List => {
             let mut tokens = client.tokens(&pb::ListTokensRequest {}).await?.tokens;
             tokens.sort_by_key(|token| token.expires);
             if output.is_json() {
                 return Ok(output.json(&json!({ "tokens": Value::from_iter(tokens.iter().map(to_json)) }))?);
             }
-            let head = ["ID", "FOR", "ROLES", "USES", "EXPIRES", "CREATOR"].map(str::to_owned);
-            Ok(output.table("", [head].into_iter().chain(tokens.iter().map(row)))?)
+            let titles = ["ID", "FOR", "ROLES", "USES", "EXPIRES", "CREATOR"].map(str::to_owned);
+            Ok(output.table("", [titles].into_iter().chain(tokens.iter().map(table_row)))?)
         }
         TokenCommand::Extend { id, ttl: ttl_secs } => {
-            let id = id_of(&id);
+            let id = parse_token_id(&id);
             let info = client
                 .extend_token(&pb::ExtendTokenRequest { id, ttl_secs })
                 .await?;
@@ -34,7 +35,7 @@ pub async fn run(client: &Client, command: TokenCommand, output: &mut Output) ->
             output.print(text, to_json(&info))
         }
         TokenCommand::Revoke { id } => {
-            let id = id_of(&id);
+            let id = parse_token_id(&id);
             client
                 .revoke_token(&pb::RevokeTokenRequest { id: id.clone() })
                 .await?;
@@ -49,34 +50,34 @@ pub async fn run(client: &Client, command: TokenCommand, output: &mut Output) ->
 }
 
 /// Returns the id of a token. The user may give either the id or the whole token.
-fn id_of(given: &Secret) -> String {
+fn parse_token_id(given: &Secret) -> String {
     Token::parse(given.expose().as_bytes()).map_or_else(|_| given.expose().to_owned(), |token| token.id())
 }
 
-async fn create(client: &Client, mut asked: CreateToken, output: &mut Output) -> Result<(), Failure> {
-    for prefix in asked.prefixes.iter().filter(|prefix| is_open_ended(prefix)) {
+async fn create(client: &Client, mut arguments: CreateToken, output: &mut Output) -> Result<(), Failure> {
+    for prefix in arguments.prefixes.iter().filter(|prefix| is_open_ended(prefix)) {
         output.warn(&format!(
             "warning: {prefix:?} does not end with /, so it covers all keys that begin with it"
         ));
     }
     // With --read-only-variables, a role is created with the permissions for the prefixes. The token gets that role
     // instead of the prefixes themselves.
-    if asked.read_only_variables {
-        asked.roles = vec![read_only::create_role(client, &asked).await?];
-        asked.prefixes.clear();
+    if arguments.read_only_variables {
+        arguments.roles = vec![read_only::create_role(client, &arguments).await?];
+        arguments.prefixes.clear();
     }
 
-    let usage = how_to_use(&asked);
+    let usage = how_to_use(&arguments);
     let request = pb::CreateTokenRequest {
-        kind: asked.kind,
-        user: asked.name.unwrap_or_default(),
-        roles: asked.roles,
-        prefixes: asked.prefixes,
-        environments: asked.environments,
-        ttl_secs: asked.ttl,
-        uses: asked.uses,
-        reusable: asked.reusable,
-        forget_after_secs: asked.forget_after,
+        kind: arguments.kind,
+        user: arguments.name.unwrap_or_default(),
+        roles: arguments.roles,
+        prefixes: arguments.prefixes,
+        environments: arguments.environments,
+        ttl_secs: arguments.ttl,
+        uses: arguments.uses,
+        reusable: arguments.reusable,
+        forget_after_secs: arguments.forget_after,
     };
     let pb::CreatedToken { token, info } = client.create_token(&request).await?;
 
@@ -96,14 +97,14 @@ async fn create(client: &Client, mut asked: CreateToken, output: &mut Output) ->
 }
 
 /// Says what to do with a new token. A reusable one is for automation, and goes into an environment variable.
-fn how_to_use(asked: &CreateToken) -> String {
+fn how_to_use(arguments: &CreateToken) -> String {
     let machine = Machine::this();
-    let options = if asked.kind == "member" {
+    let options = if arguments.kind == "member" {
         machine.join_options()
     } else {
         ""
     };
-    match (asked.kind.as_str(), asked.reusable) {
+    match (arguments.kind.as_str(), arguments.reusable) {
         ("user", false) => "use it with `cfgctl login TOKEN`".to_owned(),
         ("user", true) => "set it as CFGSTORE_TOKEN".to_owned(),
         (_, false) => machine.fit(&format!(
@@ -113,7 +114,7 @@ fn how_to_use(asked: &CreateToken) -> String {
     }
 }
 
-fn row(token: &pb::TokenInfo) -> [String; 6] {
+fn table_row(token: &pb::TokenInfo) -> [String; 6] {
     // A maximum of 0 means that the uses are unlimited.
     let uses = match token.max_uses {
         0 => token.uses.to_string(),

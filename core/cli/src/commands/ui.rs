@@ -1,5 +1,5 @@
-//! `cfgctl ui` serves the web console on this machine, with its caller's rights. A browser gets in through an address with a
-//! secret code, which works once.
+//! `cfgctl ui` serves the web console on this machine, with its caller's rights. A browser gets in through an address
+//! with a secret code, which works once.
 
 mod browser;
 
@@ -19,7 +19,7 @@ use crate::output::Output;
 use crate::signals::Signals;
 
 /// How often a background job checks whether it has the terminal again.
-const BACKGROUND_PAUSE: Duration = Duration::from_millis(500);
+const TERMINAL_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub async fn run(client: &Client, ui: &Ui, output: &mut Output) -> Result<(), Failure> {
     let page = Page::load().map_err(|error| Failure::new(&error.to_string()))?;
@@ -45,8 +45,8 @@ pub async fn run(client: &Client, ui: &Ui, output: &mut Output) -> Result<(), Fa
     }
 
     let mut signals = Signals::new()?;
-    let mut lines = lines_of_stdin()?;
-    print_address(&console, output)?;
+    let mut lines = spawn_stdin_reader()?;
+    print_new_address(&console, output)?;
     if io::stdin().is_terminal() && !output.is_json() {
         output.line("An address works once. Press Enter for a new one, or Ctrl-C to stop.")?;
     }
@@ -62,7 +62,7 @@ pub async fn run(client: &Client, ui: &Ui, output: &mut Output) -> Result<(), Fa
         tokio::select! {
             // Serving never ends. Each line of input asks for a new address, and a signal stops the command.
             never = &mut serving => match never {},
-            Some(()) = lines.recv() => print_address(&console, output)?,
+            Some(()) = lines.recv() => print_new_address(&console, output)?,
             _ = signals.next() => return Ok(()),
         }
     }
@@ -70,7 +70,7 @@ pub async fn run(client: &Client, ui: &Ui, output: &mut Output) -> Result<(), Fa
 
 /// Opens the console in the user's browser, if there is one. It gets a code of its own, so the printed one stays valid.
 fn open_browser(console: &Local, output: &mut Output) -> Result<Option<NamedTempFile>, Failure> {
-    let Some(program) = browser::find() else {
+    let Some(program) = browser::find_program() else {
         return Ok(None);
     };
     match browser::open(&program, &console.new_address()?) {
@@ -84,7 +84,7 @@ fn open_browser(console: &Local, output: &mut Output) -> Result<Option<NamedTemp
     }
 }
 
-fn print_address(console: &Local, output: &mut Output) -> Result<(), Failure> {
+fn print_new_address(console: &Local, output: &mut Output) -> Result<(), Failure> {
     let address = console.new_address()?;
     output.print(
         format!("The console is at {address}"),
@@ -93,7 +93,7 @@ fn print_address(console: &Local, output: &mut Output) -> Result<(), Failure> {
 }
 
 /// Returns a channel that gets a message for each line of the standard input, until that ends.
-fn lines_of_stdin() -> io::Result<mpsc::Receiver<()>> {
+fn spawn_stdin_reader() -> io::Result<mpsc::Receiver<()>> {
     let (sender, lines) = mpsc::channel(1);
     std::thread::Builder::new().spawn(move || {
         // A background job that reads its terminal is stopped by SIGTTIN. With that signal blocked, the read only
@@ -104,7 +104,7 @@ fn lines_of_stdin() -> io::Result<mpsc::Receiver<()>> {
             match stdin.skip_until(b'\n') {
                 Ok(1..) if sender.blocking_send(()).is_ok() => {}
                 // The job is in the background, and may get the terminal back later.
-                Err(_) if stdin.is_terminal() => std::thread::sleep(BACKGROUND_PAUSE),
+                Err(_) if stdin.is_terminal() => std::thread::sleep(TERMINAL_POLL_INTERVAL),
                 _ => return,
             }
         }

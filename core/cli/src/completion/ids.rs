@@ -16,7 +16,7 @@ use crate::print::change_set::text::title;
 const MAX_IDS: usize = 100;
 
 /// Attaches the completion to the subcommands of `change` and `release`. `words` is the whole command line.
-pub fn attach(program: Command, words: &[String]) -> Command {
+pub fn add_id_completers(program: Command, words: &[String]) -> Command {
     let attach_ids = |group: &str, command: Command| {
         let words = words.to_vec();
         let states = applicable_states(group, command.get_name());
@@ -51,5 +51,9 @@ fn complete(words: &[String], states: &'static [ChangeSetState]) -> Vec<Completi
     let candidate = |set: &ChangeSet| {
         CompletionCandidate::new(set.id.to_string()).help(Some(printable(&title(set)).into_owned().into()))
     };
-    store::ask(words, list).iter().flatten().map(candidate).collect()
+    store::call_with_timeout(words, list)
+        .iter()
+        .flatten()
+        .map(candidate)
+        .collect()
 }

@@ -18,7 +18,7 @@ pub fn complete(words: &[String], typed: &OsStr) -> Vec<CompletionCandidate> {
     };
     let with_sizes = false;
     let list = async move |client: &Client| client.list_keys(&request, with_sizes).await;
-    let Some(page) = store::ask(words, list) else {
+    let Some(page) = store::call_with_timeout(words, list) else {
         return Vec::new();
     };
     let names = page.entries.iter().map(|entry| OsStr::from_bytes(&entry.name));

@@ -10,10 +10,10 @@ use clap::{Args, Command, FromArgMatches};
 use crate::arguments::Connection;
 
 /// How long the store may take. It is short, because the shell is frozen while it waits.
-const PATIENCE: Duration = Duration::from_millis(700);
+const CALL_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Makes a call to the store that the command line `words` selects. Returns `None` if it fails or takes too long.
-pub fn ask<T: Send + 'static>(
+pub fn call_with_timeout<T: Send + 'static>(
     words: &[String],
     call: impl AsyncFnOnce(&Client) -> Result<T> + Send + 'static,
 ) -> Option<T> {
@@ -21,11 +21,11 @@ pub fn ask<T: Send + 'static>(
     let (sender, receiver) = mpsc::channel();
     // A timeout of the client would not cover a file or a name lookup that blocks. The thread ends with the process.
     let _ = std::thread::Builder::new().spawn(move || sender.send(connect_and_call(&words, call)));
-    receiver.recv_timeout(PATIENCE).ok()?
+    receiver.recv_timeout(CALL_TIMEOUT).ok()?
 }
 
 fn connect_and_call<T>(words: &[String], call: impl AsyncFnOnce(&Client) -> Result<T>) -> Option<T> {
-    let mut connection = connection(words)?;
+    let mut connection = parse_connection_options(words)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -41,7 +41,7 @@ fn connect_and_call<T>(words: &[String], call: impl AsyncFnOnce(&Client) -> Resu
 }
 
 /// Parses the connection options of a command line whose other parts may be incomplete.
-fn connection(words: &[String]) -> Option<Connection> {
+fn parse_connection_options(words: &[String]) -> Option<Connection> {
     let command = Connection::augment_args(Command::new("cfgctl")).no_binary_name(true);
 
     // clap would refuse the whole line, so it gets only the options that it knows from `Connection`.
@@ -62,7 +62,7 @@ fn connection(words: &[String]) -> Option<Connection> {
         match known_option {
             Some(option) if option.get_action().takes_values() => {
                 let value = value.or_else(|| words.next().map(String::as_str))?;
-                options.push(format!("--{name}={}", with_home(value)));
+                options.push(format!("--{name}={}", expand_tilde(value)));
             }
             Some(_) => options.push(word.clone()),
             None => {}
@@ -79,7 +79,7 @@ fn connection(words: &[String]) -> Option<Connection> {
 }
 
 /// Expands a leading `~/`, as the shell would do when it runs the command.
-fn with_home(value: &str) -> String {
+fn expand_tilde(value: &str) -> String {
     match (value.strip_prefix("~/"), std::env::var("HOME")) {
         (Some(path), Ok(home)) => format!("{home}/{path}"),
         _ => value.to_owned(),

@@ -42,7 +42,7 @@ impl CommandLine {
                 },
                 ('$' | '`', _) => {
                     line.has_expansion = true;
-                    word.push_str(&variable(&mut characters).unwrap_or_else(|| character.into()));
+                    word.push_str(&read_variable_value(&mut characters).unwrap_or_else(|| character.into()));
                 }
                 _ => word.push(character),
             }
@@ -53,7 +53,7 @@ impl CommandLine {
 
     /// Returns the replacement that bash inserts: `end`, which is the typed end of this line, followed by `text`,
     /// escaped to suit the quoting at the cursor. Returns `None` if an open quotation cannot hold the text.
-    pub fn continued(&self, end: &str, text: &str) -> Option<String> {
+    pub fn append_escaped(&self, end: &str, text: &str) -> Option<String> {
         let mut result = if self.ends_with_backslash {
             end.strip_suffix('\\')?.to_owned()
         } else {
@@ -75,7 +75,7 @@ impl CommandLine {
 }
 
 /// Reads `NAME` or `{NAME}`, and returns the value of that environment variable, as for `--data-dir $HOME/store`.
-fn variable(characters: &mut Peekable<Chars<'_>>) -> Option<String> {
+fn read_variable_value(characters: &mut Peekable<Chars<'_>>) -> Option<String> {
     let has_braces = characters.next_if_eq(&'{').is_some();
     let is_in_name = |character: &char| character.is_ascii_alphanumeric() || *character == '_';
     let name: String = std::iter::from_fn(|| characters.next_if(is_in_name)).collect();

@@ -1,4 +1,4 @@
-//! Turns results into text and JSON. Nothing here calls the store or reads the host.
+//! Turns results into text and JSON. Nothing here calls the store.
 
 pub mod author;
 pub mod leased;

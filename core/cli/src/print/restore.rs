@@ -55,7 +55,7 @@ pub fn warn_of_users(restore: &cfgstore_backup::Restore, output: &mut Output) {
 /// Warns that sites return to the backup's variables. A restore on a new machine cannot compare these with the values
 /// on which the sites run, because only the sites' hosts know those.
 pub fn warn_of_unseen_hosts(restore: &cfgstore_backup::Restore, output: &mut Output) {
-    let names = environments(restore);
+    let names = format_environment_names(restore);
     if !names.is_empty() {
         output.warn(&format!(
             "warning: the sites of {names} return to the backup's values once their hosts reach this machine; if a variable has changed \
@@ -81,9 +81,9 @@ pub fn warn_of_unheard(restore: &cfgstore_backup::Restore, first: &Node, output:
     let state = restore.loaded.store.state();
     let users = state.auth().users().map(|(name, _)| name);
     // Each machine that has joined has a user, which is named after it.
-    let of_backup = users.filter_map(|user| user.strip_prefix(HOST_USER_PREFIX));
+    let backup_machines = users.filter_map(|user| user.strip_prefix(HOST_USER_PREFIX));
 
-    let mut names = BTreeSet::from_iter(of_backup.map(String::from));
+    let mut names = BTreeSet::from_iter(backup_machines.map(String::from));
     names.extend(first.machines_before_restore.keys().cloned());
     names.remove(&first.name);
     if !names.is_empty() && state.environments().next().is_some() {
@@ -98,7 +98,7 @@ pub fn warn_of_unheard(restore: &cfgstore_backup::Restore, first: &Node, output:
 /// Warns that a backup has no links, which give an environment's variables to a site's directory. That matters if this
 /// machine replaces one that served sites. Containers get their links from the entrypoint.
 pub fn warn_of_lost_links(restore: &cfgstore_backup::Restore, output: &mut Output) {
-    let names = environments(restore);
+    let names = format_environment_names(restore);
     let has_no_links = file::read(&file::path()).is_ok_and(|links| file::parse(&links).is_empty());
     if !names.is_empty() && has_no_links && matches!(Machine::this(), Machine::Host) {
         output.warn(&format!(
@@ -107,8 +107,7 @@ pub fn warn_of_lost_links(restore: &cfgstore_backup::Restore, output: &mut Outpu
     }
 }
 
-/// Lists the backup's environments, each of which holds one application's variables.
-fn environments(restore: &cfgstore_backup::Restore) -> String {
+fn format_environment_names(restore: &cfgstore_backup::Restore) -> String {
     let state = restore.loaded.store.state();
     listed(state.environments().map(ToString::to_string))
 }

@@ -24,7 +24,7 @@ pub fn is_sealed(value: &[u8]) -> bool {
 
 /// Returns whether a value is plaintext: neither sealed, nor the placeholder for one that `cfgctl redact` has
 /// destroyed.
-fn is_readable(value: &[u8]) -> bool {
+fn is_plaintext(value: &[u8]) -> bool {
     !is_sealed(value) && !is_placeholder(value)
 }
 
@@ -33,7 +33,7 @@ fn is_readable(value: &[u8]) -> bool {
 pub fn masked<const N: usize>(versions: [&Option<Bytes>; N]) -> [Option<Bytes>; N] {
     let is_secret = versions.into_iter().flatten().any(|value| is_sealed(value));
     versions.map(|version| match version {
-        Some(value) if is_secret && is_readable(value) => Some(HIDDEN_PLAINTEXT.into()),
+        Some(value) if is_secret && is_plaintext(value) => Some(HIDDEN_PLAINTEXT.into()),
         other => other.clone(),
     })
 }
@@ -68,7 +68,7 @@ pub fn mask_history(changes: &mut [HistoryChange], keyring: Option<&Keyring>) {
             continue;
         }
         for value in change.previous_value.iter_mut().chain([&mut change.value]) {
-            if is_readable(value) {
+            if is_plaintext(value) {
                 *value = HIDDEN_PLAINTEXT.into();
             }
         }
@@ -81,6 +81,6 @@ pub fn for_log(client: &Client, prefix: &[u8], difference: &KeyDifference) -> Ke
     cfgstore_write_warnings::without_likely_secrets(
         prefix,
         difference,
-        crate::clients::keyring_of(client).as_deref(),
+        crate::clients::loaded_keyring(client).as_deref(),
     )
 }

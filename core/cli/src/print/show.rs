@@ -17,9 +17,10 @@ use crate::print::secrets::{HIDDEN_PLAINTEXT, is_sealed, masked_difference};
 use crate::value::to_line;
 
 /// Values are truncated to this many characters.
-const MAX_SHOWN: usize = 120;
-/// If two values differ only beyond [`MAX_SHOWN`], they are shown from this many characters before the difference.
-const CONTEXT: usize = 40;
+const MAX_VALUE_CHARS: usize = 120;
+/// If two values differ only beyond [`MAX_VALUE_CHARS`], they are shown from this many characters before the
+/// difference.
+const CONTEXT_CHARS: usize = 40;
 
 /// Output style. Colours are used only on a terminal.
 pub struct DifferenceStyle {
@@ -45,21 +46,24 @@ impl DifferenceStyle {
         }
     }
 
-    fn abridged(&self, text: String) -> String {
+    fn truncate_if_abridged(&self, text: String) -> String {
         if self.is_unabridged { text } else { truncate(&text) }
     }
 
     /// Formats `before → after`. If cutting would hide the first difference, both texts begin shortly before it.
-    fn before_and_after(&self, before: String, after: String) -> String {
+    fn format_change(&self, before: String, after: String) -> String {
         let common_chars = before
             .chars()
             .zip(after.chars())
             .take_while(|(old, new)| old == new)
             .count();
-        let would_cut_difference = !self.is_unabridged && common_chars >= MAX_SHOWN && before != after;
-        let excerpt = |text: String| match text.char_indices().nth(common_chars.saturating_sub(CONTEXT)) {
+        let would_cut_difference = !self.is_unabridged && common_chars >= MAX_VALUE_CHARS && before != after;
+        let excerpt = |text: String| match text
+            .char_indices()
+            .nth(common_chars.saturating_sub(CONTEXT_CHARS))
+        {
             Some((at, _)) if would_cut_difference => format!("…{}", truncate(&text[at..])),
-            _ => self.abridged(text),
+            _ => self.truncate_if_abridged(text),
         };
         format!("{} → {}", excerpt(before), excerpt(after))
     }
@@ -69,7 +73,7 @@ impl DifferenceStyle {
         if self.is_unabridged && !is_sealed(bytes) && bytes != HIDDEN_PLAINTEXT {
             to_line(bytes)
         } else {
-            whole_bytes(bytes)
+            format_bytes_in_full(bytes)
         }
     }
 
@@ -78,12 +82,12 @@ impl DifferenceStyle {
         if self.is_unabridged {
             printable(&value.to_json()).into_owned()
         } else {
-            whole(value)
+            format_in_full(value)
         }
     }
 
     /// Returns the old and the new document, if the change can be shown path by path.
-    fn documents(&self, difference: &KeyDifference) -> Option<(Value, Value)> {
+    fn diffable_documents(&self, difference: &KeyDifference) -> Option<(Value, Value)> {
         let (old, new) = difference.documents()?;
 
         // An encrypted value, and the placeholder for one that `cfgctl redact` has destroyed, are JSON objects too. But
@@ -117,12 +121,12 @@ impl DifferenceStyle {
     /// Prints the difference for one key.
     pub fn change(&self, output: &mut Output, difference: &KeyDifference) -> io::Result<()> {
         let no_prefix = b"";
-        self.change_below(output, no_prefix, difference)
+        self.print_change_with_prefix(output, no_prefix, difference)
     }
 
     /// Like [`DifferenceStyle::change`], for a key that is named without its prefix. The change of a feature flag is
     /// described in words, and its values follow only if the words leave something out.
-    pub fn change_below(
+    pub fn print_change_with_prefix(
         &self,
         output: &mut Output,
         prefix: &[u8],
@@ -160,11 +164,11 @@ impl DifferenceStyle {
     /// Prints the old and the new value of a key, path by path if both are documents.
     fn print_values(&self, output: &mut Output, difference: &KeyDifference) -> io::Result<()> {
         let key = to_line(&difference.key);
-        let shown = |bytes: &[u8]| self.abridged(self.format_stored(bytes));
+        let shown = |bytes: &[u8]| self.truncate_if_abridged(self.format_stored(bytes));
         match (&difference.before, &difference.after) {
             (None, Some(after)) => self.print_line(output, "", '+', &format!("{key}: {}", shown(after))),
             (Some(before), None) => self.print_line(output, "", '-', &format!("{key}: {}", shown(before))),
-            (Some(before), Some(after)) => match self.documents(difference) {
+            (Some(before), Some(after)) => match self.diffable_documents(difference) {
                 Some((old, new)) => self.print_paths(output, &key, &old, &new),
                 None => self.print_line(
                     output,
@@ -172,7 +176,7 @@ impl DifferenceStyle {
                     '~',
                     &format!(
                         "{key}: {}",
-                        self.before_and_after(self.format_stored(before), self.format_stored(after))
+                        self.format_change(self.format_stored(before), self.format_stored(after))
                     ),
                 ),
             },
@@ -185,7 +189,7 @@ impl DifferenceStyle {
         let text = format!(
             "{}: (no longer kept) → {}",
             to_line(key),
-            self.abridged(self.format_stored(after))
+            self.truncate_if_abridged(self.format_stored(after))
         );
         self.print_line(output, "", '~', &text)
     }
@@ -203,7 +207,7 @@ impl DifferenceStyle {
                 '~',
                 &format!(
                     "{key}: {}",
-                    self.before_and_after(self.format_part(old), self.format_part(new))
+                    self.format_change(self.format_part(old), self.format_part(new))
                 ),
             );
         }
@@ -223,13 +227,16 @@ impl DifferenceStyle {
                     '~',
                     format!(
                         "{path}: {}",
-                        self.before_and_after(self.format_part(before), self.format_part(after))
+                        self.format_change(self.format_part(before), self.format_part(after))
                     ),
                 ),
-                (None, Some(after)) => ('+', format!("{path}: {}", self.abridged(self.format_part(after)))),
+                (None, Some(after)) => (
+                    '+',
+                    format!("{path}: {}", self.truncate_if_abridged(self.format_part(after))),
+                ),
                 (Some(before), None) => (
                     '-',
-                    format!("{path}: {}", self.abridged(self.format_part(before))),
+                    format!("{path}: {}", self.truncate_if_abridged(self.format_part(before))),
                 ),
                 (None, None) => continue,
             };
@@ -260,21 +267,21 @@ fn is_reordered(old: &Value, new: &Value) -> bool {
 }
 
 /// Like [`shown`], for a value as it is stored.
-pub fn shown_bytes(bytes: &[u8]) -> String {
-    truncate(&whole_bytes(bytes))
+pub fn format_bytes_truncated(bytes: &[u8]) -> String {
+    truncate(&format_bytes_in_full(bytes))
 }
 
 /// Formats a value on one line, hiding sealed values.
 pub fn shown(value: &Value) -> String {
-    truncate(&whole(value))
+    truncate(&format_in_full(value))
 }
 
-fn whole_bytes(bytes: &[u8]) -> String {
-    Value::of_stored(bytes).map_or_else(|_| to_line(bytes), |value| whole(&value))
+fn format_bytes_in_full(bytes: &[u8]) -> String {
+    Value::of_stored(bytes).map_or_else(|_| to_line(bytes), |value| format_in_full(&value))
 }
 
 /// Formats a value without cutting it. A sealed variable shows only the names of the variables that it refers to.
-fn whole(value: &Value) -> String {
+fn format_in_full(value: &Value) -> String {
     match value.to_json() {
         json if json.as_bytes() == HIDDEN_PLAINTEXT => "<hidden plaintext>".to_owned(),
         json if value.is_sealed() => match Stored::parse(json.as_bytes()) {
@@ -289,7 +296,7 @@ fn whole(value: &Value) -> String {
 
 fn truncate(text: &str) -> String {
     let text = printable(text);
-    match text.char_indices().nth(MAX_SHOWN) {
+    match text.char_indices().nth(MAX_VALUE_CHARS) {
         Some((at, _)) => format!("{}…", &text[..at]),
         None => text.into_owned(),
     }

@@ -3,8 +3,6 @@
 //! The crate `cfgstore_write_warnings` finds likely mistakes by comparing the new values with the store. This module
 //! gives it the reads that it needs, and decides what a warning does. Normally it is only printed. With --strict it
 //! prevents the write, and some kinds make a user at a terminal confirm.
-//!
-//! A change set is a stored proposal of writes, which may be scheduled. A sealed value is an encrypted one.
 
 use std::collections::HashMap;
 
@@ -17,13 +15,12 @@ use cfgstore_write_warnings::{
     EarlierEdit, PlannedWrite, StoreBeforeWrite, Warning, WarningKind, WriterStore, check,
 };
 
-use crate::clients::keyring_of;
+use crate::clients::loaded_keyring;
 use crate::failure::is_outage;
 pub use crate::print::warnings as print;
 use crate::question::{confirm_warning, is_typed_at_shell};
 
-/// As a revision, this stands for the present state of the store.
-const PRESENT: i64 = 0;
+const LATEST_REVISION: i64 = 0;
 
 /// The writes of one command, and how their warnings are treated.
 pub struct WriteCheck<'a> {
@@ -33,8 +30,9 @@ pub struct WriteCheck<'a> {
     pub is_strict: bool,
     /// The kinds of warnings that the user of a terminal must confirm. For compatibility, a command that has been
     /// released must not get a new question.
-    pub asks_about: &'a [WarningKind],
-    /// Whether the writes are proposed as a change set. The server then reports the keys' scheduled changes itself.
+    pub kinds_to_confirm: &'a [WarningKind],
+    /// Whether the writes are proposed for review, as a change set. The server then reports the keys' scheduled changes
+    /// itself.
     pub is_change_set: bool,
     /// Whether the writes are meant to change a scheduled key, so that its schedule deserves no warning.
     pub is_amendment: bool,
@@ -50,7 +48,7 @@ impl<'a> WriteCheck<'a> {
             client,
             writes,
             is_strict,
-            asks_about: &[],
+            kinds_to_confirm: &[],
             is_change_set: false,
             is_amendment: false,
             temporary: Vec::new(),
@@ -58,7 +56,7 @@ impl<'a> WriteCheck<'a> {
         }
     }
 
-    /// Checks the writes of a transaction, sealed as the client will seal them.
+    /// Checks the writes of a transaction, encrypted as the client will encrypt them.
     pub fn of_txn(client: &'a Client, txn: &Txn, is_strict: bool) -> Result<WriteCheck<'a>, Error> {
         let writes = txn.values().map(|(key, value, expires)| {
             let keyring = client.options().keyring.as_ref();
@@ -105,7 +103,7 @@ impl<'a> WriteCheck<'a> {
     /// Runs `write`, unless the user declines or --strict refuses it.
     pub async fn write<T, E: From<Error>>(&self, write: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         // A failed check fails the command only if a warning could have stopped the write.
-        let warnings = match self.warnings(PRESENT).await {
+        let warnings = match self.warnings(LATEST_REVISION).await {
             Err(error) if self.may_prevent_write() => return Err(error.into()),
             warnings => warnings.unwrap_or_default(),
         };
@@ -114,7 +112,7 @@ impl<'a> WriteCheck<'a> {
 
         let has_question = warnings
             .iter()
-            .any(|warning| self.asks_about.contains(&warning.kind))
+            .any(|warning| self.kinds_to_confirm.contains(&warning.kind))
             && is_typed_at_shell();
         if !has_question {
             // The warnings follow only a successful write, because they would distract from the cause of a failure.
@@ -130,7 +128,10 @@ impl<'a> WriteCheck<'a> {
     ///
     /// If a warning could prevent the write, the check still comes first. `write` yields the revision that it has
     /// created.
-    pub async fn write_at_once(&self, write: impl Future<Output = Result<i64, Error>>) -> Result<i64, Error> {
+    pub async fn write_then_check(
+        &self,
+        write: impl Future<Output = Result<i64, Error>>,
+    ) -> Result<i64, Error> {
         if self.may_prevent_write() {
             return self.write(write).await;
         }
@@ -141,7 +142,7 @@ impl<'a> WriteCheck<'a> {
 
     /// Returns whether a warning could prevent the write. Otherwise a failed check only costs the warnings.
     fn may_prevent_write(&self) -> bool {
-        self.is_strict || (!self.asks_about.is_empty() && is_typed_at_shell())
+        self.is_strict || (!self.kinds_to_confirm.is_empty() && is_typed_at_shell())
     }
 
     /// Checks and warns like [`WriteCheck::write`], but writes nothing. It is for a dry run, or a caller that writes
@@ -156,37 +157,37 @@ impl<'a> WriteCheck<'a> {
             return Ok(Vec::new());
         }
 
-        let (mut facts, timelines) = tokio::try_join!(
+        let (mut store, timelines) = tokio::try_join!(
             StoreBeforeWrite::read(self, &self.writes, revision),
-            self.timelines(revision)
+            self.read_timelines(revision)
         )?;
-        facts.timelines = timelines.unwrap_or_default();
-        facts.edits = self.edits.clone();
-        facts.is_change_set = self.is_change_set;
-        facts.temporary = self.temporary.clone();
+        store.timelines = timelines.unwrap_or_default();
+        store.edits = self.edits.clone();
+        store.is_change_set = self.is_change_set;
+        store.temporary = self.temporary.clone();
 
         // The keyring is loaded only if needed, because that may run an external program. A rollback of unencrypted
         // values must not wait for it.
         let may_be_secret =
             |write: &PlannedWrite| !write.is_from_store || write.value.as_deref().is_some_and(is_envelope);
-        let needs_keyring = self.writes.iter().any(may_be_secret) || !facts.timelines.is_empty();
+        let needs_keyring = self.writes.iter().any(may_be_secret) || !store.timelines.is_empty();
         let keyring = if needs_keyring {
-            keyring_of(self.client)
+            loaded_keyring(self.client)
         } else {
             None
         };
-        Ok(check(&self.writes, &facts, keyring.as_deref()))
+        Ok(check(&self.writes, &store, keyring.as_deref()))
     }
 
     /// Asks the server how scheduled change sets will change the written keys later.
-    async fn timelines(&self, revision: i64) -> Result<Option<Vec<Timeline>>, Error> {
+    async fn read_timelines(&self, revision: i64) -> Result<Option<Vec<Timeline>>, Error> {
         // A proposal gets its timelines in the server's response, so only --strict needs them beforehand. An amendment
         // is meant to change scheduled keys, and needs none.
         if (self.is_change_set && !self.is_strict) || self.is_amendment {
             return Ok(None);
         }
 
-        let is_already_written = revision != PRESENT;
+        let is_already_written = revision != LATEST_REVISION;
         if is_already_written {
             let keys = Vec::from_iter(self.writes.iter().map(|write| write.key.clone()));
             return unless_refused(self.client.pending_steps(keys.into_iter()).await);

@@ -12,20 +12,20 @@ use cfgstore_join::pb::{ClusterStatus, ClusterStatusRequest};
 use cfgstore_os::Machine;
 use serde_json::{Value, json};
 
-use crate::joined::{JoinedHost, ON_A_MEMBER};
+use crate::joined::{JoinedHost, RUN_STATUS_ON_MEMBER};
 
-const ASK_EACH: &str = "run `cfgctl endpoint health --cluster`";
+const CHECK_EACH_ENDPOINT: &str = "run `cfgctl endpoint health --cluster`";
 /// The shortest timeout for a verdict. The member that gives it waits two seconds for the others.
-const MIN_TIMEOUT: Duration = Duration::from_secs(3);
+const MIN_STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asks a member for its verdict, and for nothing else.
 ///
 /// [`find`] also asks the local server for its agent status. That request has side effects on a member: it starts a
 /// mirror (a copy of the keys in shared memory), and then counts as an application host.
 pub async fn ask_members(client: &Client) -> Result<ClusterStatus> {
-    let mut patient = client.options().clone();
-    patient.call_timeout = patient.call_timeout.max(MIN_TIMEOUT);
-    Client::new(patient)?
+    let mut options = client.options().clone();
+    options.call_timeout = options.call_timeout.max(MIN_STATUS_TIMEOUT);
+    Client::new(options)?
         .cluster_status(&ClusterStatusRequest {})
         .await
 }
@@ -47,9 +47,11 @@ pub async fn find(client: &Client) -> Result<ClusterStatus> {
 
     // A verdict, or any other error, is final. These two errors lead to the partial verdict below.
     let (limitation, remedy) = match ask_members(client).await {
-        Err(error) if error.kind == ErrorKind::Denied => ("only administrators see more", ON_A_MEMBER),
+        Err(error) if error.kind == ErrorKind::Denied => {
+            ("only administrators see more", RUN_STATUS_ON_MEMBER)
+        }
         Err(error) if error.kind == ErrorKind::Unsupported => {
-            ("an older server reports no details", ASK_EACH)
+            ("an older server reports no details", CHECK_EACH_ENDPOINT)
         }
         result => return result,
     };

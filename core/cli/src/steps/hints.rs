@@ -4,6 +4,8 @@
 //! listings of keys, which omit what the caller may not read and so cause no denials. With `--json` there are no hints,
 //! as programs parse that stream.
 
+mod wording;
+
 use std::ffi::OsStr;
 use std::path::Path;
 use std::process::ExitCode;
@@ -14,34 +16,34 @@ use cfgstore_client::paths::path;
 use cfgstore_client::{Client, Error, ErrorKind};
 use cfgstore_common::closest;
 
+use self::wording::Hint;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::is_open_ended;
-use crate::stderr::hint;
-use crate::value::quoted;
+use crate::stderr;
 
 /// The most names that one listing of a folder fetches.
-const PAGE_NAMES: u32 = 1_024;
+const MAX_NAMES_PER_LISTING: u32 = 1_024;
 /// The most fields of a JSON object that a hint lists.
 const MAX_SHOWN_MEMBERS: usize = 10;
 
-/// Reports a failure that is due to a missing key, with hints. `for_prefix` says what to do if it is a prefix.
+/// Reports a failure that is due to a missing key, with hints. `prefix_advice` says what to do if it is a prefix.
 pub async fn report(
     client: &Client,
     failure: Failure,
     key: &str,
-    for_prefix: &str,
+    prefix_advice: &str,
     output: &Output,
 ) -> ExitCode {
     let code = failure.report(output.is_json());
     if !output.is_json() {
-        about_key(client, key, for_prefix).await;
+        suggest_for_missing_key(client, key, prefix_advice).await;
     }
     code
 }
 
 /// Reports that no key has a prefix, with hints.
-pub async fn report_empty(client: &Client, prefix: &str, output: &Output) -> ExitCode {
+pub async fn report_empty_prefix(client: &Client, prefix: &str, output: &Output) -> ExitCode {
     let error = Error::new(ErrorKind::NotFound, format!("no key begins with {prefix:?}"));
     let code = Failure::from(error).report(output.is_json());
     if !output.is_json() {
@@ -50,23 +52,29 @@ pub async fn report_empty(client: &Client, prefix: &str, output: &Output) -> Exi
     code
 }
 
-/// Prints what a missing key may have been meant to be. `for_prefix` says what to do if it is a prefix.
-pub async fn about_key(client: &Client, key: &str, for_prefix: &str) {
-    let mut search = suggestions(client);
+/// Prints what a missing key may have been meant to be. `prefix_advice` says what to do if it is a prefix.
+pub async fn suggest_for_missing_key(client: &Client, key: &str, prefix_advice: &str) {
+    let mut search = similar_name_search(client);
     let folder = as_folder(key);
     within_timeout(client, async {
         if search.has_keys(&folder).await {
-            hint_at_folder(&folder, for_prefix);
+            print_hint(Hint::IsFolder {
+                folder: &folder,
+                advice: prefix_advice,
+            });
         } else if let Some(meant) = search.similar(key).await.filter(|meant| meant != key) {
             if meant.ends_with('/') {
-                hint_at_folder(&meant, for_prefix);
+                print_hint(Hint::IsFolder {
+                    folder: &meant,
+                    advice: prefix_advice,
+                });
             } else {
-                hint(&format!("did you mean {meant:?}?"));
+                stderr::hint(&format!("did you mean {meant:?}?"));
             }
         } else if key.ends_with('/') {
-            hint(&format!(
-                "a name that ends in a slash is usually a prefix, but no key was found below it; {for_prefix}"
-            ));
+            print_hint(Hint::EmptyFolder {
+                advice: prefix_advice,
+            });
         }
     })
     .await;
@@ -74,39 +82,37 @@ pub async fn about_key(client: &Client, key: &str, for_prefix: &str) {
 
 /// Prints what a prefix without keys may have been meant to be.
 pub async fn about_prefix(client: &Client, prefix: &str) {
-    if let Some(question) = did_you_mean(client, prefix).await {
-        hint(&question);
+    if let Some(suggestion) = find_similar_name(client, prefix).await {
+        stderr::hint(&suggestion);
     }
 }
 
 /// Warns of a valid key or prefix that selects nothing, if a similar one exists.
-pub async fn about_unmatched(client: &Client, name: &str, output: &mut Output) {
+pub async fn warn_if_unmatched(client: &Client, name: &str, output: &mut Output) {
     if !output.is_json()
-        && let Some(question) = did_you_mean(client, name).await
+        && let Some(suggestion) = find_similar_name(client, name).await
     {
         output.warn(&format!("warning: no key matches {name:?}"));
-        hint(&question);
+        stderr::hint(&suggestion);
     }
 }
 
 /// Returns a hint that names a similar key or folder.
-pub async fn did_you_mean(client: &Client, name: &str) -> Option<String> {
-    let meant = within_timeout(client, suggestions(client).similar(name)).await??;
+pub async fn find_similar_name(client: &Client, name: &str) -> Option<String> {
+    let meant = within_timeout(client, similar_name_search(client).similar(name)).await??;
     (meant != name).then(|| format!("did you mean {meant:?}?"))
 }
 
 /// Prints a hint if a layer (a prefix from which keys are read) such as `/shop` was probably meant to be `/shop/`.
 /// Returns whether it did.
-pub async fn about_layers(client: &Client, layers: &[&str]) -> bool {
-    let mut search = suggestions(client);
+pub async fn suggest_slash_for_layers(client: &Client, layers: &[&str]) -> bool {
+    let mut search = similar_name_search(client);
     let mut is_printed = false;
     within_timeout(client, async {
         for layer in layers.iter().filter(|layer| is_open_ended(layer)) {
             let folder = as_folder(layer);
             if search.has_keys(&folder).await {
-                hint(&format!(
-                    "did you mean the layer {folder:?}, with a slash at its end?"
-                ));
+                print_hint(Hint::LayerLacksSlash { folder: &folder });
                 is_printed = true;
             }
         }
@@ -116,12 +122,10 @@ pub async fn about_layers(client: &Client, layers: &[&str]) -> bool {
 }
 
 /// Prints a hint if the new key of `cp` or `mv` is named like a folder that has keys.
-pub async fn about_folder(client: &Client, folder: &str) {
+pub async fn point_out_same_named_folder(client: &Client, folder: &str) {
     within_timeout(client, async {
-        if suggestions(client).has_keys(folder).await {
-            hint(&format!(
-                "the new key is beside the folder {folder:?}, not in it; to put it there, end the target with /"
-            ));
+        if similar_name_search(client).has_keys(folder).await {
+            print_hint(Hint::KeyBesideFolder { folder });
         }
     })
     .await;
@@ -129,8 +133,8 @@ pub async fn about_folder(client: &Client, folder: &str) {
 
 /// Prints a hint if a watched name is no key but a prefix. A key that merely does not exist yet gets none, because the
 /// user may be waiting for it.
-pub async fn about_watched(client: &Client, key: &str) {
-    let mut search = suggestions(client);
+pub async fn suggest_prefix_watch(client: &Client, key: &str) {
+    let mut search = similar_name_search(client);
     let folder = as_folder(key);
     within_timeout(client, async {
         // There is nothing to say if the listing fails, or if the key exists.
@@ -142,16 +146,19 @@ pub async fn about_watched(client: &Client, key: &str) {
         }
 
         if search.has_keys(&folder).await {
-            hint_at_folder(&folder, "add --prefix to watch them");
+            print_hint(Hint::IsFolder {
+                folder: &folder,
+                advice: "add --prefix to watch them",
+            });
         } else if key.ends_with('/') {
-            hint("this watches one key; add --prefix to watch the keys below it");
+            print_hint(Hint::WatchLacksPrefix);
         }
     })
     .await;
 }
 
 /// Prints the first segment of a path that the document of `key` lacks. The hint names members, but shows no value.
-pub fn about_path(key: &str, document: &[u8], path: &[u8]) {
+pub fn explain_missing_path(key: &str, document: &[u8], path: &[u8]) {
     let Ok(document) = Value::of_stored(document) else {
         return;
     };
@@ -163,25 +170,24 @@ pub fn about_path(key: &str, document: &[u8], path: &[u8]) {
             Value::Object(members) => match members.iter().find(|(member, _)| *member == name) {
                 Some((_, member)) => member,
                 None => {
-                    return hint(&format!(
-                        "{reached:?} has no field {name:?}; {}",
-                        suggest_member(&name, members)
-                    ));
+                    return print_hint(Hint::MissingField {
+                        parent: &reached,
+                        name: &name,
+                        suggestion: &suggest_member(&name, members),
+                    });
                 }
             },
             Value::Array(items) => match path::index(&segment).and_then(|index| items.get(index)) {
                 Some(item) => item,
                 None => {
-                    return hint(&format!(
-                        "{reached:?} is a list of {} items, numbered from 0",
-                        items.len()
-                    ));
+                    return print_hint(Hint::IndexOutOfRange {
+                        path: &reached,
+                        len: items.len(),
+                    });
                 }
             },
             _ => {
-                return hint(&format!(
-                    "{reached:?} exists, but is neither an object nor a list"
-                ));
+                return print_hint(Hint::IsScalar { path: &reached });
             }
         };
         reached.extend([".", &name]);
@@ -207,16 +213,14 @@ fn suggest_member(name: &str, members: &[(String, Value)]) -> String {
 }
 
 /// Prints a hint if a literal value is the name of a file, because the user has probably forgotten the `@`.
-pub fn about_value(argument: &OsStr) {
+pub fn suggest_at_sign_for_file(argument: &OsStr) {
     let text = argument.to_string_lossy();
     let is_literal = text != "-" && !text.starts_with('@');
     if is_literal
         && serde_json::from_str::<serde::de::IgnoredAny>(&text).is_err()
         && Path::new(argument).is_file()
     {
-        hint(&format!(
-            "the value is the name of a file; to store the file's content, write @{text}"
-        ));
+        print_hint(Hint::ValueIsFileName { text: &text });
     }
 }
 
@@ -228,8 +232,8 @@ async fn within_timeout<T>(client: &Client, hints: impl Future<Output = T>) -> O
 }
 
 /// Returns a search for similar names, which lists the store one folder at a time.
-fn suggestions(client: &Client) -> Suggestions<impl AsyncFnMut(&str, u32) -> Option<Vec<String>>> {
-    Suggestions::new(PAGE_NAMES, async move |prefix: &str, limit| {
+fn similar_name_search(client: &Client) -> Suggestions<impl AsyncFnMut(&str, u32) -> Option<Vec<String>>> {
+    Suggestions::new(MAX_NAMES_PER_LISTING, async move |prefix: &str, limit| {
         let request = ListKeysRequest {
             prefix: prefix.to_owned().into(),
             limit,
@@ -250,9 +254,6 @@ pub fn as_folder(name: &str) -> String {
     format!("{}/", name.strip_suffix('/').unwrap_or(name))
 }
 
-fn hint_at_folder(folder: &str, advice: &str) {
-    hint(&format!(
-        "there are keys below {folder:?}, which `cfgctl ls {}` lists; {advice}",
-        quoted(folder)
-    ));
+fn print_hint(hint: Hint<'_>) {
+    stderr::hint(&hint.to_string());
 }

@@ -1,17 +1,18 @@
 //! Warns of the access and the knowledge that outlast a deleted user: tokens, invitations, revealed secrets and shared
 //! passwords. etcd and older servers record none of these, so a failed call counts as an empty list.
 
+mod wording;
+
 use std::collections::BTreeSet;
 
 use cfgstore_client::Client;
-use cfgstore_common::listed;
 use cfgstore_join::{now, pb};
 
-use crate::value::quoted;
+use self::wording::RemainingAccess;
 
 /// Returns whether the recorded author of an action could be any of several people: it is unknown, `root`, or a unix
 /// account. Every command under sudo is recorded like that.
-fn is_shared(author: &str) -> bool {
+fn is_shared_account(author: &str) -> bool {
     author.is_empty() || is_user(author, "root") || author.starts_with("unix:")
 }
 
@@ -24,26 +25,21 @@ fn is_user(author: &str, user: &str) -> bool {
 
 /// Returns a warning for each thing that the user may have left behind.
 pub async fn left_behind(client: &Client, user: &str, was_administrator: bool) -> Vec<String> {
-    [
-        tokens(client, user).await,
-        invitations(client, user).await,
-        reveals(client, user).await,
-        Vec::from_iter(was_administrator.then(|| passwords(user))),
-    ]
-    .concat()
+    let mut found = find_tokens(client, user).await;
+    found.extend(find_invitations(client, user).await);
+    found.extend(find_revealed_secrets(client, user).await);
+    // Nothing records who has created a user, or has seen its password. So an administrator may know any of them.
+    if was_administrator {
+        found.push(RemainingAccess::Passwords);
+    }
+    found
+        .into_iter()
+        .map(|access| wording::describe(user, access))
+        .collect()
 }
 
-/// Returns the warning for a former administrator. It is about all passwords, because nothing records who has created a
-/// user, or has seen its password.
-fn passwords(user: &str) -> String {
-    format!(
-        "{user} was an administrator, and may know other passwords, such as that of the console's first user; review `cfgctl user list`, \
-         and change each shared password with `cfgctl user passwd NAME`"
-    )
-}
-
-/// Warns of the tokens for others that the user has created, or may have created under a shared name.
-async fn tokens(client: &Client, user: &str) -> Vec<String> {
+/// Finds the tokens for others that the user has created, or may have created under a shared name.
+async fn find_tokens(client: &Client, user: &str) -> Vec<RemainingAccess> {
     let mut tokens = client
         .tokens(&pb::ListTokensRequest {})
         .await
@@ -52,71 +48,53 @@ async fn tokens(client: &Client, user: &str) -> Vec<String> {
     // An expired token still matters if it was used, because the logins from it outlast its expiry.
     tokens.retain(|token| token.user != user && (token.expires > now() || token.uses > 0));
 
-    let mut warnings = Vec::new();
-    let mut of_unknown_creator = Vec::new();
+    let mut found = Vec::new();
+    let mut with_unknown_creator = Vec::new();
     for token in tokens {
-        let id = &token.id;
         if is_user(&token.creator, user) {
-            let used = match token.kind.as_str() {
-                "host" | "member" if token.uses > 0 => {
-                    ", and check in `cfgctl cluster status` who has joined with it"
-                }
-                _ => "",
-            };
-            warnings.push(format!(
-                "{user} created the {} token {id}; end it with `cfgctl token revoke {id}`{used}",
-                token.kind
-            ));
-        } else if is_shared(&token.creator) {
-            of_unknown_creator.push(token.id);
+            found.push(RemainingAccess::Token(Box::new(token)));
+        } else if is_shared_account(&token.creator) {
+            with_unknown_creator.push(token.id);
         }
     }
 
-    if !of_unknown_creator.is_empty() {
-        warnings.push(format!(
-            "{user} may have created these tokens, whose creator is unknown or used sudo: {}; review them in `cfgctl token list`",
-            listed(of_unknown_creator)
-        ));
+    if !with_unknown_creator.is_empty() {
+        found.push(RemainingAccess::PossibleTokens(with_unknown_creator));
     }
-    warnings
+    found
 }
 
-/// Warns of the open invitations (links that create a user) whose link the user has, or may have.
-async fn invitations(client: &Client, user: &str) -> Vec<String> {
-    let found = client
+/// Finds the open invitations (links that create a user) whose link the user has, or may have.
+async fn find_invitations(client: &Client, user: &str) -> Vec<RemainingAccess> {
+    let response = client
         .invitations(&pb::ListInvitationsRequest {})
         .await
         .unwrap_or_default();
 
-    let mut warnings = Vec::new();
-    let mut of_unknown_creator = Vec::new();
-    for invitation in found
+    let mut found = Vec::new();
+    let mut with_unknown_creator = Vec::new();
+    for invitation in response
         .invitations
         .into_iter()
         .filter(|invitation| invitation.state == "open")
     {
         if is_user(&invitation.invited_by, user) {
-            warnings.push(format!(
-                "{user} has the link of an open invitation; end it with `cfgctl invite revoke {}`",
-                quoted(invitation.user)
-            ));
-        } else if is_shared(&invitation.invited_by) && invitation.user != user {
-            of_unknown_creator.push(invitation.user);
+            found.push(RemainingAccess::Invitation {
+                invitee: invitation.user,
+            });
+        } else if is_shared_account(&invitation.invited_by) && invitation.user != user {
+            with_unknown_creator.push(invitation.user);
         }
     }
 
-    if !of_unknown_creator.is_empty() {
-        warnings.push(format!(
-            "with sudo, {user} may have created the open invitations of {}; review them in `cfgctl invite list`",
-            listed(of_unknown_creator)
-        ));
+    if !with_unknown_creator.is_empty() {
+        found.push(RemainingAccess::PossibleInvitations(with_unknown_creator));
     }
-    warnings
+    found
 }
 
-/// Warns of the secrets that the server has decrypted for the user. It names each environment (an application's set of
-/// variables) that they belong to.
-async fn reveals(client: &Client, user: &str) -> Vec<String> {
+/// Finds the secrets that the server has decrypted for the user.
+async fn find_revealed_secrets(client: &Client, user: &str) -> Vec<RemainingAccess> {
     let request = pb::ListRevealsRequest {
         // The empty name selects all environments.
         environment: String::new(),
@@ -125,20 +103,14 @@ async fn reveals(client: &Client, user: &str) -> Vec<String> {
     let revealed = client.reveals(&request).await.unwrap_or_default().reveals;
     let mut environments = BTreeSet::from_iter(revealed.into_iter().map(|reveal| reveal.environment));
 
-    let mut warnings = Vec::new();
+    let mut found = Vec::new();
 
     // A record without an environment stands for the recovery key, which decrypts the secrets of all environments.
     if environments.remove("") {
-        warnings.push(format!(
-            "{user} has saved the recovery key; replace it with `cfgctl env rotate --master FILE`"
-        ));
+        found.push(RemainingAccess::RecoveryKey);
     }
     if !environments.is_empty() {
-        warnings.push(format!(
-            "{user} has revealed secrets of {}; change those that `cfgctl env access --reveals --person {}` lists",
-            listed(environments),
-            quoted(user)
-        ));
+        found.push(RemainingAccess::RevealedSecrets(environments));
     }
-    warnings
+    found
 }

@@ -22,16 +22,16 @@ use crate::failure::Failure;
 use cfgstore_site::access::Account;
 
 /// The shortest timeout of a call. It is long, because a new member may have to receive a large store.
-const TIMEOUT: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(50);
-const MAX_RETRIES: usize = 200;
+const MIN_CALL_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_CALL_RETRIES: usize = 200;
 
 fn is_server_restarting(error: &Error) -> bool {
     error.code == Some(ErrorCode::Disconnected)
 }
 
 /// Removes the socket and the method from an error's message, where they would only hide the cause.
-fn without_preamble(error: Error) -> Error {
+fn strip_call_details(error: Error) -> Error {
     let mut message = match error.kind {
         ErrorKind::Unsupported => cause!("the running cfgstored is too old").hint("upgrade and restart it"),
         _ => error.without_call(),
@@ -55,8 +55,8 @@ pub fn host_paths(connection: &Connection) -> Result<HostPaths, Failure> {
     })
 }
 
-/// If root runs the command, switches to the unix user who owns the store. That user controls the files and symbolic links
-/// in the data directory, so root must not touch them with its own rights.
+/// If root runs the command, switches to the unix user who owns the store. That user controls the files and symbolic
+/// links in the data directory, so root must not touch them with its own rights.
 pub fn become_owner(connection: &Connection) -> Result<HostPaths, Failure> {
     let paths = host_paths(connection)?;
     // The owner is that of the directory, or that of the lock file if the directory is root's.
@@ -125,7 +125,7 @@ impl LocalServer {
         // The first call has the usual timeout, so that a server that is down is reported soon.
         LocalServer(Client::new(options.clone())?).role().await?;
         Ok(LocalServer(Client::new(Options {
-            call_timeout: options.call_timeout.max(TIMEOUT),
+            call_timeout: options.call_timeout.max(MIN_CALL_TIMEOUT),
             ..options
         })?))
     }
@@ -134,21 +134,24 @@ impl LocalServer {
         self.call("role", &serde_json::Map::new()).await
     }
 
-    /// Calls the server's method `local/NAME`, and repeats that while the server restarts. Every such call is safe to repeat.
+    /// Calls the server's method `local/NAME`, and repeats that while the server restarts. Every such call is safe to
+    /// repeat.
     pub async fn call<T: DeserializeOwned>(&self, name: &str, request: &impl Serialize) -> Result<T, Error> {
         let body = serde_json::json!(request).to_string();
         let body = bytes::Bytes::from(body);
         let method = format!("local/{name}");
 
-        let mut retries = 0..MAX_RETRIES;
-        let answer = loop {
+        let mut retries = 0..MAX_CALL_RETRIES;
+        let response = loop {
             match self.0.call_json(method.as_bytes(), body.clone()).await {
                 // The server is restarting, because an earlier command has just changed its role.
-                Err(error) if is_server_restarting(&error) && retries.next().is_some() => sleep(POLL).await,
-                result => break result.map_err(without_preamble)?,
+                Err(error) if is_server_restarting(&error) && retries.next().is_some() => {
+                    sleep(POLL_INTERVAL).await
+                }
+                result => break result.map_err(strip_call_details)?,
             }
         };
-        serde_json::from_slice(&answer).map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))
+        serde_json::from_slice(&response).map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))
     }
 
     /// Makes a call that changes the server's role, and waits until it has restarted in that role. Returns the new
@@ -169,7 +172,7 @@ impl LocalServer {
                     self.call::<serde_json::Value>(name, request).await?;
                 }
                 Ok(role) if role.is_ready => return Ok((role, changed)),
-                _ => sleep(POLL).await,
+                _ => sleep(POLL_INTERVAL).await,
             }
         }
         Err(Failure::unreachable(format!(

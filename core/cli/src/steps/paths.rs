@@ -2,14 +2,15 @@
 //!
 //! A name is a key, or a key followed by a path into its JSON document, as in `/shop/db.pool.size`. It may be looked up
 //! in several layers. These are prefixes, of which the first that has the key wins, unless their documents are merged.
-//! A sealed value is an encrypted one, which only a keyring can decrypt.
+
+mod wording;
 
 use std::process::ExitCode;
 
 use bytes::Bytes;
 use cfgstore_client::documents::{Format, Value, leaves};
 use cfgstore_client::paths::{Layers, json, path, sealed};
-use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range, cause};
+use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range};
 use serde::Serialize;
 
 use crate::arguments::InLayers;
@@ -21,34 +22,28 @@ use crate::value::{self, to_line};
 
 /// Fails if `name` is no key, but selects a field in one, as `/shop/db.port` does in `/shop/db`. Commands that take
 /// only whole keys call this. A lookup that fails is ignored.
-pub async fn refuse_path(client: &Client, name: &str) -> Result<(), Failure> {
-    match NameReader::without_layers(client)?.find(name).await {
-        Ok(Some(document)) if document.has_selected_field() => Err(Failure::invalid(
-            cause!(
-                "{name:?} is a path in the key {}, and this command takes whole keys",
-                to_line(&document.top_entry().key)
-            )
-            .hint("name that key, or use `cfgctl set`"),
-        )),
+pub async fn refuse_field_path(client: &Client, name: &str) -> Result<(), Failure> {
+    match NameResolver::without_layers(client)?.find(name).await {
+        Ok(Some(document)) if document.has_selected_field() => {
+            Err(wording::path_instead_of_key(name, &document.top_entry().key))
+        }
         _ => Ok(()),
     }
 }
 
 /// Prints a hint if a watched name is a field of a document, and no key begins with it.
 pub async fn hint_if_watch_of_field(client: &Client, name: &str) {
-    let Ok(mut reader) = NameReader::without_layers(client) else {
+    let Ok(mut resolver) = NameResolver::without_layers(client) else {
         return;
     };
     if path::parent(name.as_bytes()).is_some()
-        && let Ok(Some(document)) = reader.find(name).await
+        && let Ok(Some(document)) = resolver.find(name).await
         && document.has_selected_field()
         && let Ok(first) = client.range(&Range::prefix(name).limit(1).keys_only()).await
         && first.kvs.is_empty()
     {
         let key = to_line(&document.top_entry().key);
-        stderr::hint(&format!(
-            "this watches whole keys, and {name:?} is a field; watch {key} instead"
-        ));
+        stderr::hint(&wording::watch_of_field(name, &key));
     }
 }
 
@@ -70,9 +65,7 @@ pub async fn warn_if_field(client: Option<&Client>, name: &[u8], output: &mut Ou
     }
 
     let [name, document] = [name, document].map(to_line);
-    output.warn(&format!(
-        "warning: this covers only whole keys; if {name} is a field of a document such as {document}, name the document"
-    ));
+    output.warn(&wording::rule_for_field(&name, &document));
 }
 
 /// A line of `get --explain`: one leaf of a value, and the layer that it comes from.
@@ -115,7 +108,7 @@ impl SelectedDocument<'_> {
 
     /// Returns whether the name is a path, and the document has a field there.
     fn has_selected_field(&self) -> bool {
-        self.path.is_some() && self.selected().is_some()
+        self.path.is_some() && self.selected_value().is_some()
     }
 
     fn at_path<'v>(&self, value: &'v [u8]) -> Option<&'v [u8]> {
@@ -126,7 +119,7 @@ impl SelectedDocument<'_> {
     /// string contains a JSON list or object.
     pub fn is_variable_with_json(&self) -> bool {
         let text = self
-            .selected()
+            .selected_value()
             .and_then(|value| serde_json::from_slice::<String>(value).ok());
         self.path.is_some()
             && self.top_entry().key.ends_with(b"/env")
@@ -134,15 +127,15 @@ impl SelectedDocument<'_> {
     }
 
     /// Returns the part of the value that the name selects.
-    fn selected(&self) -> Option<&[u8]> {
+    fn selected_value(&self) -> Option<&[u8]> {
         self.at_path(&self.value)
     }
 
     /// Suggests another spelling for a path that selects nothing, in case a field has dots in its own name, as those
     /// from a `.properties` file do. If `/app` is `{"db.url": …}`, the name `/app.db.url` gives `/app.db\.url`.
-    pub fn with_dots_in_name(&self, name: &str) -> Option<String> {
+    pub fn suggest_escaped_dots(&self, name: &str) -> Option<String> {
         let path = str::from_utf8(self.path?).ok()?;
-        if self.selected().is_some() {
+        if self.selected_value().is_some() {
             return None;
         }
 
@@ -158,42 +151,43 @@ impl SelectedDocument<'_> {
 }
 
 /// Resolves names as the libraries do, with all reads at one revision.
-pub struct NameReader<'a> {
+pub struct NameResolver<'a> {
     client: &'a Client,
     prefixes: Vec<&'a str>,
     layers: Layers,
     /// The revision of all reads. It is 0 until the first read has chosen one.
     revision: i64,
-    /// The denial or decryption error that has ended the search of [`Self::find`]. It is kept for [`Self::hint`].
-    obstacle: Option<Error>,
+    /// The denial or decryption error that has ended the search of [`Self::find`]. It is kept for [`Self::print_hint`].
+    blocking_error: Option<Error>,
 }
 
-impl<'a> NameReader<'a> {
+impl<'a> NameResolver<'a> {
     /// Creates a reader for the `layers`, whose documents it combines if `merge` is set. The revision 0 is the latest.
     pub fn new(
         client: &'a Client,
         layers: &'a [String],
         merge: bool,
         revision: i64,
-    ) -> Result<NameReader<'a>, Error> {
+    ) -> Result<NameResolver<'a>, Error> {
         let mut prefixes: Vec<&str> = layers.iter().map(String::as_str).collect();
         if prefixes.is_empty() {
             prefixes.push("");
         }
         let layers = Layers::new(prefixes.iter().map(|&prefix| prefix.into()).collect(), merge)?;
-        Ok(NameReader {
+        Ok(NameResolver {
             client,
             prefixes,
             layers,
             revision,
-            obstacle: None,
+            blocking_error: None,
         })
     }
 
     /// Creates a reader of the latest revision, for names that include their prefix.
-    pub fn without_layers(client: &'a Client) -> Result<NameReader<'a>, Error> {
-        let (merge, latest_revision) = (false, 0);
-        NameReader::new(client, &[], merge, latest_revision)
+    pub fn without_layers(client: &'a Client) -> Result<NameResolver<'a>, Error> {
+        let merge = false;
+        let latest_revision = 0;
+        NameResolver::new(client, &[], merge, latest_revision)
     }
 
     /// Splits a name into the longest existing key and a path, and reads that key. Returns `None` if there is no such
@@ -209,14 +203,14 @@ impl<'a> NameReader<'a> {
         // The whole name is no readable key, so try each shorter key with the rest of the name as its path.
         let mut found = None;
         for (key, path) in path::documents(name.as_bytes()) {
-            if found.is_some() || self.obstacle.is_some() {
+            if found.is_some() || self.blocking_error.is_some() {
                 break;
             }
             match self.read(key, Some(path)).await {
                 Ok(Lookup::Found(document)) => found = Some(document),
                 Ok(Lookup::Missing | Lookup::Denied(_)) => {}
                 Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::Sealed) => {
-                    self.obstacle = Some(error);
+                    self.blocking_error = Some(error);
                 }
                 Err(error) => return Err(error),
             }
@@ -225,13 +219,20 @@ impl<'a> NameReader<'a> {
         // If the whole name was forbidden, that error stands, because scripts rely on its exit code. Only a shorter key
         // that really has the path overrides it.
         match denial {
-            Some(denial) if found.as_ref().and_then(SelectedDocument::selected).is_none() => Err(denial),
+            Some(denial)
+                if found
+                    .as_ref()
+                    .and_then(SelectedDocument::selected_value)
+                    .is_none() =>
+            {
+                Err(denial)
+            }
             _ => Ok(found),
         }
     }
 
-    /// Looks for a key in all layers. Fails if one layer has the key and another is refused, because the value could then
-    /// be wrong.
+    /// Looks for a key in all layers. Fails if one layer has the key and another is refused, because the value could
+    /// then be wrong.
     async fn read(&mut self, key: &[u8], path: Option<&'a [u8]>) -> Result<Lookup<'a>, Error> {
         let mut layers = Vec::new();
         let mut denial = None;
@@ -269,8 +270,8 @@ impl<'a> NameReader<'a> {
         }
     }
 
-    /// Returns whether a document may have been decrypted. Hints end up in logs, so they must not reveal the names inside a
-    /// secret. A keyring also decrypts keys outside its patterns, so only the stored value tells.
+    /// Returns whether a document may have been decrypted. Hints end up in logs, so they must not reveal the names
+    /// inside a secret. A keyring also decrypts keys outside its patterns, so only the stored value tells.
     async fn may_be_secret(&self, document: &SelectedDocument<'_>) -> bool {
         if self.client.options().keyring.is_none() {
             return false;
@@ -285,37 +286,38 @@ impl<'a> NameReader<'a> {
         false
     }
 
-    /// Explains why [`NameReader::find`] has found no value for a name. `for_prefix` is the advice to print if the name
-    /// turns out to be a prefix of keys.
-    pub async fn hint(&self, name: &str, found: Option<SelectedDocument<'_>>, for_prefix: &str) {
-        if let Some(error) = &self.obstacle {
-            stderr::hint(&format!(
-                "it may be a path into a key that cannot be read: {}",
-                error.cause_first()
-            ));
+    /// Explains why [`NameResolver::find`] has found no value for a name. `prefix_advice` is the advice to print if the
+    /// name turns out to be a prefix of keys.
+    pub async fn print_hint(&self, name: &str, found: Option<SelectedDocument<'_>>, prefix_advice: &str) {
+        if let Some(error) = &self.blocking_error {
+            stderr::hint(&wording::unreadable_parent_key(error));
         } else if let Some(meant) = found
             .as_ref()
-            .and_then(|document| document.with_dots_in_name(name))
+            .and_then(|document| document.suggest_escaped_dots(name))
         {
-            stderr::hint(&format!(
-                "did you mean '{meant}'? A dot in a field's name is written as \\."
-            ));
+            stderr::hint(&wording::escape_dots(&meant));
         } else if let Some(document) = found
             && let Some(path) = document.path
         {
             if !self.may_be_secret(&document).await {
                 let key = String::from_utf8_lossy(&document.top_entry().key);
-                hints::about_path(&key, &document.value, path);
+                hints::explain_missing_path(&key, &document.value, path);
             }
-        } else if name.starts_with('/') || !hints::about_layers(self.client, &self.prefixes).await {
-            hints::about_key(self.client, &format!("{}{name}", self.prefixes[0]), for_prefix).await;
+        } else if name.starts_with('/') || !hints::suggest_slash_for_layers(self.client, &self.prefixes).await
+        {
+            hints::suggest_for_missing_key(
+                self.client,
+                &format!("{}{name}", self.prefixes[0]),
+                prefix_advice,
+            )
+            .await;
         }
     }
 }
 
 /// How `get` prints a value as text.
 #[derive(Clone, Copy)]
-pub enum ValueShape {
+pub enum OutputForm {
     /// The bytes as they are stored.
     Stored,
     /// A JSON string loses its quotes and escapes.
@@ -324,12 +326,12 @@ pub enum ValueShape {
     File(Format),
 }
 
-impl ValueShape {
+impl OutputForm {
     fn apply(self, name: &str, value: &[u8]) -> Result<Bytes, Failure> {
         let bad = |why: String| Failure::invalid(format!("{name:?} can't be converted: {why}"));
         Ok(match (self, serde_json::from_slice::<String>(value)) {
-            (ValueShape::Raw, Ok(text)) => text.into(),
-            (ValueShape::File(format), _) => {
+            (OutputForm::Raw, Ok(text)) => text.into(),
+            (OutputForm::File(format), _) => {
                 let value = Value::of_stored(value).map_err(|error| bad(error.to_string()))?;
                 let text = format.print(&value).map_err(|error| bad(error.to_string()))?;
                 text.strip_suffix('\n').unwrap_or(&text).to_owned().into()
@@ -347,52 +349,52 @@ pub async fn get(
     is_exact: bool,
     revision: i64,
     from: &InLayers,
-    shape: ValueShape,
+    form: OutputForm,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    let mut reader = NameReader::new(client, &from.layers, from.merge, revision)?;
+    let mut resolver = NameResolver::new(client, &from.layers, from.merge, revision)?;
     let found = if is_exact {
-        match reader.read(name.as_bytes(), None).await? {
+        match resolver.read(name.as_bytes(), None).await? {
             Lookup::Found(document) => Some(document),
             Lookup::Missing => None,
             Lookup::Denied(denial) => return Err(denial.into()),
         }
     } else {
-        reader.find(name).await?
+        resolver.find(name).await?
     };
 
-    // A path into a sealed value fails with an error of its own. If it were reported as missing, a script would fall
-    // back to its default value.
+    // A path into a sealed (encrypted) value fails with an error of its own. If it were reported as missing, a script
+    // would fall back to its default value.
     if let Some(document) = &found
         && document.path.is_some()
-        && sealed::hides(&document.value, document.selected())
+        && sealed::hides(&document.value, document.selected_value())
     {
         return Err(Error::needs_keyring(&document.top_entry().key).into());
     }
 
     let at_path = found
         .as_ref()
-        .and_then(|document| Some((document, document.selected()?)));
+        .and_then(|document| Some((document, document.selected_value()?)));
     let Some((document, value)) = at_path else {
         let code = Failure::not_found(name).report(output.is_json());
         // The search for similar keys reads the present, so it cannot explain a miss at an earlier revision.
-        if !output.is_json() && (found.is_some() || reader.obstacle.is_some() || revision == 0) {
-            reader
-                .hint(name, found, "`cfgctl get --prefix PREFIX` prints them")
+        if !output.is_json() && (found.is_some() || resolver.blocking_error.is_some() || revision == 0) {
+            resolver
+                .print_hint(name, found, "`cfgctl get --prefix PREFIX` prints them")
                 .await;
         }
         return Ok(code);
     };
 
     if from.explain {
-        explain(name, document, value, output)?;
+        print_leaf_origins(name, document, value, output)?;
     } else {
-        let shape = if output.is_json() {
-            ValueShape::Stored
+        let form = if output.is_json() {
+            OutputForm::Stored
         } else {
-            shape
+            form
         };
-        let value = shape.apply(name, value)?;
+        let value = form.apply(name, value)?;
         let entry = KeyValue {
             value,
             ..document.top_entry().clone()
@@ -404,7 +406,7 @@ pub async fn get(
 }
 
 /// Prints each leaf of `value`, with the first layer that has it.
-fn explain(
+fn print_leaf_origins(
     name: &str,
     document: &SelectedDocument<'_>,
     value: &[u8],

@@ -23,10 +23,10 @@ use crate::value::to_line;
 use crate::{stderr, sys};
 
 /// How long to wait for further writes after a change, so that all of them cause only one restart.
-const GATHER_TIME: Duration = Duration::from_millis(250);
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(250);
 /// The pause before a retry. Waiting for the next write would not do, because an outage or an outdated keyring can be
 /// over without one.
-const RETRY_PAUSE: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// A program to run, with everything that its starts need besides the variables from the store.
 pub struct ProgramWithVariables<'a> {
@@ -44,8 +44,8 @@ pub struct ProgramWithVariables<'a> {
 }
 
 impl ProgramWithVariables<'_> {
-    /// Replaces this process with the program. With --watch, it runs the program as a child instead, calls `read` after each
-    /// change, and restarts the program if its variables differ. An error means that nothing was started.
+    /// Replaces this process with the program. With --watch, it runs the program as a child instead, calls `read` after
+    /// each change, and restarts the program if its variables differ. An error means that nothing was started.
     pub async fn run(
         &self,
         first: ProcessVariables,
@@ -79,7 +79,7 @@ impl ProgramWithVariables<'_> {
         let (sender, latest_variables) = watch::channel(first);
         let stop_timeout = Duration::from_millis(self.running.stop_timeout_ms);
         tokio::select! {
-            never = follow(self, read, &sender) => match never {},
+            never = watch_variables(self, read, &sender) => match never {},
             ended = supervise(command, latest_variables, stop_timeout) => ended.map(sys::exit_code),
         }
     }
@@ -96,34 +96,34 @@ pub fn report_start(program: &OsStr, error: &io::Error, output: &Output) -> Exit
     })
 }
 
-/// Keeps sending the program's new variables, and retries after each problem. A problem that repeats is reported once.
-async fn follow(
+/// Keeps sending the program's new variables, and retries after each error. An error that repeats is reported once.
+async fn watch_variables(
     program: &ProgramWithVariables<'_>,
     read: impl AsyncFn() -> Result<ProcessVariables, Failure>,
     sender: &watch::Sender<ProcessVariables>,
 ) -> Infallible {
-    let mut reported = String::new();
+    let mut last_error = String::new();
     loop {
-        let ended = follow_until_problem(program, &read, sender, &mut reported).await;
-        if let Err(problem) = ended
-            && reported != problem.message()
+        let ended = watch_until_error(program, &read, sender, &mut last_error).await;
+        if let Err(failure) = ended
+            && last_error != failure.message()
         {
-            problem.message().clone_into(&mut reported);
+            failure.message().clone_into(&mut last_error);
             stderr::say(&format!(
-                "warning: the program keeps its variables for now: {reported}"
+                "warning: the program keeps its variables for now: {last_error}"
             ));
         }
-        sleep(RETRY_PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
-/// Watches the keys, and sends the variables after each change. A successful read clears the `reported` problem.
+/// Watches the keys, and sends the variables after each change. A successful read clears the `last_error`.
 /// Returns `Ok` if the watches must merely be opened again.
-async fn follow_until_problem(
+async fn watch_until_error(
     program: &ProgramWithVariables<'_>,
     read: &impl AsyncFn() -> Result<ProcessVariables, Failure>,
     sender: &watch::Sender<ProcessVariables>,
-    reported: &mut String,
+    last_error: &mut String,
 ) -> Result<(), Failure> {
     // The watches are opened before the first read, so no change is lost between them.
     let mut watches = Vec::new();
@@ -138,7 +138,7 @@ async fn follow_until_problem(
         if *sender.borrow() != newest {
             sender.send_replace(newest);
         }
-        reported.clear();
+        last_error.clear();
 
         match next_change(&mut watches).await {
             // After a restore or a compaction, the next round reads the current state.
@@ -147,7 +147,7 @@ async fn follow_until_problem(
         }
 
         // Wait a moment for further writes, so that they cause only one restart.
-        let deadline = Instant::now() + GATHER_TIME;
+        let deadline = Instant::now() + DEBOUNCE_DELAY;
         while Instant::now() < deadline
             && let Ok(Ok(())) = timeout_at(deadline, next_change(&mut watches)).await
         {}

@@ -16,10 +16,10 @@ use crate::stderr;
 use crate::steps::check::WriteCheck;
 
 /// The states of a change set that may still be published.
-pub const UNDECIDED: &[ChangeSetState] = &[ChangeSetState::Open, ChangeSetState::Releasing];
+pub const UNDECIDED_STATES: &[ChangeSetState] = &[ChangeSetState::Open, ChangeSetState::Releasing];
 
 /// How many change sets are searched for a duplicate. This is one page of a listing.
-const RECENT_SETS: usize = 100;
+const MAX_SETS_SEARCHED: usize = 100;
 
 /// Checks a transaction, and stores it as a change set instead of writing it.
 pub async fn propose(
@@ -33,7 +33,8 @@ pub async fn propose(
     report_proposed(check.client, &set, output).await
 }
 
-/// Prints the warnings and the id of a new change set. It prints no value, because the client may have decrypted secrets.
+/// Prints the warnings and the id of a new change set. It prints no value, because the client may have decrypted
+/// secrets.
 pub async fn report_proposed(
     client: &Client,
     set: &ChangeSet,
@@ -42,10 +43,10 @@ pub async fn report_proposed(
     super::check::print(&set.warnings);
     text::warn_of_timelines(client, set);
     if !output.is_json() {
-        hint_if_repeated(client, set).await;
+        hint_if_duplicate(client, set).await;
     }
     if set.violations.count > 0 && !output.is_json() {
-        let violations = text::violations(set).join("\n");
+        let violations = text::format_violations(set).join("\n");
         output.warn(&format!(
             "warning: the schemas refuse its publication:\n{violations}"
         ));
@@ -61,7 +62,7 @@ pub async fn report_proposed(
 /// without decrypting it.
 pub fn check<'a>(client: &'a Client, set: &ChangeSet, is_strict: bool) -> WriteCheck<'a> {
     // The values of a decided change set will not be written any more.
-    let pending = if UNDECIDED.contains(&set.state) {
+    let pending = if UNDECIDED_STATES.contains(&set.state) {
         &set.differences[..]
     } else {
         &[]
@@ -74,8 +75,9 @@ pub fn check<'a>(client: &'a Client, set: &ChangeSet, is_strict: bool) -> WriteC
 
 /// Returns the warnings about a change set's values for a reviewer. A reviewer need not have the keyring, so the
 /// warning that an encrypted value could not be verified is left out.
-pub async fn warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
-    let (is_strict, present_revision) = (false, 0);
+pub async fn collect_review_warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
+    let is_strict = false;
+    let present_revision = 0;
     let warnings = check(client, set, is_strict)
         .warnings(present_revision)
         .await
@@ -102,20 +104,22 @@ pub async fn warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
 }
 
 /// Prints the warnings about a change set and its values over time, before a step such as its approval.
-pub async fn warn(client: &Client, set: &ChangeSet) {
-    super::check::print(&warnings(client, set).await);
+pub async fn print_review_warnings(client: &Client, set: &ChangeSet) {
+    super::check::print(&collect_review_warnings(client, set).await);
     text::warn_of_timelines(client, set);
 }
 
 /// Points out an earlier change set that looks the same. A proposal whose response was lost may have been stored.
-async fn hint_if_repeated(client: &Client, set: &ChangeSet) {
-    let recent = client.change_sets(&[ChangeSetState::Open], RECENT_SETS).await;
-    let is_twin = |other: &&ChangeSet| {
+async fn hint_if_duplicate(client: &Client, set: &ChangeSet) {
+    let recent = client
+        .change_sets(&[ChangeSetState::Open], MAX_SETS_SEARCHED)
+        .await;
+    let is_duplicate = |other: &&ChangeSet| {
         other.id < set.id
             && (&other.author.user, &other.description, &other.prefix, other.keys)
                 == (&set.author.user, &set.description, &set.prefix, set.keys)
     };
-    if let Some(ChangeSet { id, .. }) = recent.iter().flatten().find(is_twin) {
+    if let Some(ChangeSet { id, .. }) = recent.iter().flatten().find(is_duplicate) {
         stderr::hint(&format!(
             "change set {id} is open with the same author and comment; if this one repeats it, run `cfgctl change discard {id}`"
         ));
@@ -139,7 +143,7 @@ pub async fn explain_refusal(client: &Client, id: i64, error: Error, output: &mu
         let _ = if output.is_json() {
             output.json(&ChangeSetDetails::of(&set, Vec::new()))
         } else {
-            text::conflicts(client, &set, output)
+            text::print_conflicts(client, &set, output)
         };
     }
     error.into()

@@ -3,6 +3,8 @@
 //! That takes a backup with the present values. If there are secrets, it also takes a saved recovery key, without which
 //! nobody can decrypt them from the backup.
 
+mod wording;
+
 use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -12,23 +14,24 @@ use cfgstore_backup::{Overview, list, open_file};
 use cfgstore_client::environment::{Name, Stored};
 use cfgstore_client::environments::Variables;
 use cfgstore_client::health::{BACKUPS_NEVER_LEAVE, Finding};
-use cfgstore_client::{Address, Client, ErrorCode, Message, cause};
+use cfgstore_client::{Address, Client, ErrorCode, Message};
 use cfgstore_etcd_snapshot::Loaded;
 use cfgstore_os::Machine;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use self::wording::RecoveryProblem;
 use super::health;
 use super::local::{LocalServer, failed};
 use crate::arguments::Connection;
 use crate::failure::Failure;
 use crate::{clients, stderr};
 
-const MAX_WAIT: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_millis(250);
+const BACKUP_WAIT_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A remark for a store whose backups are not copied elsewhere. Nobody can see a copy that was made by hand, so this is only
-/// advice.
+/// A remark for a store whose backups are not copied elsewhere. Nobody can see a copy that was made by hand, so this is
+/// only advice.
 pub const BACKUPS_STAY_HERE: &str = "the recovery key restores secrets such as APP_KEY only from a backup of the store, and no command copies those to another machine";
 
 /// Whether an environment could be restored after the loss of its store. `No` has the reason and its remedy.
@@ -45,42 +48,47 @@ pub async fn check(connection: &Connection, environment: &Name) -> Result<Recove
     let autostart = false;
     let address = clients::options(connection, autostart)?.address;
     if !matches!(address, Address::Embedded | Address::Unix(_)) {
-        return Ok(on_member_only(environment));
+        return Ok(Recoverable::OnMemberOnly(wording::how_to_verify_on_member(
+            environment,
+        )));
     }
     let server = LocalServer::connect(connection).await?;
     let request = json!({});
     let mut overview: Overview = server.call("backups", &request).await?;
     // The server is no member: it holds no replica of the store, and so takes no backups.
     if overview.cluster_id == 0 {
-        return Ok(on_member_only(environment));
+        return Ok(Recoverable::OnMemberOnly(wording::how_to_verify_on_member(
+            environment,
+        )));
     }
 
     let client = &server.0;
     let latest_revision = 0;
     let variables = client.variables(environment, latest_revision).await?;
     if variables.values().any(Stored::is_secret)
-        && let Some(problem) = recovery_key_problem(client).await?
+        && let Some(problem) = check_recovery_key(client).await?
     {
-        return Ok(Recoverable::No(problem));
+        return Ok(Recoverable::No(problem.into()));
     }
 
-    let mut is_saved = has_backup(&overview, environment, &variables)?;
+    let mut is_saved = has_current_backup(&overview, environment, &variables)?;
     if !is_saved && overview.expects_backup {
         stderr::say("note: waiting for the backup of the new values");
-        let deadline = Instant::now() + MAX_WAIT;
+        let deadline = Instant::now() + BACKUP_WAIT_TIMEOUT;
         while overview.expects_backup && Instant::now() < deadline {
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
             overview = server.call("backups", &request).await?;
         }
-        is_saved = has_backup(&overview, environment, &variables)?;
+        is_saved = has_current_backup(&overview, environment, &variables)?;
     }
     if is_saved {
         return Ok(Recoverable::Yes);
     }
 
-    let dir = overview.backup_dir.display();
-    let message = cause!("{dir} has no current backup of the variables of {environment}");
-    Ok(Recoverable::No(message.hint("run `sudo cfgctl backup create`")))
+    let dir = &overview.backup_dir;
+    Ok(Recoverable::No(
+        RecoveryProblem::NoCurrentBackup { dir, environment }.into(),
+    ))
 }
 
 /// Returns whether this host has a store with variables, and no member is known to copy its backups elsewhere.
@@ -116,44 +124,32 @@ pub fn advice_on_backups() -> String {
     }
 }
 
-fn on_member_only(environment: &Name) -> Recoverable {
-    Recoverable::OnMemberOnly(format!(
-        "only a member can tell whether a backup restores {environment}; there, run `sudo cfgctl backup create`, and \
-         then `sudo cfgctl backup verify --recovery-key FILE` with the file from `sudo cfgctl env recovery-key FILE`"
-    ))
-}
-
 /// Returns why the recovery key might not restore the secrets.
-async fn recovery_key_problem(client: &Client) -> Result<Option<Message>, Failure> {
+async fn check_recovery_key(client: &Client) -> Result<Option<RecoveryProblem<'static>>, Failure> {
     // The server tells only an administrator about the recovery key.
     if !client.identity().await?.root {
-        let message = cause!("only an administrator can tell whether the recovery key is saved");
-        return Ok(Some(
-            message.hint("repeat the command with sudo, or as a user with the root role"),
-        ));
+        return Ok(Some(RecoveryProblem::NotAdministrator));
     }
 
     let warnings = client.status().await?.warnings;
     Ok(warnings.into_iter().find_map(|warning| match warning.code? {
-        ErrorCode::RecoveryKeyUnsaved => Some(
-            cause!("the recovery key is not saved, and no backup restores secrets without it")
-                .hint("run `sudo cfgctl env recovery-key recovery.key`"),
-        ),
-        ErrorCode::SecretsLocked => Some(
-            cause!("this store cannot decrypt some of its secrets, which `sudo cfgctl status` names")
-                .hint("run `sudo cfgctl env unlock FILE` with the recovery key"),
-        ),
+        ErrorCode::RecoveryKeyUnsaved => Some(RecoveryProblem::RecoveryKeyUnsaved),
+        ErrorCode::SecretsLocked => Some(RecoveryProblem::SecretsLocked),
         _ => None,
     }))
 }
 
 /// Returns whether the newest intact backup of this store has all of these variables, with the same values.
-fn has_backup(overview: &Overview, environment: &Name, variables: &Variables) -> Result<bool, Failure> {
+fn has_current_backup(
+    overview: &Overview,
+    environment: &Name,
+    variables: &Variables,
+) -> Result<bool, Failure> {
     let dir = &overview.backup_dir;
     let store_id = format!("{:x}", overview.cluster_id);
     let mut backups = list(dir).map_err(failed(dir))?;
     backups.retain(|backup| backup.store == store_id);
-    let Some(newest) = backups.iter().find_map(|backup| load(&backup.file)) else {
+    let Some(newest) = backups.iter().find_map(|backup| load_backup(&backup.file)) else {
         return Ok(false);
     };
 
@@ -166,7 +162,7 @@ fn has_backup(overview: &Overview, environment: &Name, variables: &Variables) ->
 
 /// Loads a backup, or returns `None` if it is unusable. This may run as root in a directory that the store's user
 /// controls. So it follows no symbolic link (`O_NOFOLLOW`), and does not hang on a named pipe (`O_NONBLOCK`).
-fn load(path: &Path) -> Option<Loaded> {
+fn load_backup(path: &Path) -> Option<Loaded> {
     let mut options = File::options();
     options
         .read(true)

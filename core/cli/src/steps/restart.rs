@@ -1,4 +1,5 @@
-//! Runs the program of `cfgctl exec --watch`, and starts it again when its environment changes.
+//! Runs the program of `cfgctl exec --watch` or `cfgctl env run --watch`, and starts it again when its
+//! variables change.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,11 +23,11 @@ const FORWARDED_SIGNALS: [c_int; 4] = [SIGHUP, SIGUSR1, SIGUSR2, SIGWINCH];
 
 pub type ProcessVariables = BTreeMap<String, Vec<u8>>;
 
-/// Runs the program, and restarts it whenever `wanted` has other variables. Returns the program's status once it has
-/// ended by itself, or after a signal to this process.
+/// Runs the program, and restarts it whenever `latest_variables` has other variables. Returns the program's status once
+/// it has ended by itself, or after a signal to this process.
 pub async fn supervise(
     command: impl Fn(&ProcessVariables) -> Command,
-    mut wanted: Receiver<ProcessVariables>,
+    mut latest_variables: Receiver<ProcessVariables>,
     stop_timeout: Duration,
 ) -> io::Result<ExitStatus> {
     let listen = |numbers: &[c_int]| {
@@ -39,12 +40,13 @@ pub async fn supervise(
     // Under `nohup`, this process ignores SIGHUP, and so must the program. The handler that is installed below prevents
     // the program from inheriting that, so it is noted first, and restored in `start`.
     let ignores_hangup = sys::ignores_hangup();
-    let mut stops = listen(&STOP_SIGNALS)?;
+    let mut stop_signals = listen(&STOP_SIGNALS)?;
     let mut forwarded = listen(&FORWARDED_SIGNALS)?;
 
     let start = |environment: &ProcessVariables| {
         let mut command = command(environment);
-        // In its own session, the program leads a process group with its own id, which `stop` can end as a whole.
+        // In its own session, the program leads a process group with its own id, which `stop_process_group` can end as
+        // a whole.
         sys::terminate_with_parent(&mut command);
         sys::start_in_new_session(&mut command);
         if ignores_hangup {
@@ -52,7 +54,7 @@ pub async fn supervise(
         }
         Child::spawn(&mut command)
     };
-    let mut in_use = wanted.borrow_and_update().clone();
+    let mut in_use = latest_variables.borrow_and_update().clone();
     let mut child = start(&in_use)?;
 
     loop {
@@ -61,21 +63,21 @@ pub async fn supervise(
             .expect("the loop ends or replaces a child that was reaped");
         tokio::select! {
             biased;
-            at = Signal::first_of(&mut stops) => return stop(&mut child, id, STOP_SIGNALS[at], stop_timeout).await,
+            index = Signal::first_of(&mut stop_signals) => return stop_process_group(&mut child, id, STOP_SIGNALS[index], stop_timeout).await,
             // Even if the program has ended by itself, the rest of its group must be stopped.
-            _ = child.wait() => return stop(&mut child, id, SIGTERM, stop_timeout).await,
-            at = Signal::first_of(&mut forwarded) => sys::send_signal(id, FORWARDED_SIGNALS[at]),
-            Ok(()) = wanted.changed() => if *wanted.borrow() != in_use {
+            _ = child.wait() => return stop_process_group(&mut child, id, SIGTERM, stop_timeout).await,
+            index = Signal::first_of(&mut forwarded) => sys::send_signal(id, FORWARDED_SIGNALS[index]),
+            Ok(()) = latest_variables.changed() => if *latest_variables.borrow() != in_use {
                 say("the variables have changed; restarting the program");
-                let status = stop(&mut child, id, SIGTERM, stop_timeout).await?;
+                let status = stop_process_group(&mut child, id, SIGTERM, stop_timeout).await?;
 
                 // A signal to stop may have arrived while the program was ending. The zero timeout polls without
                 // waiting.
-                if timeout(Duration::ZERO, Signal::first_of(&mut stops)).await.is_ok() {
+                if timeout(Duration::ZERO, Signal::first_of(&mut stop_signals)).await.is_ok() {
                     return Ok(status);
                 }
 
-                let newest = wanted.borrow_and_update().clone();
+                let newest = latest_variables.borrow_and_update().clone();
                 match start(&newest) {
                     Ok(started) => (child, in_use) = (started, newest),
                     Err(error) => {
@@ -88,9 +90,14 @@ pub async fn supervise(
     }
 }
 
-/// Sends a signal to the program's process group, and kills the group if it has not ended within `patience`. The
+/// Sends a signal to the program's process group, and kills the group if it has not ended within `grace_period`. The
 /// program's children could otherwise keep a port that the next run needs.
-async fn stop(child: &mut Child, group: u32, signal: c_int, patience: Duration) -> io::Result<ExitStatus> {
+async fn stop_process_group(
+    child: &mut Child,
+    group: u32,
+    signal: c_int,
+    grace_period: Duration,
+) -> io::Result<ExitStatus> {
     let mut end = async |signal| {
         sys::signal_group(group, signal);
         let _ = child.wait().await;
@@ -98,7 +105,7 @@ async fn stop(child: &mut Child, group: u32, signal: c_int, patience: Duration) 
             sleep(GROUP_POLL_INTERVAL).await;
         }
     };
-    if timeout(patience, end(signal)).await.is_err() {
+    if timeout(grace_period, end(signal)).await.is_err() {
         say("warning: killing the program, because it has not ended within --stop-timeout");
         // This wait is limited too, because a zombie that nobody reaps stays in the group.
         let _ = timeout(Duration::from_secs(1), end(SIGKILL)).await;

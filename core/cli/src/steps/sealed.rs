@@ -35,7 +35,7 @@ pub async fn read(client: &Client, range: &Range) -> Result<(RangeResult, Envelo
 }
 
 /// Has the server decrypt the environments' secrets among some stored values, and returns their plaintexts by key.
-pub async fn reveal(
+pub async fn reveal_managed_secrets(
     client: &Client,
     entries: impl Iterator<Item = (&Bytes, &Bytes)>,
 ) -> Result<HashMap<Bytes, Bytes>, Error> {

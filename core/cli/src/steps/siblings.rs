@@ -1,4 +1,5 @@
-//! Warns if two environments of one application, such as `shop/staging` and `shop/prod`, use the same Redis or database.
+//! Warns if two environments of one application, such as `shop/staging` and `shop/prod`, use the same Redis or
+//! database.
 
 use cfgstore_client::Client;
 use cfgstore_client::environment::Name;

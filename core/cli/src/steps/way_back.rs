@@ -8,18 +8,19 @@ use cfgstore_store::FeatureLevel;
 
 use crate::stderr;
 
-/// How long the store's status may take. Without an answer, the command works as usual, and only the warning is missing.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long the store's status may take. Without an answer, the command works as usual, and only the warning is
+/// missing.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a step, and warns if it has made a later version necessary.
 pub async fn watch<T>(client: &Client, step: impl Future<Output = T>) -> T {
-    let before = oldest_version(client).await;
+    let before = oldest_compatible_version(client).await;
     let result = step.await;
 
     // A store that is at the highest level that this program knows already is not asked again.
     if let Some(before) = before
         && before != FeatureLevel::SUPPORTED.first_version()
-        && let Some(now) = oldest_version(client).await
+        && let Some(now) = oldest_compatible_version(client).await
         && now != before
     {
         stderr::say(&format!(
@@ -30,7 +31,7 @@ pub async fn watch<T>(client: &Client, step: impl Future<Output = T>) -> T {
 }
 
 /// Returns the oldest version of cfgstore that can open the store.
-async fn oldest_version(client: &Client) -> Option<String> {
-    let status = tokio::time::timeout(PATIENCE, client.status()).await;
+async fn oldest_compatible_version(client: &Client) -> Option<String> {
+    let status = tokio::time::timeout(STATUS_TIMEOUT, client.status()).await;
     status.ok()?.ok()?.oldest_version
 }

@@ -17,16 +17,16 @@ use crate::server_process::Process;
 use crate::value::quoted;
 
 /// These commands get no warning of an empty store, because they report the server's state in their own words.
-const ABOUT_THE_SERVER: [&str; 7] = ["backup", "cluster", "doctor", "join", "leave", "status", "stop"];
+const SERVER_COMMANDS: [&str; 7] = ["backup", "cluster", "doctor", "join", "leave", "status", "stop"];
 /// These commands use no store at all.
-const WITHOUT_STORE: [&str; 4] = ["completion", "context", "login", "tls"];
-const REJOIN: &str =
+const COMMANDS_WITHOUT_STORE: [&str; 4] = ["completion", "context", "login", "tls"];
+const HOW_TO_REJOIN: &str =
     "if it was a member, run `cfgctl cluster remove NAME` on another one, and `cfgctl join TOKEN` here";
 
 /// The signs of a wrong store.
 enum WrongStore {
     /// The command has used one data directory, but the container's server runs in another.
-    OtherDirectory { used: PathBuf, of_server: PathBuf },
+    OtherDirectory { used: PathBuf, server_dir: PathBuf },
     /// The server waits to create or join a cluster.
     AwaitsCluster { has_earlier_backups: bool },
     /// The store started without data, although it has backups of an earlier one.
@@ -69,7 +69,7 @@ fn detect(connection: Connection, command: &str) -> Option<WrongStore> {
     let endpoints = connection.endpoints.trim();
     // The address is parsed here, because `clients::options` could ask for a password.
     let address = Address::parse(endpoints).ok()?;
-    if WITHOUT_STORE.contains(&command) {
+    if COMMANDS_WITHOUT_STORE.contains(&command) {
         return None;
     }
     let dir = match address {
@@ -81,14 +81,17 @@ fn detect(connection: Connection, command: &str) -> Option<WrongStore> {
     // A user who has named the store means it, even if the container's server uses another.
     let is_chosen = connection.data_dir.is_some() || !endpoints.is_empty();
     if !is_chosen
-        && let Some(of_server) = of_main_server()
-        && !is_same(&of_server, &dir)
+        && let Some(server_dir) = of_main_server()
+        && !is_same(&server_dir, &dir)
     {
-        return Some(WrongStore::OtherDirectory { used: dir, of_server });
+        return Some(WrongStore::OtherDirectory {
+            used: dir,
+            server_dir,
+        });
     }
 
     // The server leaves these marker files in its data directory.
-    if ABOUT_THE_SERVER.contains(&command) {
+    if SERVER_COMMANDS.contains(&command) {
         None
     } else if dir.join(AWAITS_CLUSTER).exists() {
         let has_earlier_backups = dir.join(STARTED_EMPTY).exists();
@@ -103,11 +106,11 @@ fn detect(connection: Connection, command: &str) -> Option<WrongStore> {
 impl fmt::Display for WrongStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            WrongStore::OtherDirectory { used, of_server } => write!(
+            WrongStore::OtherDirectory { used, server_dir } => write!(
                 f,
                 "this command uses {}, but the running server has another data directory; set CFGSTORE_DATA_DIR={} for both",
                 used.display(),
-                quoted(of_server)
+                quoted(server_dir)
             ),
             WrongStore::AwaitsCluster { has_earlier_backups } => {
                 let otherwise = if *has_earlier_backups {
@@ -117,12 +120,12 @@ impl fmt::Display for WrongStore {
                 };
                 write!(
                     f,
-                    "this server belongs to no cluster, and has none of its data; {REJOIN}. {otherwise}"
+                    "this server belongs to no cluster, and has none of its data; {HOW_TO_REJOIN}. {otherwise}"
                 )
             }
             WrongStore::StartedEmpty => write!(
                 f,
-                "this store started empty beside the backups of an earlier one, so its data may be lost; {REJOIN}. Otherwise see `cfgctl status`, and run `cfgctl backup restore`"
+                "this store started empty beside the backups of an earlier one, so its data may be lost; {HOW_TO_REJOIN}. Otherwise see `cfgctl status`, and run `cfgctl backup restore`"
             ),
         }
     }

@@ -1,5 +1,5 @@
-//! The system calls with which `cfgctl entrypoint` acts as the first process of a container: it waits for signals, reaps
-//! orphans, and hands the terminal to its children. That process has only one thread.
+//! The system calls with which `cfgctl entrypoint` acts as the first process of a container: it waits for signals,
+//! reaps orphans, and hands the terminal to its children. That process has only one thread.
 
 use std::ffi::{CString, c_int};
 use std::io;
@@ -56,8 +56,8 @@ pub fn reap() -> Option<(u32, ExitStatus)> {
     }
 }
 
-/// Starts a child in its own process group. If the child's standard input is this process's terminal, its group takes the
-/// terminal over, so that Ctrl-C reaches it only once.
+/// Starts a child in its own process group. If the child's standard input is this process's terminal, its group takes
+/// the terminal over, so that Ctrl-C reaches it only once.
 pub fn spawn(command: &mut Command) -> io::Result<u32> {
     // SAFETY: the closure makes only async-signal-safe calls, and zeros are an empty set.
     unsafe {

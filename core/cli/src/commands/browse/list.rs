@@ -7,7 +7,7 @@ use cfgstore_client::browse::{KeyEntry, ListKeysRequest};
 use cfgstore_client::{Client, Error, ErrorKind, cause};
 use serde_json::{Value, json};
 
-use super::{count_of_keys, json_of_key, shown};
+use super::{escape_key, format_key_count, key_to_json};
 use crate::failure::Failure;
 use crate::output::{Output, human_bytes};
 use crate::steps::hints;
@@ -22,23 +22,23 @@ pub struct FolderListing {
 }
 
 impl FolderListing {
-    /// Prints the listing as JSON, or else as the text that `lines` makes of it.
+    /// Prints the listing as JSON, or else as the text that `format` makes of it.
     pub fn print(
         &self,
         output: &mut Output,
-        lines: impl Fn(&FolderListing) -> Vec<String>,
+        format: impl Fn(&FolderListing) -> Vec<String>,
     ) -> Result<(), Failure> {
         if output.is_json() {
-            output.json(&json!({ "entries": Value::from_iter(self.entries.iter().map(json_of_entry)) }))?;
+            output.json(&json!({ "entries": Value::from_iter(self.entries.iter().map(entry_to_json)) }))?;
         } else if !self.entries.is_empty() {
-            output.line(&lines(self).join("\n"))?;
+            output.line(&format(self).join("\n"))?;
         }
         Ok(())
     }
 }
 
 /// Reads `depth` levels below a name that the user gave. Fails if the name is neither a key nor a folder.
-pub async fn read(
+pub async fn read_folder(
     client: &Client,
     name: &[u8],
     depth: u32,
@@ -52,14 +52,14 @@ pub async fn read(
     let mut entries = Vec::new();
     // A name without a last slash may be both a key and a folder.
     if !name.ends_with(b"/") {
-        let first = first_entry(client, name, with_sizes).await?;
+        let first = read_first_entry(client, name, with_sizes).await?;
         entries.extend(first.filter(|entry| entry.name == name));
         folder = [name, b"/"].concat().into();
     }
 
-    entries.extend(all_pages(client, &folder, depth, with_sizes).await?);
+    entries.extend(list_all_pages(client, &folder, depth, with_sizes).await?);
     if entries.is_empty() {
-        return Err(not_found(client, name).await);
+        return Err(not_found_with_suggestion(client, name).await);
     }
     Ok(FolderListing { folder, entries })
 }
@@ -67,8 +67,8 @@ pub async fn read(
 /// Reads the top level, which combines the content of `/` with the keys that do not begin with a slash. The keys
 /// `/shop/db` and `motd` are listed as `/shop/` and `motd`. Otherwise most stores would show nothing but `/`.
 async fn read_top_level(client: &Client, depth: u32, with_sizes: bool) -> Result<FolderListing, Failure> {
-    let mut entries = all_pages(client, b"/", depth, with_sizes).await?;
-    let others = all_pages(client, b"", depth, with_sizes).await?;
+    let mut entries = list_all_pages(client, b"/", depth, with_sizes).await?;
+    let others = list_all_pages(client, b"", depth, with_sizes).await?;
     entries.extend(others.into_iter().filter(|entry| !entry.name.starts_with(b"/")));
     entries.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(FolderListing {
@@ -78,7 +78,7 @@ async fn read_top_level(client: &Client, depth: u32, with_sizes: bool) -> Result
 }
 
 /// Lists `depth` levels below a prefix, following the server's cursor to the last page.
-async fn all_pages(
+async fn list_all_pages(
     client: &Client,
     prefix: &[u8],
     depth: u32,
@@ -108,7 +108,11 @@ async fn all_pages(
     }
 }
 
-async fn first_entry(client: &Client, prefix: &[u8], with_sizes: bool) -> Result<Option<KeyEntry>, Failure> {
+async fn read_first_entry(
+    client: &Client,
+    prefix: &[u8],
+    with_sizes: bool,
+) -> Result<Option<KeyEntry>, Failure> {
     let request = ListKeysRequest {
         prefix: Bytes::copy_from_slice(prefix),
         limit: 1,
@@ -118,9 +122,12 @@ async fn first_entry(client: &Client, prefix: &[u8], with_sizes: bool) -> Result
 }
 
 /// Returns the failure for a name without keys. It suggests a longer or a similar name.
-async fn not_found(client: &Client, name: &[u8]) -> Failure {
+async fn not_found_with_suggestion(client: &Client, name: &[u8]) -> Failure {
     let failure = |message| Failure::from(Error::new(ErrorKind::NotFound, message));
-    let message = cause!("\"{}\" is not a key or a folder that you may read", shown(name));
+    let message = cause!(
+        "\"{}\" is not a key or a folder that you may read",
+        escape_key(name)
+    );
 
     // The user may have typed only the beginning of a name, or have added or omitted its first slash.
     let with_slash_toggled = name
@@ -128,26 +135,26 @@ async fn not_found(client: &Client, name: &[u8]) -> Failure {
         .map_or_else(|| [b"/", name].concat(), <[u8]>::to_vec);
     let with_sizes = false;
     for prefix in [name, &with_slash_toggled] {
-        if let Ok(Some(entry)) = first_entry(client, prefix, with_sizes).await {
+        if let Ok(Some(entry)) = read_first_entry(client, prefix, with_sizes).await {
             let similar = if prefix.ends_with(b"/") {
                 prefix
             } else {
                 &entry.name
             };
-            return failure(cause!("{message}").hint(format!("did you mean \"{}\"?", shown(similar))));
+            return failure(cause!("{message}").hint(format!("did you mean \"{}\"?", escape_key(similar))));
         }
     }
 
-    match hints::did_you_mean(client, &String::from_utf8_lossy(name)).await {
-        Some(question) => failure(message).with_hint(question),
+    match hints::find_similar_name(client, &String::from_utf8_lossy(name)).await {
+        Some(suggestion) => failure(message).with_hint(suggestion),
         None => failure(message),
     }
 }
 
 /// Formats each entry for `ls`. With `long`, a key also shows its size and revision, and a folder its number of keys.
-pub fn lines(entries: &[KeyEntry], long: bool) -> Vec<String> {
+pub fn format_entries(entries: &[KeyEntry], long: bool) -> Vec<String> {
     let line = |entry: &KeyEntry| {
-        let name = shown(&entry.name);
+        let name = escape_key(&entry.name);
         if !long {
             return name;
         }
@@ -156,15 +163,15 @@ pub fn lines(entries: &[KeyEntry], long: bool) -> Vec<String> {
                 human_bytes(entry.size_bytes),
                 format!("rev {}", entry.mod_revision),
             ),
-            count => (count_of_keys(count), String::new()),
+            count => (format_key_count(count), String::new()),
         };
         format!("{size:>12}  {revision:<12}  {name}")
     };
     entries.iter().map(line).collect()
 }
 
-fn json_of_entry(entry: &KeyEntry) -> Value {
-    let mut json = json_of_key(&entry.name);
+fn entry_to_json(entry: &KeyEntry) -> Value {
+    let mut json = key_to_json(&entry.name);
     json["folder"] = (entry.key_count > 0).into();
     if entry.key_count > 0 {
         json["count"] = entry.key_count.into();

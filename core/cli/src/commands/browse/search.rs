@@ -14,7 +14,7 @@ use cfgstore_common::printable;
 use cfgstore_schema::{Label, find_label};
 use serde_json::{Value, json};
 
-use super::{count_of_keys, json_of_key, shown};
+use super::{escape_key, format_key_count, key_to_json};
 use crate::arguments::Search;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -45,7 +45,7 @@ pub async fn run(client: &Client, search: Search, output: &mut Output) -> Result
     };
     let limit = if search.limit == 0 { u32::MAX } else { search.limit };
     let mut schema_hits = if search.schemas {
-        in_schemas(client, &request, limit as usize).await?
+        search_schema_labels(client, &request, limit as usize).await?
     } else {
         HitsByKey::new()
     };
@@ -67,21 +67,21 @@ pub async fn run(client: &Client, search: Search, output: &mut Output) -> Result
         }
 
         // Merge the server's matches with the schema hits in the same range of keys. A key may be in both.
-        let mut hits = take_before(&mut schema_hits, &page.cursor);
+        let mut hits = take_hits_before(&mut schema_hits, &page.cursor);
         for found in page.matches {
             let hit = hits.entry(found.key.clone()).or_default();
             hit.found = found;
         }
-        let room = (limit - count) as usize;
-        let more = hits.len() > room;
-        let hits = Vec::from_iter(hits.into_values().take(room));
+        let remaining = (limit - count) as usize;
+        let more = hits.len() > remaining;
+        let hits = Vec::from_iter(hits.into_values().take(remaining));
         count += hits.len() as u32;
 
         // Text is printed page by page, but JSON is one document.
         if output.is_json() {
-            hits_as_json.extend(hits.iter().map(json_of_hit));
+            hits_as_json.extend(hits.iter().map(hit_to_json));
         } else if !hits.is_empty() {
-            output.line(&Vec::from_iter(hits.iter().map(line)).join("\n"))?;
+            output.line(&Vec::from_iter(hits.iter().map(format_hit)).join("\n"))?;
         }
 
         request.cursor = page.cursor;
@@ -94,7 +94,7 @@ pub async fn run(client: &Client, search: Search, output: &mut Output) -> Result
     if output.is_json() {
         output.json(&json!({ "revision": request.revision, "more": more, "matches":  hits_as_json }))?;
     } else if more {
-        let shown = count_of_keys(count.into());
+        let shown = format_key_count(count.into());
         output.warn(&format!(
             "stopped after {shown}, and more match; --limit 0 prints all"
         ));
@@ -107,7 +107,7 @@ pub async fn run(client: &Client, search: Search, output: &mut Output) -> Result
 }
 
 /// Removes and returns the hits that belong to the page which ends at `cursor`. The last page has an empty cursor.
-fn take_before(hits: &mut HitsByKey, cursor: &Bytes) -> HitsByKey {
+fn take_hits_before(hits: &mut HitsByKey, cursor: &Bytes) -> HitsByKey {
     let later = if cursor.is_empty() {
         HitsByKey::new()
     } else {
@@ -117,18 +117,22 @@ fn take_before(hits: &mut HitsByKey, cursor: &Bytes) -> HitsByKey {
 }
 
 /// Finds the readable keys whose schema has the text in a label. Of each schema, it finds enough to exceed `limit`.
-async fn in_schemas(client: &Client, search: &SearchKeysRequest, limit: usize) -> Result<HitsByKey, Failure> {
+async fn search_schema_labels(
+    client: &Client,
+    search: &SearchKeysRequest,
+    limit: usize,
+) -> Result<HitsByKey, Failure> {
     let mut hits = HitsByKey::new();
-    for bound in client.schemas().await? {
-        let Some(label) = find_label(&bound.schema, &search.text, search.case_sensitive) else {
+    for binding in client.schemas().await? {
+        let Some(label) = find_label(&binding.schema, &search.text, search.case_sensitive) else {
             continue;
         };
 
         // A schema applies to one key, or with `*` to a prefix. List only the keys that are below both that prefix and
         // the searched one: for `/shop/*` and `/shop/db/`, those below `/shop/db/`. If one prefix continues the other,
         // it is the one that sorts last. Otherwise no key is below both.
-        let start = bound.pattern.trim_end_matches('*').as_bytes();
-        let is_one_key = start.len() == bound.pattern.len();
+        let start = binding.pattern.trim_end_matches('*').as_bytes();
+        let is_one_key = start.len() == binding.pattern.len();
         let prefix = start.max(&search.prefix[..]);
         if !prefix.starts_with(start.min(&search.prefix[..])) {
             continue;
@@ -169,8 +173,8 @@ async fn in_schemas(client: &Client, search: &SearchKeysRequest, limit: usize) -
 }
 
 /// Formats a hit: the key, followed by the schema's label or by the matching part of the value.
-fn line(SearchHit { found, label }: &SearchHit) -> String {
-    let key = shown(&found.key);
+fn format_hit(SearchHit { found, label }: &SearchHit) -> String {
+    let key = escape_key(&found.key);
     if let Some(Label { path, text }) = label {
         let gap = if path.is_empty() { "" } else { " " };
         return format!("{key}  {}{gap}({})", printable(path), printable(text));
@@ -187,8 +191,8 @@ fn line(SearchHit { found, label }: &SearchHit) -> String {
     }
 }
 
-fn json_of_hit(SearchHit { found, label }: &SearchHit) -> Value {
-    let mut json = json_of_key(&found.key);
+fn hit_to_json(SearchHit { found, label }: &SearchHit) -> Value {
+    let mut json = key_to_json(&found.key);
     json["revision"] = found.mod_revision.into();
     json["in_name"] = found.in_name.into();
     json["in_value"] = found.in_value.is_some().into();

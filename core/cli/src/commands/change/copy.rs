@@ -53,7 +53,7 @@ pub async fn run(
     // it.
     let txn = client.transfer_txn(&transfer).await?;
     if txn.is_empty() {
-        return report_missing(client, &source, arguments.prefix, output).await;
+        return report_missing_source(client, &source, arguments.prefix, output).await;
     }
 
     let mut check = WriteCheck::of_txn(client, &txn, arguments.intent.strict)?.named(&source);
@@ -70,12 +70,12 @@ pub async fn run(
         return proposal::propose(check, &txn, &transfer.comment, output).await;
     }
 
-    let done = check
+    let result = check
         .write(client.transfer_if_unchanged(&transfer, unchanged_since))
         .await?;
     // The source may have been deleted since it was read above.
-    if done.keys.is_empty() {
-        return report_missing(client, &source, arguments.prefix, output).await;
+    if result.keys.is_empty() {
+        return report_missing_source(client, &source, arguments.prefix, output).await;
     }
 
     if output.is_json() {
@@ -83,15 +83,15 @@ pub async fn run(
             let [source, target] = [&key.source, &key.target].map(|name| String::from_utf8_lossy(name));
             json!({ "source": source, "target": target, "replaced": key.replaced, "lease": key.lease })
         };
-        let keys: Vec<_> = done.keys.iter().map(entry).collect();
-        output.json(&json!({ "revision": done.revision, "dry_run": transfer.dry_run, "keys": keys }))?;
+        let keys: Vec<_> = result.keys.iter().map(entry).collect();
+        output.json(&json!({ "revision": result.revision, "dry_run": transfer.dry_run, "keys": keys }))?;
         return Ok(ExitCode::SUCCESS);
     }
     // If the new key is named like an existing folder, the user has probably forgotten the target's last slash.
-    if !arguments.prefix && !done.keys[0].replaced {
-        hints::about_folder(client, &target_as_folder).await;
+    if !arguments.prefix && !result.keys[0].replaced {
+        hints::point_out_same_named_folder(client, &target_as_folder).await;
     }
-    print_text(&transfer, &done.keys, done.revision, output)?;
+    print_text(&transfer, &result.keys, result.revision, output)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -127,16 +127,16 @@ fn print_text(
 }
 
 /// Reports that the source has no keys, with hints at what it may have been meant to be.
-async fn report_missing(
+async fn report_missing_source(
     client: &Client,
     source: &str,
     is_prefix: bool,
     output: &Output,
 ) -> Result<ExitCode, Failure> {
     if is_prefix {
-        return Ok(hints::report_empty(client, source, output).await);
+        return Ok(hints::report_empty_prefix(client, source, output).await);
     }
-    paths::refuse_path(client, source).await?;
+    paths::refuse_field_path(client, source).await?;
     let missing = Failure::not_found(source);
     Ok(hints::report(client, missing, source, "add --prefix to take them all", output).await)
 }

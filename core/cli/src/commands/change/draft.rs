@@ -56,10 +56,10 @@ impl Draft {
             .permissions(Permissions::from_mode(0o700));
         let directory = builder.tempdir().map_err(failed)?;
 
-        let mut draft = Draft::at(directory.path(), key, format);
-        draft.write(&directory.path().join(KEY_FILE), key.as_bytes())?;
+        let mut draft = Draft::in_directory(directory.path(), key, format);
+        draft.write_atomically(&directory.path().join(KEY_FILE), key.as_bytes())?;
         if is_sealed {
-            draft.write(&directory.path().join(SEALED_FILE), b"")?;
+            draft.write_atomically(&directory.path().join(SEALED_FILE), b"")?;
             draft.is_sealed = true;
         }
         draft.replace(&format.print(base.as_deref()), base)?;
@@ -70,17 +70,17 @@ impl Draft {
     }
 
     /// Describes the draft in a directory, without its base.
-    fn at(directory: &Path, key: &str, format: EditFormat) -> Draft {
+    fn in_directory(directory: &Path, key: &str, format: EditFormat) -> Draft {
         // The file is named after the key's last segment.
         let last_segment = key.rsplit('/').next().unwrap_or_default();
-        let harmless = |character: char| {
+        let sanitize = |character: char| {
             if character.is_ascii_alphanumeric() {
                 character
             } else {
                 '_'
             }
         };
-        let name: String = last_segment.chars().take(60).map(harmless).collect();
+        let name: String = last_segment.chars().take(60).map(sanitize).collect();
         let name = if name.is_empty() { "value" } else { &name };
         Draft {
             directory: directory.to_owned(),
@@ -92,19 +92,19 @@ impl Draft {
     }
 
     /// Returns the edit of `key` that a directory holds, if any.
-    fn kept_in(directory: &Path, key: &str) -> Option<Draft> {
-        let is_ours = directory
+    fn load_from(directory: &Path, key: &str) -> Option<Draft> {
+        let is_draft_directory = directory
             .file_name()?
             .as_bytes()
             .starts_with(DIRECTORY_PREFIX.as_bytes());
-        if !is_ours || fs::read(directory.join(KEY_FILE)).ok()? != key.as_bytes() {
+        if !is_draft_directory || fs::read(directory.join(KEY_FILE)).ok()? != key.as_bytes() {
             return None;
         }
 
         // The extension of the file that exists tells the format.
         let mut drafts = EditFormat::value_variants()
             .iter()
-            .map(|&format| Draft::at(directory, key, format));
+            .map(|&format| Draft::in_directory(directory, key, format));
         Some(Draft {
             base: fs::read(directory.join(BASE_FILE)).ok().map(Bytes::from),
             ..drafts.find(|draft| draft.file.exists())?
@@ -116,7 +116,7 @@ impl Draft {
     pub fn resume(key: &str, file: &Path) -> Result<Draft, Failure> {
         let draft = fs::canonicalize(file)
             .ok()
-            .and_then(|file| Draft::kept_in(file.parent()?, key));
+            .and_then(|file| Draft::load_from(file.parent()?, key));
         draft.ok_or_else(|| {
             Failure::invalid(
                 cause!(
@@ -130,7 +130,7 @@ impl Draft {
 
     /// Returns the files of this user's other unfinished edits of the key. The user may not know of them: if the
     /// terminal hung up, the message that says where an edit is kept was never seen.
-    pub fn others(&self, key: &str) -> Vec<PathBuf> {
+    pub fn find_other_drafts(&self, key: &str) -> Vec<PathBuf> {
         let owner = |path: &Path| Some(fs::symlink_metadata(path).ok()?.uid());
         let entries = fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten();
         let entries = entries.take(MAX_SEARCHED_FILES);
@@ -145,22 +145,22 @@ impl Draft {
             .filter(|path| {
                 path.file_name() != self.directory.file_name() && owner(path) == owner(&self.directory)
             })
-            .filter_map(|path| Some(Draft::kept_in(&path, key)?.file))
+            .filter_map(|path| Some(Draft::load_from(&path, key)?.file))
             .collect()
     }
 
     pub fn read(&self) -> Result<Vec<u8>, Failure> {
-        fs::read(&self.file).map_err(|error| failure("read", &self.file, &error))
+        fs::read(&self.file).map_err(|error| io_failure("read", &self.file, &error))
     }
 
     /// Replaces the user's text, and records the value on which the new text is based.
     pub fn replace(&mut self, text: &str, base: Option<Bytes>) -> Result<(), Failure> {
-        self.write(&self.file, text.as_bytes())?;
+        self.write_atomically(&self.file, text.as_bytes())?;
         let path = self.directory.join(BASE_FILE);
         match &base {
-            Some(value) => self.write(&path, value)?,
+            Some(value) => self.write_atomically(&path, value)?,
             None if self.base.is_some() => {
-                fs::remove_file(&path).map_err(|error| failure("remove", &path, &error))?
+                fs::remove_file(&path).map_err(|error| io_failure("remove", &path, &error))?
             }
             None => {}
         }
@@ -169,12 +169,14 @@ impl Draft {
     }
 
     /// Replaces a file atomically, with mode 0600, so that a full disk leaves the old content.
-    fn write(&self, path: &Path, content: &[u8]) -> Result<(), Failure> {
+    fn write_atomically(&self, path: &Path, content: &[u8]) -> Result<(), Failure> {
         let written = tempfile::NamedTempFile::new_in(&self.directory).and_then(|mut file| {
             file.write_all(content)?;
             Ok(file.persist(path)?)
         });
-        written.map(drop).map_err(|error| failure("write", path, &error))
+        written
+            .map(drop)
+            .map_err(|error| io_failure("write", path, &error))
     }
 
     /// Returns whether the file still has the text of the stored value.
@@ -184,7 +186,7 @@ impl Draft {
     }
 
     /// Returns whether the editor has left a file, from which it may recover what was not saved.
-    pub fn has_files_of_editor(&self) -> bool {
+    pub fn has_editor_files(&self) -> bool {
         let own = [
             self.file.clone(),
             self.directory.join(KEY_FILE),
@@ -199,11 +201,11 @@ impl Draft {
     }
 
     pub fn remove(&self) -> Result<(), Failure> {
-        fs::remove_dir_all(&self.directory).map_err(|error| failure("remove", &self.directory, &error))
+        fs::remove_dir_all(&self.directory).map_err(|error| io_failure("remove", &self.directory, &error))
     }
 }
 
-fn failure(verb: &str, path: &Path, error: &io::Error) -> Failure {
+fn io_failure(verb: &str, path: &Path, error: &io::Error) -> Failure {
     Failure::internal(cause!(
         "cannot {verb} {}: {error}",
         to_line(path.as_os_str().as_bytes())
@@ -211,7 +213,7 @@ fn failure(verb: &str, path: &Path, error: &io::Error) -> Failure {
 }
 
 /// Returns this process's command line for a shell, with `--resume` for this file and without a password.
-pub fn resuming_command(file: &Path) -> String {
+pub fn resume_command_line(file: &Path) -> String {
     let mut arguments = std::env::args_os();
     let mut words: Vec<OsString> = Vec::new();
     let mut after_options = Vec::new();

@@ -19,9 +19,10 @@ use cfgstore_common::printable;
 use cfgstore_promotion::{merge, mixes_flags};
 use cfgstore_write_warnings::PlannedWrite;
 
-use super::draft::{Draft, resuming_command};
-use super::editor::{Answer, Editor, ask};
+use super::draft::{Draft, resume_command_line};
+use super::editor::{Answer, Editor, prompt_for_answer};
 use super::merge::LineComparison;
+use super::wording::{self, NoWriteReason};
 use crate::arguments::{Connection, Edit, EditFormat};
 use crate::clients::connect_with_keyring;
 use crate::failure::Failure;
@@ -43,7 +44,7 @@ enum EditOutcome {
     /// The value is stored as a proposal for review.
     Proposed(Box<ChangeSet>),
     /// Nothing is written, for this reason, and nothing is to be kept.
-    Dropped(&'static str),
+    NothingWritten(NoWriteReason),
     EditAgain,
     /// This signal has ended the edit.
     Interrupted(libc::c_int),
@@ -65,13 +66,9 @@ pub async fn run(
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     if arguments.key.as_bytes().starts_with(RESERVED_PREFIX) {
-        let message = format!(
-            "key {:?} is one of cfgstore's own, and cannot be edited",
-            arguments.key
-        );
-        return Err(Failure::invalid(message));
+        return Err(Failure::invalid(wording::key_is_reserved(&arguments.key)));
     }
-    let editor = Editor::of_environment()?;
+    let editor = Editor::from_environment()?;
     let key = EditedKey {
         name: &arguments.key,
         comment: checked_comment(arguments.intent.comment.as_bytes())?,
@@ -82,26 +79,26 @@ pub async fn run(
 
     let stored = key.read().await?.map(|kv| kv.value);
     if stored.is_none() && arguments.resume.is_none() {
-        paths::refuse_path(&key.client, key.name).await?;
+        paths::refuse_field_path(&key.client, key.name).await?;
         if !output.is_json() {
             say(&format!("key {:?} is new", key.name));
-            hints::about_key(&key.client, key.name, "`edit` takes one of them").await;
+            hints::suggest_for_missing_key(&key.client, key.name, "`edit` takes one of them").await;
         }
     }
 
     let mut signals = Signals::new()?;
     let mut draft = open_draft(&key, arguments, stored, output)?;
-    // Each round runs the editor, and then reviews the text. `editor.run` returns `None` after a normal exit, and
+    // Each round runs the editor, and then checks the text. `editor.run` returns `None` after a normal exit, and
     // otherwise the signal that has ended the edit. A finished edit returns from the function. A failed or interrupted
-    // one breaks out of the loop, so that `keep_draft` runs.
+    // one breaks out of the loop, so that `keep_unfinished_draft` runs.
     let code = loop {
         let outcome = match editor.run(&draft.file, &mut signals).await {
             Ok(None) => tokio::select! {
                 biased;
-                number = signals.next() => Ok(EditOutcome::Interrupted(number)),
-                outcome = review(&key, &mut draft, output) => outcome,
+                signal = signals.next() => Ok(EditOutcome::Interrupted(signal)),
+                outcome = validate_and_write(&key, &mut draft, output) => outcome,
             },
-            Ok(Some(number)) => Ok(EditOutcome::Interrupted(number)),
+            Ok(Some(signal)) => Ok(EditOutcome::Interrupted(signal)),
             Err(failure) => Err(failure),
         };
         match outcome {
@@ -115,22 +112,22 @@ pub async fn run(
                 let removed = draft.remove();
                 return removed.and(proposal::report_proposed(&key.client, &set, output).await);
             }
-            Ok(EditOutcome::Dropped(why)) => {
+            Ok(EditOutcome::NothingWritten(reason)) => {
                 draft.remove()?;
                 output.print(
-                    format!("nothing is written: {why}"),
+                    format!("nothing is written: {reason}"),
                     serde_json::json!({ "revision": null }),
                 )?;
                 return Ok(ExitCode::SUCCESS);
             }
-            Ok(EditOutcome::Interrupted(number)) => {
+            Ok(EditOutcome::Interrupted(signal)) => {
                 // This is a shell's exit code for a process that a signal has ended.
-                break Ok(ExitCode::from(128u8.saturating_add(number as u8)));
+                break Ok(ExitCode::from(128u8.saturating_add(signal as u8)));
             }
             Err(failure) => break Err(failure),
         }
     };
-    keep_draft(&key, &draft, code, output)
+    keep_unfinished_draft(&key, &draft, code, output)
 }
 
 /// Opens the draft that --resume names, or creates one from the stored value.
@@ -145,7 +142,7 @@ fn open_draft(
         None => {
             let format = arguments
                 .format
-                .unwrap_or(EditFormat::of_value(stored.as_deref()));
+                .unwrap_or(EditFormat::default_for(stored.as_deref()));
             Draft::create(key.name, stored, format, key.is_sealed())?
         }
     };
@@ -153,15 +150,15 @@ fn open_draft(
     // A draft of a secret must not be written as plaintext. If the key is new, or was deleted meanwhile, only the draft
     // shows that it is a secret.
     if draft.is_sealed && !key.is_sealed() {
-        return Err(key.needs_keyring().into());
+        return Err(wording::needs_keyring(key.name).into());
     }
 
-    let unfinished = draft.others(key.name);
+    let unfinished = draft.find_other_drafts(key.name);
     if !output.is_json() {
         for file in &unfinished {
             say(&format!(
                 "another edit of this key is unfinished: {}",
-                resuming_command(file)
+                resume_command_line(file)
             ));
         }
     }
@@ -170,14 +167,14 @@ fn open_draft(
 
 /// Ends an edit that has failed or was interrupted. It keeps the draft, unless that holds no work, and says how to go
 /// on.
-fn keep_draft(
+fn keep_unfinished_draft(
     key: &EditedKey<'_>,
     draft: &Draft,
     code: Result<ExitCode, Failure>,
     output: &Output,
 ) -> Result<ExitCode, Failure> {
     // Remove a draft without work before printing anything, because the terminal may have hung up.
-    if draft.is_unchanged() && !draft.has_files_of_editor() {
+    if draft.is_unchanged() && !draft.has_editor_files() {
         draft.remove()?;
         return code;
     }
@@ -185,33 +182,32 @@ fn keep_draft(
     let code = code.unwrap_or_else(|failure| failure.report(output.is_json()));
     say(&format!("your edit is kept in {}", draft.file.display()));
     if key.is_sealed() {
-        say(&format!(
-            "the sealed value is there in plaintext, also in hidden files; to discard the edit, remove all of {}",
-            draft.directory.display()
-        ));
+        say(&wording::draft_has_plaintext(&draft.directory));
     }
-    say(&format!("continue with: {}", resuming_command(&draft.file)));
+    say(&format!("continue with: {}", resume_command_line(&draft.file)));
     Ok(code)
 }
 
 /// Checks the text that the editor has left, and writes it. It starts over whenever the key has changed meanwhile.
-async fn review(key: &EditedKey<'_>, draft: &mut Draft, output: &mut Output) -> Result<EditOutcome, Failure> {
+async fn validate_and_write(
+    key: &EditedKey<'_>,
+    draft: &mut Draft,
+    output: &mut Output,
+) -> Result<EditOutcome, Failure> {
     loop {
         let file = draft.read()?;
         if draft.is_unchanged() {
-            return Ok(EditOutcome::Dropped("the value is unchanged"));
+            return Ok(EditOutcome::NothingWritten(NoWriteReason::Unchanged));
         }
         if draft.format.is_emptied(&file) {
-            return Ok(EditOutcome::Dropped(
-                "the file is empty; `cfgctl del` deletes a key",
-            ));
+            return Ok(EditOutcome::NothingWritten(NoWriteReason::EmptyFile));
         }
 
         // In a script, a syntax error may end up in a log, so it must not quote a secret.
         let is_secret = key.is_sealed() && !is_interactive();
         let value = match draft.format.parse(&file, draft.base.as_deref(), is_secret) {
             Ok(value) => value,
-            Err(failure) => return offer_editor(failure, output).await,
+            Err(failure) => return offer_to_edit_again(failure, output).await,
         };
 
         let format = draft.format;
@@ -219,17 +215,17 @@ async fn review(key: &EditedKey<'_>, draft: &mut Draft, output: &mut Output) -> 
         let equals_edit = |stored: Option<&[u8]>| {
             stored == Some(&value)
                 || format
-                    .document(stored)
+                    .parse_stored(stored)
                     .is_some_and(|document| document.to_json() == value)
         };
         if equals_edit(draft.base.as_deref()) {
-            return Ok(EditOutcome::Dropped("the value is unchanged"));
+            return Ok(EditOutcome::NothingWritten(NoWriteReason::Unchanged));
         }
 
         let current = key.read().await?;
         let stored = current.as_ref().map(|kv| kv.value.clone());
         if equals_edit(stored.as_deref()) {
-            return Ok(EditOutcome::Dropped("the key has this value already"));
+            return Ok(EditOutcome::NothingWritten(NoWriteReason::AlreadyStored));
         }
         if stored != draft.base {
             match merge_concurrent_change(key, draft, &value, stored, output).await? {
@@ -238,12 +234,14 @@ async fn review(key: &EditedKey<'_>, draft: &mut Draft, output: &mut Output) -> 
             }
         }
 
-        let sealed = key.stored_form(&value)?;
+        let sealed = key.encrypt_if_covered(&value)?;
         match key.dry_run(sealed.clone()).await {
-            Err(error) if is_about_value(&error) => return offer_editor(error.into(), output).await,
+            Err(error) if is_fixable_by_editing(&error) => {
+                return offer_to_edit_again(error.into(), output).await;
+            }
             checked => checked?,
         }
-        show(key, format, stored.clone(), Some(value.clone()), output)?;
+        print_change(key, format, stored.clone(), Some(value.clone()), output)?;
         let write = PlannedWrite {
             // `expires` suppresses the warning that a key with a time to live becomes permanent. A direct write keeps
             // the key's lease, so that warning would be wrong.
@@ -259,7 +257,7 @@ async fn review(key: &EditedKey<'_>, draft: &mut Draft, output: &mut Output) -> 
         if is_interactive() {
             let answer = ask_whether_to_write(key).await;
             if answer != Answer::Write {
-                return outcome_of(
+                return outcome_for_answer(
                     answer,
                     Error::new(ErrorKind::Canceled, "nothing is written").into(),
                 );
@@ -268,13 +266,15 @@ async fn review(key: &EditedKey<'_>, draft: &mut Draft, output: &mut Output) -> 
         match key.write(sealed, current.as_ref()).await {
             // The key has changed since it was read above, so the next round merges that change.
             Err(error) if error.kind == ErrorKind::Conflict => {}
-            Err(error) if is_about_value(&error) => return offer_editor(error.into(), output).await,
+            Err(error) if is_fixable_by_editing(&error) => {
+                return offer_to_edit_again(error.into(), output).await;
+            }
             written => return Ok(written?),
         }
     }
 }
 
-/// Merges somebody else's change into the draft. Returns `None` if the review can go on with the merged text.
+/// Merges somebody else's change into the draft. Returns `None` if the caller can go on with the merged text.
 async fn merge_concurrent_change(
     key: &EditedKey<'_>,
     draft: &mut Draft,
@@ -288,24 +288,18 @@ async fn merge_concurrent_change(
             "key {:?} was {verb} while you were editing it:",
             key.name
         ));
-        show(key, draft.format, draft.base.clone(), stored.clone(), output)?;
+        print_change(key, draft.format, draft.base.clone(), stored.clone(), output)?;
     }
 
     // A merged value is written only if a user will see it first.
-    let is_merged = rebase(key.name, draft, edited, stored)?;
+    let is_merged = rebase_draft(key.name, draft, edited, stored)?;
     if is_merged && is_interactive() {
-        say("the changes do not overlap, so your edit now includes that one");
+        say(wording::CHANGES_ARE_MERGED);
         return Ok(None);
     }
 
-    let state = if is_merged {
-        "the file now has both changes"
-    } else {
-        "the changes overlap, so the file now has both versions"
-    };
-    let message = format!("not written: key {:?} was {verb} meanwhile; {state}", key.name);
-    let conflict = Error::new(ErrorKind::Conflict, message);
-    offer_editor(conflict.into(), output).await.map(Some)
+    let conflict = wording::concurrent_change(key.name, verb, is_merged);
+    offer_to_edit_again(conflict.into(), output).await.map(Some)
 }
 
 async fn ask_whether_to_write(key: &EditedKey<'_>) -> Answer {
@@ -317,16 +311,16 @@ async fn ask_whether_to_write(key: &EditedKey<'_>) -> Answer {
     ];
     let verb = if key.proposes { "Propose" } else { "Write" };
     let question = format!("{verb} this? [y]es, [e]dit again, [n]ot now, [d]iscard:");
-    ask(&question, &answers).await
+    prompt_for_answer(&question, &answers).await
 }
 
 /// Returns whether a change of the text could cure an error.
-fn is_about_value(error: &Error) -> bool {
+fn is_fixable_by_editing(error: &Error) -> bool {
     matches!(error.kind, ErrorKind::SchemaViolation | ErrorKind::TooLarge)
 }
 
 /// Reports a failure, and asks whether the user wants to edit again. Without a terminal, it only fails.
-async fn offer_editor(failure: Failure, output: &Output) -> Result<EditOutcome, Failure> {
+async fn offer_to_edit_again(failure: Failure, output: &Output) -> Result<EditOutcome, Failure> {
     if !is_interactive() {
         return Err(failure);
     }
@@ -338,15 +332,15 @@ async fn offer_editor(failure: Failure, output: &Output) -> Result<EditOutcome, 
         ("no", Answer::Keep),
         ("discard", Answer::Discard),
     ];
-    let answer = ask("Edit again? [Y]es, [n]ot now, [d]iscard:", &answers).await;
-    outcome_of(answer, failure)
+    let answer = prompt_for_answer("Edit again? [Y]es, [n]ot now, [d]iscard:", &answers).await;
+    outcome_for_answer(answer, failure)
 }
 
 /// Turns an answer that does not write into an outcome. "Not now" returns the `failure`, which keeps the draft.
-fn outcome_of(answer: Answer, failure: Failure) -> Result<EditOutcome, Failure> {
+fn outcome_for_answer(answer: Answer, failure: Failure) -> Result<EditOutcome, Failure> {
     match answer {
         Answer::Edit => Ok(EditOutcome::EditAgain),
-        Answer::Discard => Ok(EditOutcome::Dropped("the edit is discarded")),
+        Answer::Discard => Ok(EditOutcome::NothingWritten(NoWriteReason::Discarded)),
         Answer::HungUp => Ok(EditOutcome::Interrupted(libc::SIGHUP)),
         Answer::Write | Answer::Keep => Err(failure),
     }
@@ -354,13 +348,13 @@ fn outcome_of(answer: Answer, failure: Failure) -> Result<EditOutcome, Failure> 
 
 /// Merges the key's new `stored` value with the user's edit, `mine`, and makes it the draft's base. Returns false if
 /// the changes overlap, in which case the draft has both versions between conflict markers.
-fn rebase(key: &str, draft: &mut Draft, mine: &[u8], stored: Option<Bytes>) -> Result<bool, Failure> {
+fn rebase_draft(key: &str, draft: &mut Draft, mine: &[u8], stored: Option<Bytes>) -> Result<bool, Failure> {
     let format = draft.format;
     let sides = [draft.base.as_deref(), Some(mine), stored.as_deref()];
     // Documents are merged field by field. `merge` returns two versions with the changes of both sides: where the
     // changes overlap, one has the user's and the other has the store's. So equal versions mean a clean merge. Plain
     // text is not merged. Nor are two different rules of a feature flag, because neither author chose their mixture.
-    let [mine, theirs] = match sides.map(|side| format.document(side)) {
+    let [mine, theirs] = match sides.map(|side| format.parse_stored(side)) {
         [base, mine @ Some(_), theirs @ Some(_)] if !mixes_flags(key, sides) => {
             merge(base.as_ref(), mine.as_ref(), theirs.as_ref()).map(|version| {
                 let json = version.map(|document| document.to_json());
@@ -374,14 +368,14 @@ fn rebase(key: &str, draft: &mut Draft, mine: &[u8], stored: Option<Bytes>) -> R
     let text = if is_merged {
         mine
     } else {
-        LineComparison::of([&mine, &theirs]).with_markers()
+        LineComparison::of([&mine, &theirs]).with_conflict_markers()
     };
     draft.replace(&text, stored)?;
     Ok(is_merged)
 }
 
 /// Prints a change of the key: as JSON, line by line for a text, or path by path for a document.
-fn show(
+fn print_change(
     key: &EditedKey<'_>,
     format: EditFormat,
     before: Option<Bytes>,
@@ -431,12 +425,6 @@ impl EditedKey<'_> {
         crate::clients::seals(&self.client, self.name)
     }
 
-    fn needs_keyring(&self) -> Error {
-        let name = self.name;
-        let message = format!("key {name:?} is sealed; edit it with a --keyring whose patterns cover it");
-        Error::new(ErrorKind::Sealed, message)
-    }
-
     /// Returns the key with its plaintext, or `None` if it does not exist. Refuses a value that could not be written
     /// back as it is stored: a secret that only the server can decrypt, one that the keyring would not encrypt again,
     /// and binary data.
@@ -449,7 +437,7 @@ impl EditedKey<'_> {
             return Err(Error::managed_secret(&kv.key));
         }
         if is_envelope(&kv.value) && !self.is_sealed() {
-            return Err(self.needs_keyring());
+            return Err(wording::needs_keyring(name));
         }
         if let Some(keyring) = &self.client.options().keyring
             && let Some(plain) = keyring.open(name.as_bytes(), &kv.value)?
@@ -457,14 +445,13 @@ impl EditedKey<'_> {
             kv.value = plain.into();
         }
         if kv.value.contains(&0) || str::from_utf8(&kv.value).is_err() {
-            let message = format!("key {name:?} holds binary data; replace it with `cfgctl put KEY @FILE`");
-            return Err(Error::new(ErrorKind::InvalidArgument, message));
+            return Err(wording::binary_value(name));
         }
         Ok(Some(kv))
     }
 
     /// Returns the value as it is to be stored, which is encrypted if the keyring covers the key.
-    fn stored_form(&self, value: &Bytes) -> Result<Bytes, Error> {
+    fn encrypt_if_covered(&self, value: &Bytes) -> Result<Bytes, Error> {
         let envelope = match &self.client.options().keyring {
             Some(keyring) => keyring.seal(self.name.as_bytes(), value)?,
             None => None,

@@ -14,14 +14,14 @@ use crate::signals::Signals;
 use crate::sys;
 
 /// The time in which an editor may save its recovery file after a signal.
-const GRACE: Duration = Duration::from_secs(5);
+const EDITOR_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A command line for the shell, to which the file is appended.
 pub struct Editor(OsString);
 
 impl Editor {
     /// Returns the editor from `$VISUAL` or `$EDITOR`, or else `vi`.
-    pub fn of_environment() -> Result<Editor, Failure> {
+    pub fn from_environment() -> Result<Editor, Failure> {
         let mut named = ["VISUAL", "EDITOR"].into_iter().filter_map(std::env::var_os);
         match named.find(|editor| !editor.is_empty()) {
             Some(editor) => Ok(Editor(editor)),
@@ -62,14 +62,14 @@ impl Editor {
             tokio::select! {
                 biased;
                 // SIGINT is ignored, because the terminal sends it to the editor too. Any other signal is forwarded.
-                number = signals.next() => if number != libc::SIGINT {
+                signal = signals.next() => if signal != libc::SIGINT {
                     if let Some(process) = child.id() {
-                        sys::send_signal(process, number);
+                        sys::send_signal(process, signal);
                     }
-                    let _ = tokio::time::timeout(GRACE, child.wait()).await;
-                    return Ok(Some(number));
+                    let _ = tokio::time::timeout(EDITOR_EXIT_TIMEOUT, child.wait()).await;
+                    return Ok(Some(signal));
                 },
-                ended = child.wait() => return match ended {
+                exit = child.wait() => return match exit {
                     Ok(status) if status.success() => Ok(None),
                     Ok(status) => Err(failed(status.to_string())),
                     Err(error) => Err(failed(error.to_string())),
@@ -92,7 +92,7 @@ pub enum Answer {
 
 /// Asks until the user types one of `answers` or its first letter. The empty word stands for a bare Enter. The end of
 /// the input keeps the edit.
-pub async fn ask(question: &str, answers: &[(&str, Answer)]) -> Answer {
+pub async fn prompt_for_answer(question: &str, answers: &[(&str, Answer)]) -> Answer {
     loop {
         // The terminal may have hung up.
         let _ = write!(io::stderr(), "{question} ");

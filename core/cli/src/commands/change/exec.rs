@@ -15,10 +15,11 @@ use std::process::ExitCode;
 use cfgstore_client::environment::{Name, without_variables};
 use cfgstore_client::paths::Layers;
 use cfgstore_client::variables::{DOTENV_KEY, EXEC_KEYRING, Variable, Variables, php, runs_code};
-use cfgstore_client::{Client, Error, KeyValue, Range, WatchOptions, cause, seal};
+use cfgstore_client::{Client, Error, KeyValue, Range, WatchOptions, seal};
 use cfgstore_common::printable;
 use serde_json::json;
 
+use super::wording;
 use crate::arguments::{Connection, Exec};
 use crate::clients::{connect_with_keyring, keyring_source};
 use crate::failure::{Failure, is_outage};
@@ -81,18 +82,18 @@ pub async fn run(
         keys => VariableSource::Documents(keys.iter().map(|key| key.trim_ascii().into()).collect()),
     };
 
-    let (revision, keys) = match read(client, &source).await {
+    let (revision, keys) = match read_source_keys(client, &source).await {
         Err(error) if !running.fresh && is_outage(&error) => read_host_copy(client, &source, error, output)?,
         read => read?,
     };
-    warn_of_surprises(&keys, &prefixes, output);
+    warn_of_skipped_or_renamed_variables(&keys, &prefixes, output);
     // This is more likely a wrong prefix than a program without settings. With --env, a missing key has failed already.
     if keys.by_name.is_empty() {
-        return Ok(hints::report_empty(client, &prefixes[0], output).await);
+        return Ok(hints::report_empty_prefix(client, &prefixes[0], output).await);
     }
-    let variables = to_variables(&source, &keys, arguments, "nothing is run")?;
+    let variables = build_variables(&source, &keys, arguments, "nothing is run")?;
     if running.dry_run {
-        print_names(&variables, revision, output)?;
+        print_variable_names(&variables, revision, output)?;
         return Ok(ExitCode::SUCCESS);
     }
 
@@ -113,26 +114,26 @@ pub async fn run(
         watched,
     };
     let read_again = async || {
-        let (_revision, keys) = read(client, &source).await?;
+        let (_revision, keys) = read_source_keys(client, &source).await?;
         if keys.by_name.is_empty() {
             return Err(Failure::invalid("no key is left below the prefix".to_owned()));
         }
-        let newest = to_variables(&source, &keys, arguments, "the change is refused")?;
-        Ok(environment(&newest))
+        let newest = build_variables(&source, &keys, arguments, "the change is refused")?;
+        Ok(to_process_variables(&newest))
     };
 
-    match program.run(environment(&variables), read_again).await {
-        Err(error) if error.kind() == io::ErrorKind::ArgumentListTooLong => Err(too_large(&variables)),
+    match program.run(to_process_variables(&variables), read_again).await {
+        Err(error) if error.kind() == io::ErrorKind::ArgumentListTooLong => {
+            Err(wording::variables_too_large(&variables))
+        }
         ended => Ok(ended.unwrap_or_else(|error| report_start(&program.running.command[0], &error, output))),
     }
 }
 
 /// Warns of variables that the program will not get, or will get under other names than the user may expect.
-fn warn_of_surprises(keys: &SourceKeys, prefixes: &[String], output: &mut Output) {
+fn warn_of_skipped_or_renamed_variables(keys: &SourceKeys, prefixes: &[String], output: &mut Output) {
     for name in &keys.skipped {
-        output.warn(&format!(
-            "skipped the variables of {name}, which `cfgctl env run {name}` passes on"
-        ));
+        output.warn(&wording::skipped_environment(name));
     }
 
     // The variables of an `env` document keep their names only if it is directly below a prefix. With the prefix
@@ -145,16 +146,17 @@ fn warn_of_surprises(keys: &SourceKeys, prefixes: &[String], output: &mut Output
     for (name, found) in &keys.by_name {
         let kv = &found[0].kv;
         if name.ends_with(b"/env") && kv.value.starts_with(b"{") && !is_directly_below_prefix(&kv.key) {
-            output.warn(&format!(
-                "warning: the variables in {} arrive with its path before their names; list it after --env, or move to `cfgctl env`",
-                to_line(&kv.key)
-            ));
+            output.warn(&wording::variables_get_path_prefix(&kv.key));
         }
     }
 }
 
 /// Prints the result of a dry run, which has no values.
-fn print_names(variables: &BTreeMap<String, Variable>, revision: i64, output: &mut Output) -> io::Result<()> {
+fn print_variable_names(
+    variables: &BTreeMap<String, Variable>,
+    revision: i64,
+    output: &mut Output,
+) -> io::Result<()> {
     if output.is_json() {
         let entry = |(name, variable): (&String, &Variable)| json!({ "name": name, "from": variable.origin });
         let variables: Vec<_> = variables.iter().map(entry).collect();
@@ -170,15 +172,15 @@ fn print_names(variables: &BTreeMap<String, Variable>, revision: i64, output: &m
 fn keyring_location(connection: &Connection) -> Result<OsString, Failure> {
     match keyring_source(connection)? {
         Some(seal::Source::File(path)) if path.is_file() => Ok(std::path::absolute(path)?.into()),
-        None | Some(seal::Source::File(_)) => Err(Failure::invalid(
-            "--pass-keyring needs a --keyring that can be read again, unlike a pipe".to_owned(),
-        )),
+        None | Some(seal::Source::File(_)) => {
+            Err(Failure::invalid(wording::KEYRING_CANNOT_BE_PASSED.to_owned()))
+        }
         Some(_) => Ok(connection.keyring.clone().unwrap_or_default()),
     }
 }
 
 /// Converts the keys to variables, and checks those. `consequence` tells the user what follows from a refusal.
-fn to_variables(
+fn build_variables(
     source: &VariableSource,
     keys: &SourceKeys,
     arguments: &Exec,
@@ -208,16 +210,15 @@ fn to_variables(
 
     // A variable such as LD_PRELOAD needs the user's consent.
     let refusal = |name: &str| {
-        (runs_code(name) && !arguments.allow.iter().any(|allowed| allowed == name)).then(|| {
-            format!("which lets whoever writes the key run code here; accept that with --allow {name}")
-        })
+        (runs_code(name) && !arguments.allow.iter().any(|allowed| allowed == name))
+            .then(|| wording::variable_runs_code(name))
     };
     variables
         .checked(refusal)
         .map_err(|error| Failure::from(error).explained(consequence))
 }
 
-fn environment(variables: &BTreeMap<String, Variable>) -> ProcessVariables {
+fn to_process_variables(variables: &BTreeMap<String, Variable>) -> ProcessVariables {
     variables
         .iter()
         .map(|(name, variable)| (name.clone(), variable.value.clone()))
@@ -225,7 +226,7 @@ fn environment(variables: &BTreeMap<String, Variable>) -> ProcessVariables {
 }
 
 /// Reads all layers at one revision, and returns that too.
-async fn read(client: &Client, source: &VariableSource) -> Result<(i64, SourceKeys), Error> {
+async fn read_source_keys(client: &Client, source: &VariableSource) -> Result<(i64, SourceKeys), Error> {
     // The revision 0 reads the latest state. The first read then fixes the revision for the others.
     let mut revision = 0;
     let mut found = Vec::new();
@@ -244,7 +245,7 @@ async fn read(client: &Client, source: &VariableSource) -> Result<(i64, SourceKe
     Ok((revision, group_by_name(source, found)?))
 }
 
-/// Like [`read`], from this host's copy. Fails with `outage` if the host has no copy of the keys.
+/// Like [`read_source_keys`], from this host's copy. Fails with `outage` if the host has no copy of the keys.
 fn read_host_copy(
     client: &Client,
     source: &VariableSource,
@@ -268,11 +269,11 @@ fn read_host_copy(
 }
 
 /// Groups the keys of all layers by their names below the prefixes, and drops those that supply no variables.
-fn group_by_name(source: &VariableSource, of_layers: Vec<Vec<KeyValue>>) -> Result<SourceKeys, Error> {
+fn group_by_name(source: &VariableSource, keys_per_layer: Vec<Vec<KeyValue>>) -> Result<SourceKeys, Error> {
     let is_exact = source.has_exact_keys();
     let merges = matches!(source, VariableSource::Prefixes(layers) if layers.merges());
     let mut keys = SourceKeys::default();
-    for (layer, (prefix, kvs)) in source.names().iter().zip(of_layers).enumerate() {
+    for (layer, (prefix, kvs)) in source.names().iter().zip(keys_per_layer).enumerate() {
         if is_exact && kvs.is_empty() {
             return Err(php::missing(&to_line(prefix)));
         }
@@ -301,32 +302,12 @@ fn group_by_name(source: &VariableSource, of_layers: Vec<Vec<KeyValue>>) -> Resu
                 &kv.key[prefix.len()..]
             };
             let found = keys.by_name.entry(name.to_vec()).or_default();
-            // An earlier layer hides the key, unless values are merged. A .env file hides only the variables that it sets.
+            // An earlier layer hides the key, unless values are merged. A .env file hides only the variables that it
+            // sets.
             if found.is_empty() || merges || name == DOTENV_KEY {
                 found.push(LayeredKey { layer, kv });
             }
         }
     }
     Ok(keys)
-}
-
-/// Explains that the program cannot start with so many or such large variables, and names the three largest.
-fn too_large(variables: &BTreeMap<String, Variable>) -> Failure {
-    let mut by_size: Vec<&Variable> = variables.values().collect();
-    by_size.sort_by_key(|variable| std::cmp::Reverse(variable.value.len()));
-    let largest: Vec<&str> = by_size
-        .iter()
-        .take(3)
-        .map(|variable| variable.origin.as_str())
-        .collect();
-    Failure::invalid(
-        cause!(
-            "the arguments and {} variables exceed the kernel's limit (`getconf ARG_MAX`)",
-            variables.len()
-        )
-        .hint(format!(
-            "use a longer prefix; the largest values are {}",
-            largest.join(", ")
-        )),
-    )
 }

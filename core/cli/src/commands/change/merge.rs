@@ -1,7 +1,7 @@
 //! Compares two versions of a text for `cfgctl edit`, and writes both into one text with conflict markers.
 
-pub const MINE: &str = "<<<<<<< your edit";
-pub const THEIRS: &str = ">>>>>>> the store";
+pub const OURS_MARKER: &str = "<<<<<<< your edit";
+pub const THEIRS_MARKER: &str = ">>>>>>> the store";
 
 /// Two texts as the lines that both begin with, the lines of each that follow, and the lines that both end with.
 pub struct LineComparison<'a> {
@@ -32,15 +32,15 @@ impl<'a> LineComparison<'a> {
     }
 
     /// Returns one text that has both versions between git's conflict markers.
-    pub fn with_markers(&self) -> String {
+    pub fn with_conflict_markers(&self) -> String {
         let [mine, theirs] = &self.different;
         let parts: [&[&str]; 8] = [
             &self.start,
-            &[MINE],
+            &[OURS_MARKER],
             mine,
             &["======="],
             theirs,
-            &[THEIRS],
+            &[THEIRS_MARKER],
             &self.end,
             &[""],
         ];
@@ -54,7 +54,10 @@ mod tests {
 
     #[test]
     fn only_the_different_lines_are_marked() {
-        let marked = LineComparison::of(["a\nb\na\n", "a\na\n"]).with_markers();
-        assert_eq!(marked, format!("a\n{MINE}\nb\n=======\n{THEIRS}\na\n"));
+        let marked = LineComparison::of(["a\nb\na\n", "a\na\n"]).with_conflict_markers();
+        assert_eq!(
+            marked,
+            format!("a\n{OURS_MARKER}\nb\n=======\n{THEIRS_MARKER}\na\n")
+        );
     }
 }

@@ -5,14 +5,14 @@ use bytes::Bytes;
 use cfgstore_client::documents::{Format, Value};
 use cfgstore_common::text::decode;
 
-use super::merge::{MINE, THEIRS};
+use super::merge::{OURS_MARKER, THEIRS_MARKER};
 use crate::arguments::EditFormat;
 use crate::failure::Failure;
 use crate::input::describe;
 
 impl EditFormat {
     /// Returns the format in which a value is edited by default.
-    pub fn of_value(value: Option<&[u8]>) -> EditFormat {
+    pub fn default_for(value: Option<&[u8]>) -> EditFormat {
         if value.is_none_or(is_json) {
             EditFormat::Json
         } else {
@@ -21,11 +21,11 @@ impl EditFormat {
     }
 
     pub fn extension(self) -> &'static str {
-        self.of_documents().map_or("txt", Format::extension)
+        self.document_format().map_or("txt", Format::extension)
     }
 
     /// Returns the parser's format for JSON and YAML, or `None` for plain text.
-    fn of_documents(self) -> Option<Format> {
+    fn document_format(self) -> Option<Format> {
         match self {
             EditFormat::Json => Some(Format::Json),
             EditFormat::Yaml => Some(Format::Yaml),
@@ -34,7 +34,7 @@ impl EditFormat {
     }
 
     /// Parses a stored value. Returns `None` if it is missing, is no JSON, or is edited as plain text.
-    pub fn document(self, value: Option<&[u8]>) -> Option<Value> {
+    pub fn parse_stored(self, value: Option<&[u8]>) -> Option<Value> {
         let value = value?;
         if self == EditFormat::Text || !is_json(value) {
             return None;
@@ -47,7 +47,7 @@ impl EditFormat {
         let Some(stored) = value else {
             return String::new();
         };
-        let printed = self.of_documents().zip(self.document(value));
+        let printed = self.document_format().zip(self.parse_stored(value));
         let printed = printed.and_then(|(format, document)| format.print(&document).ok());
         let mut text = printed.unwrap_or_else(|| String::from_utf8_lossy(stored).into_owned());
         if !text.ends_with('\n') {
@@ -67,14 +67,17 @@ impl EditFormat {
     pub fn parse(self, file: &[u8], base: Option<&[u8]>, is_secret: bool) -> Result<Bytes, Failure> {
         let text = decode(file)
             .map_err(|error| Failure::invalid(format!("line {}: {}", error.line, error.cause)))?;
-        if let Some(index) = text.lines().position(|line| [MINE, THEIRS].contains(&line)) {
+        if let Some(index) = text
+            .lines()
+            .position(|line| [OURS_MARKER, THEIRS_MARKER].contains(&line))
+        {
             return Err(Failure::invalid(format!(
                 "line {}: choose between the two versions, and remove the lines that mark them",
                 index + 1
             )));
         }
 
-        if let Some(format) = self.of_documents() {
+        if let Some(format) = self.document_format() {
             let document = format
                 .parse(file)
                 .map_err(|error| Failure::invalid(describe(&error, file, is_secret)))?;

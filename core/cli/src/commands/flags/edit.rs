@@ -13,7 +13,11 @@ use cfgstore_flags::{Flag, Form, InvalidFlag, audience, summary, switch};
 use cfgstore_write_warnings::WarningKind;
 use serde_json::json;
 
-use super::{assignment, existing, masked, name_of, nearest_rule, refusal, warn};
+use super::wording::{self, FormError};
+use super::{
+    find_protection_rule, invalid_flag_failure, parse_assignment, parse_flag_name, print_warnings,
+    read_existing_flag, redact_warning,
+};
 use crate::arguments::FlagEdit;
 use crate::clients::seals;
 use crate::failure::Failure;
@@ -26,51 +30,49 @@ use crate::steps::{proposal, sealed};
 /// Creates a flag. Fails if its key exists.
 pub async fn create(client: &Client, edit: FlagEdit, output: &mut Output) -> Result<ExitCode, Failure> {
     let is_new = true;
-    run(client, edit, is_new, output).await
+    write_flag(client, edit, is_new, output).await
 }
 
 /// Changes an existing flag.
 pub async fn change(client: &Client, edit: FlagEdit, output: &mut Output) -> Result<ExitCode, Failure> {
     let is_new = false;
-    run(client, edit, is_new, output).await
+    write_flag(client, edit, is_new, output).await
 }
 
-async fn run(
+async fn write_flag(
     client: &Client,
     edit: FlagEdit,
     is_new: bool,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     let key = &edit.key;
-    let name = name_of(key)?;
+    let name = parse_flag_name(key)?;
     let is_secret = if is_new {
         seals(client, key)
     } else {
         sealed::check_editable(client, key).await?
     };
-    if !is_new && !edit.on && !edit.off && !changes_more(&edit) {
-        return Err(Failure::invalid(
-            "name a change, such as --on, --off or --percentage 10%".to_owned(),
-        ));
+    if !is_new && !edit.on && !edit.off && !changes_more_than_state(&edit) {
+        return Err(Failure::invalid(wording::NO_CHANGE_GIVEN.to_owned()));
     }
 
     // For a new flag, the revision 0 demands that the key does not exist, and the lease 0 is no lease.
     let (revision, lease, before) = if is_new {
         (0, 0, Form::NEW.to_vec())
     } else {
-        let kv = existing(client, key).await?;
+        let kv = read_existing_flag(client, key).await?;
         (kv.mod_revision, kv.lease, kv.value.to_vec())
     };
     let definition = match &edit.file {
         Some(file) => Input::of_file(file)?
             .secret(is_secret)
-            .any_document()?
+            .parse_to_json()?
             .into_bytes(),
         None => before.clone(),
     };
     let definition = set_variants(&edit, definition)?;
-    let definition =
-        apply(&edit, name, definition, is_new).map_err(|invalid| refusal(key, &invalid, is_secret))?;
+    let definition = apply_options(&edit, name, definition, is_new)
+        .map_err(|invalid| invalid_flag_failure(key, &invalid, is_secret))?;
     let state = describe_state(&edit, &definition, is_secret);
     warn_of_likely_mistakes(&edit, &definition, is_secret);
 
@@ -93,12 +95,12 @@ async fn run(
     }
 
     if !edit.yes && !output.is_json() {
-        check.asks_about = warnings_to_confirm(&edit, is_new);
+        check.kinds_to_confirm = warnings_to_confirm(&edit, is_new);
     }
     let write = async { Ok(client.txn(txn.comment(&edit.intent.comment)).await?.revision) };
-    let revision = match check.write_at_once(write).await {
+    let revision = match check.write_then_check(write).await {
         Ok(revision) => revision,
-        Err(error) => return Err(with_hint(client, error, &edit, is_new).await),
+        Err(error) => return Err(add_hint_to_error(client, error, &edit, is_new).await),
     };
     let text = printable(&format!("revision {revision}: {name} is {state}")).into_owned();
     output.print(
@@ -111,7 +113,7 @@ async fn run(
 /// Sets the value of each variant that a `--variant NAME=VALUE` names.
 fn set_variants(edit: &FlagEdit, mut definition: Vec<u8>) -> Result<Vec<u8>, Failure> {
     for variant in &edit.variant {
-        let (name, value) = assignment(variant, "on=blue")?;
+        let (name, value) = parse_assignment(variant, "on=blue")?;
         let path = format!("variants.{}", name.replace('\\', r"\\").replace('.', r"\."));
         if json::find(&definition, path.as_bytes()).is_none() {
             return Err(Failure::invalid(
@@ -140,14 +142,12 @@ fn describe_state(edit: &FlagEdit, definition: &[u8], is_secret: bool) -> String
 
 fn warn_of_likely_mistakes(edit: &FlagEdit, definition: &[u8], is_secret: bool) {
     if Form::read(definition).is_some_and(|form| form.share == Some(0.0) && !form.conditions.is_empty()) {
-        stderr::hint(
-            "the percentage is 0%, so nobody gets the flag through its conditions; raise it with --percentage",
-        );
+        stderr::hint(wording::CONDITIONS_REACH_NOBODY);
     }
-    let masked = |warning| masked(warning, is_secret);
-    let of_conditions = edit.when.iter().flat_map(|when| when.warnings.clone());
-    warn(of_conditions.map(masked));
-    warn(Form::warning_of_users(&ids(&edit.add_user)).map(masked));
+    let mask = |warning| redact_warning(warning, is_secret);
+    let condition_warnings = edit.when.iter().flat_map(|when| when.warnings.clone());
+    print_warnings(condition_warnings.map(mask));
+    print_warnings(Form::warning_of_users(&parse_user_ids(&edit.add_user)).map(mask));
 }
 
 async fn has_scheduled_changes(client: &Client, key: &str) -> bool {
@@ -159,7 +159,7 @@ async fn has_scheduled_changes(client: &Client, key: &str) -> bool {
 fn warnings_to_confirm(edit: &FlagEdit, is_new: bool) -> &'static [WarningKind] {
     if edit.off {
         // A pure kill switch must wait neither for the warnings nor for an answer.
-        if changes_more(edit) {
+        if changes_more_than_state(edit) {
             &[WarningKind::FlagAudience]
         } else {
             &[]
@@ -172,22 +172,22 @@ fn warnings_to_confirm(edit: &FlagEdit, is_new: bool) -> &'static [WarningKind] 
 }
 
 /// Adds the command that would work to the error of a write.
-async fn with_hint(client: &Client, error: Error, edit: &FlagEdit, is_new: bool) -> Failure {
+async fn add_hint_to_error(client: &Client, error: Error, edit: &FlagEdit, is_new: bool) -> Failure {
     if is_new && error.kind == ErrorKind::Conflict {
-        return Failure::from(error).with_hint("to change an existing flag, use `cfgctl flag set`");
+        return Failure::from(error).with_hint(wording::HOW_TO_CHANGE_EXISTING_FLAG);
     }
     if edit.off
         && matches!(error.kind, ErrorKind::Protected | ErrorKind::Denied)
-        && let Ok(Some(rule)) = nearest_rule(client, &edit.key).await
+        && let Ok(Some(rule)) = find_protection_rule(client, &edit.key).await
         && rule.may_kill_flags
     {
-        return Failure::from(error).with_hint("to turn it off without a review, use `cfgctl flag kill`");
+        return Failure::from(error).with_hint(wording::HOW_TO_SKIP_REVIEW);
     }
     error.into()
 }
 
 /// Returns whether the edit does more than turn the flag on or off.
-fn changes_more(edit: &FlagEdit) -> bool {
+fn changes_more_than_state(edit: &FlagEdit) -> bool {
     changes_form(edit) || edit.file.is_some() || !edit.variant.is_empty()
 }
 
@@ -197,9 +197,14 @@ fn changes_form(edit: &FlagEdit) -> bool {
 }
 
 /// Applies the options for the form and for the switch to a definition, and checks the result.
-fn apply(edit: &FlagEdit, name: &str, mut definition: Vec<u8>, is_new: bool) -> Result<Vec<u8>, InvalidFlag> {
+fn apply_options(
+    edit: &FlagEdit,
+    name: &str,
+    mut definition: Vec<u8>,
+    is_new: bool,
+) -> Result<Vec<u8>, InvalidFlag> {
     if changes_form(edit) {
-        definition = change_form(Form::read(&definition), edit)?.write(&definition)?;
+        definition = apply_form_options(Form::read(&definition), edit)?.write(&definition)?;
     }
     // A new flag is turned on if the options give it an audience.
     let starts_with_audience = is_new && edit.file.is_none() && changes_form(edit);
@@ -209,20 +214,19 @@ fn apply(edit: &FlagEdit, name: &str, mut definition: Vec<u8>, is_new: bool) -> 
 
     let flag = Flag::compile(name.as_bytes(), &definition)?;
     // A mistake that another client has written must not stand in the way of turning the flag off.
-    if !edit.off || changes_more(edit) {
+    if !edit.off || changes_more_than_state(edit) {
         flag.check()?;
     }
     Ok(definition)
 }
 
 /// Applies the options for users, conditions and the percentage. `form` is `None` if the flag has no simple form.
-fn change_form(form: Option<Form>, edit: &FlagEdit) -> Result<Form, InvalidFlag> {
-    let invalid = |cause| InvalidFlag {
+fn apply_form_options(form: Option<Form>, edit: &FlagEdit) -> Result<Form, InvalidFlag> {
+    let invalid = |error: FormError<'_>| InvalidFlag {
         place: String::new(),
-        cause,
+        cause: error.to_string(),
     };
-    let custom = "this flag has a custom rule or custom variants; change it with --file";
-    let mut form = form.ok_or_else(|| invalid(custom.to_owned()))?;
+    let mut form = form.ok_or_else(|| invalid(FormError::CustomRule))?;
 
     // An argument may be a list with one id on each line. But a stored id may contain line breaks too, and must be
     // removable. So an argument that equals a stored id is not split.
@@ -231,11 +235,11 @@ fn change_form(form: Option<Form>, edit: &FlagEdit) -> Result<Form, InvalidFlag>
         .iter()
         .cloned()
         .partition(|id| form.users.contains(id));
-    add(&mut removed, &ids(&lists));
+    extend_unique(&mut removed, &parse_user_ids(&lists));
     // A misspelt name would otherwise look like a success.
     for user in &removed {
         if form.users.extract_if(.., |listed| listed == user).count() == 0 {
-            return Err(invalid(format!("the user {user} is not in its list")));
+            return Err(invalid(FormError::UnknownUser { user }));
         }
     }
     for attribute in &edit.remove_when {
@@ -243,21 +247,17 @@ fn change_form(form: Option<Form>, edit: &FlagEdit) -> Result<Form, InvalidFlag>
             .conditions
             .extract_if(.., |condition| condition.attribute == *attribute);
         if matching.count() == 0 {
-            return Err(invalid(format!(
-                "it has no condition on the attribute {attribute}"
-            )));
+            return Err(invalid(FormError::UnknownCondition { attribute }));
         }
     }
 
-    add(&mut form.users, &ids(&edit.add_user));
+    extend_unique(&mut form.users, &parse_user_ids(&edit.add_user));
     let stored = form.conditions.clone();
     for new in edit.when.iter().flat_map(|when| &when.all) {
         if stored.iter().any(|old| old != new && new.repeats(old)) {
-            warn([
-                "the flag has this condition in another spelling, which stays; to replace it, add --remove-when",
-            ]);
+            print_warnings([wording::CONDITION_IN_OTHER_SPELLING]);
         } else {
-            add(&mut form.conditions, std::slice::from_ref(new));
+            extend_unique(&mut form.conditions, std::slice::from_ref(new));
         }
     }
     form.share = edit.share.or(form.share);
@@ -266,7 +266,7 @@ fn change_form(form: Option<Form>, edit: &FlagEdit) -> Result<Form, InvalidFlag>
 
 /// Returns the ids of users in some arguments. Each may be the content of a file, with a byte order mark and one id on
 /// each line.
-fn ids(arguments: &[String]) -> Vec<String> {
+fn parse_user_ids(arguments: &[String]) -> Vec<String> {
     let lines = arguments
         .iter()
         .flat_map(|text| text.trim_start_matches('\u{feff}').split(['\r', '\n']));
@@ -278,8 +278,8 @@ fn ids(arguments: &[String]) -> Vec<String> {
 }
 
 /// Appends the items that the list does not have yet.
-fn add<T: Clone + PartialEq>(list: &mut Vec<T>, further: &[T]) {
-    for item in further {
+fn extend_unique<T: Clone + PartialEq>(list: &mut Vec<T>, items: &[T]) {
+    for item in items {
         if !list.contains(item) {
             list.push(item.clone());
         }

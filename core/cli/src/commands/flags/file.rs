@@ -12,7 +12,8 @@ use cfgstore_common::printable;
 use cfgstore_flags::{FOLDER, Flag, InvalidFlag, MAX_DEFINITION_BYTES};
 use serde_json::{Map, Value, json};
 
-use super::{StoredFlag, refusal, warn};
+use super::wording::{self, ImportError};
+use super::{StoredFlag, invalid_flag_failure, print_warnings};
 use crate::arguments::Intent;
 use crate::clients::seals;
 use crate::failure::Failure;
@@ -22,8 +23,9 @@ use crate::steps::check::WriteCheck;
 use crate::steps::proposal;
 use crate::value;
 
-/// Limits the recursion of [`expand`]. A rule that nests deeper has a cycle of references, or is too deep for a flag.
-const MAX_NESTING: usize = 64;
+/// Limits the recursion of [`expand_references`]. A rule that nests deeper has a cycle of references, or is too deep
+/// for a flag.
+const MAX_RULE_DEPTH: usize = 64;
 
 /// Writes each flag of a file to a key below `folder`, in one revision, or proposes that.
 pub async fn import(
@@ -37,26 +39,23 @@ pub async fn import(
     // error must not quote the file.
     let input = Input::of_file(path)?.secret(client.options().keyring.is_some());
     let file: Value =
-        serde_json::from_str(&input.any_document()?).map_err(|error| input.invalid(&error.to_string()))?;
-    let flags = by_name(&file["flags"]).map_err(|cause| input.invalid(&cause))?;
+        serde_json::from_str(&input.parse_to_json()?).map_err(|error| input.invalid(&error.to_string()))?;
+    let flags = flags_by_name(&file["flags"]).map_err(|error| input.invalid(&error.to_string()))?;
 
     let mut apply = Apply::default();
     // A split is a `fractional` rule, which divides the users by percentages.
     let mut has_split = false;
     for (name, flag) in &flags {
         let is_secret = seals(client, format!("{folder}{name}"));
-        let (definition, flag) =
-            standalone(name, flag.clone(), &file).map_err(|invalid| refusal(name, &invalid, is_secret))?;
+        let (definition, flag) = inline_shared_parts(name, flag.clone(), &file)
+            .map_err(|invalid| invalid_flag_failure(name, &invalid, is_secret))?;
         has_split |= flag.has_split();
         apply
             .entries
             .push((format!("{folder}{name}").into_bytes(), definition.into()));
     }
     if has_split {
-        warn([
-            "flagd's evaluators from before October 2026 bucket users differently; if you migrate from one, each \
-             \"fractional\" keeps its percentages, but chooses other users",
-        ]);
+        print_warnings([wording::SPLITS_CHOOSE_OTHER_USERS]);
     }
 
     // A dry run shows which flags differ. Only those are checked, or proposed.
@@ -91,45 +90,38 @@ pub async fn import(
 }
 
 /// Returns a file's flags by their names. flagd takes an object of flags, or a list in which each has its `key`.
-fn by_name(flags: &Value) -> Result<Map<String, Value>, String> {
+fn flags_by_name(flags: &Value) -> Result<Map<String, Value>, ImportError> {
     let mut named = flags.as_object().cloned().unwrap_or_default();
     for (index, flag) in flags.as_array().into_iter().flatten().enumerate() {
         let mut flag = flag.as_object().cloned().unwrap_or_default();
         let Some(Value::String(name)) = flag.shift_remove("key") else {
-            return Err(format!(
-                "at flags.{index}: expected a flag with its name as \"key\""
-            ));
+            return Err(ImportError::MissingName { index });
         };
         if named.insert(name, flag.into()).is_some() {
-            return Err(format!(
-                "at flags.{index}: an earlier flag has the same key; import each flag set below its own prefix"
-            ));
+            return Err(ImportError::DuplicateName { index });
         }
     }
     if named.is_empty() {
-        return Err("it has no flags; expected {\"flags\": {\"NAME\": {…}}}".to_owned());
+        return Err(ImportError::NoFlags);
     }
     Ok(named)
 }
 
 /// Makes a flag self-contained, by copying the file's shared rules and metadata into it. Returns its definition and its
 /// compiled form.
-fn standalone(name: &str, mut flag: Value, file: &Value) -> Result<(String, Flag), InvalidFlag> {
-    let invalid = |place: &str, cause| InvalidFlag {
+fn inline_shared_parts(name: &str, mut flag: Value, file: &Value) -> Result<(String, Flag), InvalidFlag> {
+    let invalid = |place: &str, error: ImportError| InvalidFlag {
         place: place.to_owned(),
-        cause,
+        cause: error.to_string(),
     };
     if name.is_empty() || name.contains(FOLDER) {
-        return Err(invalid(
-            "",
-            format!("the name of a flag must not be empty, or contain {FOLDER}"),
-        ));
+        return Err(invalid("", ImportError::InvalidName));
     }
 
     if let Some(rule) = flag.get_mut("targeting") {
         let mut budget_bytes = MAX_DEFINITION_BYTES;
-        expand(rule, &file["$evaluators"], &mut budget_bytes, 0)
-            .map_err(|cause| invalid("targeting", cause))?;
+        expand_references(rule, &file["$evaluators"], &mut budget_bytes, 0)
+            .map_err(|error| invalid("targeting", error))?;
     }
     // The file's metadata supplies the entries that the flag does not have itself.
     if let (Some(shared), Some(flag)) = (file["metadata"].as_object(), flag.as_object_mut())
@@ -147,30 +139,31 @@ fn standalone(name: &str, mut flag: Value, file: &Value) -> Result<(String, Flag
 }
 
 /// Replaces each `{"$ref": NAME}` in a rule by the shared rule of that name. The copies must fit into `budget_bytes`.
-fn expand(
+fn expand_references(
     rule: &mut Value,
     evaluators: &Value,
     budget_bytes: &mut usize,
     depth: usize,
-) -> Result<(), String> {
-    let too_large = || "its references form a cycle, or make the rule too large".to_owned();
-    if depth > MAX_NESTING {
-        return Err(too_large());
+) -> Result<(), ImportError> {
+    if depth > MAX_RULE_DEPTH {
+        return Err(ImportError::RuleTooLarge);
     }
 
     let has_one_member = rule.as_object().is_some_and(|members| members.len() == 1);
     if has_one_member && let Some(name) = rule["$ref"].as_str() {
         let shared = evaluators
             .get(name)
-            .ok_or_else(|| format!("$evaluators has no \"{name}\""))?;
+            .ok_or_else(|| ImportError::UnknownReference {
+                name: name.to_owned(),
+            })?;
         *budget_bytes = budget_bytes
             .checked_sub(shared.to_string().len())
-            .ok_or_else(too_large)?;
+            .ok_or(ImportError::RuleTooLarge)?;
         *rule = shared.clone();
-        return expand(rule, evaluators, budget_bytes, depth + 1);
+        return expand_references(rule, evaluators, budget_bytes, depth + 1);
     }
 
-    let deeper = |part| expand(part, evaluators, budget_bytes, depth + 1);
+    let deeper = |part| expand_references(part, evaluators, budget_bytes, depth + 1);
     match rule {
         Value::Array(items) => items.iter_mut().try_for_each(deeper),
         Value::Object(members) => members.values_mut().try_for_each(deeper),

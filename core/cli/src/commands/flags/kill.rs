@@ -9,7 +9,7 @@ use cfgstore_client::Client;
 use cfgstore_common::printable;
 use serde_json::json;
 
-use super::{edit, name_of, nearest_rule};
+use super::{edit, find_protection_rule, parse_flag_name};
 use crate::arguments::FlagEdit;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -20,10 +20,10 @@ pub async fn run(
     comment: String,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    let name = name_of(&key)?;
+    let name = parse_flag_name(&key)?;
     // An unprotected flag is turned off as by `flag disable`. In an incident, nobody should have to know which kind it
     // is.
-    if nearest_rule(client, &key).await?.is_none() {
+    if find_protection_rule(client, &key).await?.is_none() {
         let mut disable = FlagEdit {
             key,
             off: true,

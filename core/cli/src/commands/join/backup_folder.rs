@@ -4,7 +4,7 @@ use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 use std::{fs, io};
 
-const HOST_STORE: &str = "/var/lib/cfgstore";
+const STANDARD_DATA_DIR: &str = "/var/lib/cfgstore";
 
 /// Creates the backup folder for the owner of the store, if root runs the command. A member (a server with a replica of
 /// the store) takes backups, but may run as a web server's user, who cannot create that folder.
@@ -12,14 +12,14 @@ const HOST_STORE: &str = "/var/lib/cfgstore";
 /// This is done only for the standard data directory. Only root can write to the parents of that directory and of its
 /// backup folder, so no user can redirect this with a symbolic link. An error is ignored, because the member later
 /// reports an unusable folder itself.
-pub fn prepare(data_dir: &Path) {
-    if cfgstore_os::effective_user_id() == 0 && data_dir == Path::new(HOST_STORE) {
-        let _ = give_to_owner_of(data_dir, &cfgstore_backup::default_dir(data_dir));
+pub fn create_for_store_owner(data_dir: &Path) {
+    if cfgstore_os::effective_user_id() == 0 && data_dir == Path::new(STANDARD_DATA_DIR) {
+        let _ = create_and_chown(data_dir, &cfgstore_backup::default_dir(data_dir));
     }
 }
 
 /// Creates `folder` if necessary, and gives it to the owner of `data_dir`.
-fn give_to_owner_of(data_dir: &Path, folder: &Path) -> io::Result<()> {
+fn create_and_chown(data_dir: &Path, folder: &Path) -> io::Result<()> {
     let store = data_dir.metadata()?;
     if store.uid() == 0 {
         return Ok(());

@@ -1,13 +1,14 @@
-//! The closing messages of the commands that add a machine to a cluster, or take one out.
+//! The messages of the commands that add a machine to a cluster, or take one out.
 //!
-//! A member holds a replica of the store, and an application host only uses it. An environment is a set of an
-//! application's variables, whose secrets are encrypted.
+//! A member holds a replica of the store, and an application host only uses it.
 //!
-//! A machine that has left still has on its disk whatever it could read, so most of these texts say which keys, tokens
-//! and passwords to replace.
+//! A machine that has left still has on its disk whatever it could read, so several of these texts say which keys,
+//! tokens and passwords to replace.
 
+use cfgstore_client::environment::Name;
 use cfgstore_join::local::Changed;
 use cfgstore_join::{Kind, Node, pb};
+use cfgstore_links::Link;
 use cfgstore_os::Machine;
 
 pub const ADD_THIRD_MEMBER: &str = "\nAdd a third member, so that the cluster survives the loss of any one.";
@@ -36,7 +37,13 @@ pub enum AfterLeaving {
 
 /// Describes a new cluster. `member` and `host` are the join tokens for further machines. `environment` is the name of
 /// any existing environment, as an example for --env.
-pub fn created(name: &str, endpoint: &str, member: &str, host: &str, environment: Option<&str>) -> String {
+pub fn cluster_created(
+    name: &str,
+    endpoint: &str,
+    member: &str,
+    host: &str,
+    environment: Option<&str>,
+) -> String {
     let options = Machine::this().join_options();
     let mut text = format!(
         "This host is the cluster's member {name}, at {endpoint}.\n\n\
@@ -54,7 +61,7 @@ pub fn created(name: &str, endpoint: &str, member: &str, host: &str, environment
 }
 
 /// Describes a host that has joined. If it was in the cluster before, it may have lost rights.
-pub fn joined(node: &Node, changed: &Changed, was_member: bool) -> String {
+pub fn host_joined(node: &Node, changed: &Changed, was_member: bool) -> String {
     let mut text = match &node.address {
         Some(address) => format!(
             "This host is the cluster's member {}, at {}.",
@@ -76,7 +83,7 @@ pub fn joined(node: &Node, changed: &Changed, was_member: bool) -> String {
         .iter()
         .filter_map(|role| role.strip_prefix("cfgstore:decrypt:"));
     let lost_environments = Vec::from_iter(lost_environments.map(str::to_owned));
-    text.extend(known_secrets(&lost_environments, is_demoted));
+    text.extend(how_to_replace_secrets(&lost_environments, is_demoted));
     if is_demoted {
         text.push_str(FORMER_MEMBER);
     }
@@ -85,7 +92,7 @@ pub fn joined(node: &Node, changed: &Changed, was_member: bool) -> String {
 
 /// Describes a host that has left. `node` is its record from before, with the cluster's members at that time. With
 /// `force`, the cluster has not been told.
-pub fn left(node: &Node, after: AfterLeaving, changed: &Changed, force: bool) -> String {
+pub fn host_left(node: &Node, after: AfterLeaving, changed: &Changed, force: bool) -> String {
     let state: &str = match after {
         AfterLeaving::AwaitsStart => &format!(
             "This takes effect when the server starts: {}.",
@@ -115,12 +122,12 @@ pub fn left(node: &Node, after: AfterLeaving, changed: &Changed, force: bool) ->
     if was_member && !force && node.members.len() == 3 {
         text.push_str(TWO_MEMBERS);
     }
-    text.extend(known_secrets(&changed.environments, was_member));
+    text.extend(how_to_replace_secrets(&changed.environments, was_member));
     text
 }
 
 /// Describes a machine that `cfgctl cluster remove` has taken out of a cluster that had `members_before` members.
-pub fn removed(name: &str, removed: &pb::RemoveNodeResponse, members_before: usize) -> String {
+pub fn machine_removed(name: &str, removed: &pb::RemoveNodeResponse, members_before: usize) -> String {
     let mut text = format!("Removed {name}. Its programs can no longer read or write.");
     if removed.was_member {
         text.push_str(FORMER_MEMBER);
@@ -128,7 +135,7 @@ pub fn removed(name: &str, removed: &pb::RemoveNodeResponse, members_before: usi
     if removed.was_member && members_before == 3 {
         text.push_str(TWO_MEMBERS);
     }
-    text.extend(known_secrets(&removed.environments, removed.was_member));
+    text.extend(how_to_replace_secrets(&removed.environments, removed.was_member));
     if !removed.usable_token.is_empty() {
         text.push_str(&format!(
             "\nIts token still works. To revoke it, run `cfgctl token revoke {}`.",
@@ -139,7 +146,7 @@ pub fn removed(name: &str, removed: &pb::RemoveNodeResponse, members_before: usi
 }
 
 /// Says how to replace the secrets that a machine could decrypt, if there are any.
-fn known_secrets(environments: &[String], was_member: bool) -> Option<String> {
+fn how_to_replace_secrets(environments: &[String], was_member: bool) -> Option<String> {
     if environments.is_empty() {
         return None;
     }
@@ -154,4 +161,59 @@ fn known_secrets(environments: &[String], was_member: bool) -> Option<String> {
         "\nIt could decrypt the secrets of {}. Unless you erase its disk, run {rotation}, and then change the passwords.",
         environments.join(", ")
     ))
+}
+
+pub const SERVER_TOO_OLD_TO_REJOIN: &str =
+    "warning: the running cfgstored is too old to change this host's rights; restart it after its upgrade";
+
+pub const MEMBER_IS_NO_SERVICE: &str = "warning: this member was started by a program, not as a service. PHP that runs as the same user can \
+    administer the whole cluster, and after a reboot the member is down until a program uses it";
+
+pub const LEAVING_LOSES_KEYS: &str = "warning: this host's programs lose the cluster's keys and their locks";
+
+pub const HOW_TO_MOVE_FIRST_MEMBER: &str =
+    "`cfgctl backup create` and `cfgctl backup restore --address NAME`";
+
+pub const HOW_TO_MOVE_JOINED_MEMBER: &str = "`cfgctl join TOKEN --address NAME` with a new token";
+
+pub fn address_is_not_local(host: &str) -> String {
+    format!("{host} is not an address of this host; correct --address, or add --nat if it is forwarded here")
+}
+
+/// `commands` are those that give the member another address.
+pub fn address_may_change(host: &str, commands: &str) -> String {
+    format!(
+        "warning: the cluster knows this member as {host}, but a container may get another IP address at each start; unless this one is fixed, run {commands}, where NAME is the container's name in DNS"
+    )
+}
+
+pub fn environment_not_in_cluster(name: &Name, host: &str) -> String {
+    format!(
+        "warning: the cluster does not give {name} to this host, so its sites keep their present values. If the cluster lacks it, \
+         run the first command here and the others on a member, and then delete the file:\n    \
+         sudo cfgctl env export {name} --host-copy -o moved.env\n    \
+         sudo cfgctl env import {name} moved.env\n    \
+         sudo cfgctl env grant {name} --host {host}"
+    )
+}
+
+pub fn link_loses_environment(link: &Link) -> String {
+    format!(
+        "warning: PHP in {:?} fails without {}; import it here, or run `cfgctl env unlink`",
+        link.directory,
+        link.environment()
+    )
+}
+
+pub fn removal_breaks_sites(name: &str, environments: &str) -> String {
+    format!(
+        "warning: the sites of {environments} on {name} fail once it learns of this, until it joins again"
+    )
+}
+
+pub fn rotation_is_unfinished(waiting_for: &[String]) -> String {
+    format!(
+        "the old CA is still trusted, because the rotation waits for {}; it finishes once each is started or removed",
+        waiting_for.join(", ")
+    )
 }

@@ -39,7 +39,7 @@ pub fn create(path: &Path, keyring: &Keyring) -> Result<(), Failure> {
         _ => Failure::invalid(cause!("cannot create {}: {error}", path.display())),
     };
     StagedFile::fresh(path, 0o600)
-        .and_then(|staged| fill(staged, keyring))
+        .and_then(|staged| write_keyring(staged, keyring))
         .and_then(StagedFile::commit_new)
         .map_err(failed)
 }
@@ -48,12 +48,12 @@ impl KeyringFile {
     /// Locks and reads the file.
     pub fn open(source: &Source) -> Result<KeyringFile, Failure> {
         let named = path_of(source)?;
-        let unusable =
+        let cannot_open =
             |error: io::Error| Failure::invalid(cause!("cannot open {}: {error}", named.display()));
         // Resolve symbolic links, so that `save` replaces the target and not the link.
-        let path = fs::canonicalize(named).map_err(unusable)?;
-        let file = File::open(&path).map_err(unusable)?;
-        if !cfgstore_os::try_lock(&file).map_err(unusable)? {
+        let path = fs::canonicalize(named).map_err(cannot_open)?;
+        let file = File::open(&path).map_err(cannot_open)?;
+        if !cfgstore_os::try_lock(&file).map_err(cannot_open)? {
             return Err(Failure::internal(
                 cause!("another `cfgctl keys` is changing {}", path.display())
                     .hint("run it again when that one is done"),
@@ -61,8 +61,8 @@ impl KeyringFile {
         }
 
         // Another process may have replaced the file between the open and the lock.
-        let opened = file.metadata().map_err(unusable)?;
-        let current = fs::metadata(&path).map_err(unusable)?;
+        let opened = file.metadata().map_err(cannot_open)?;
+        let current = fs::metadata(&path).map_err(cannot_open)?;
         if opened.ino() != current.ino() || opened.dev() != current.dev() {
             return Err(Failure::internal(
                 cause!("{} was changed at the same moment", path.display()).hint("run it again"),
@@ -85,7 +85,7 @@ impl KeyringFile {
     /// Replaces the file atomically, keeping its owner, its group and their permissions. Fails if this user cannot keep
     /// them.
     pub fn save(&self) -> Result<(), Failure> {
-        stage(&self.path, &self.keyring)
+        write_temporary(&self.path, &self.keyring)
             .and_then(|staged| {
                 // With another owner, the application could no longer read its keys.
                 let old = fs::metadata(&self.path)?;
@@ -102,11 +102,11 @@ impl KeyringFile {
 }
 
 /// Writes the keyring to a temporary file, which replaces `path` when it is committed.
-fn stage(path: &Path, keyring: &Keyring) -> io::Result<StagedFile> {
-    fill(StagedFile::new(path, 0o600)?, keyring)
+fn write_temporary(path: &Path, keyring: &Keyring) -> io::Result<StagedFile> {
+    write_keyring(StagedFile::new(path, 0o600)?, keyring)
 }
 
-fn fill(mut staged: StagedFile, keyring: &Keyring) -> io::Result<StagedFile> {
+fn write_keyring(mut staged: StagedFile, keyring: &Keyring) -> io::Result<StagedFile> {
     staged.file.write_all(keyring.to_json().as_bytes())?;
     Ok(staged)
 }

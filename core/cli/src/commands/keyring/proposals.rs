@@ -9,11 +9,11 @@ use cfgstore_client::seal::{is_envelope, is_managed, key_id_of};
 use cfgstore_client::{ChangeSetState, Client, ErrorKind, KeyValue, Range, Result, Txn};
 
 use crate::output::Output;
-use crate::steps::proposal::UNDECIDED;
+use crate::steps::proposal::UNDECIDED_STATES;
 
 /// The most bytes of keys and new values in one change set. A change set also keeps the old values, and must stay well
 /// below the servers' default limit of 1.5 MiB.
-const BATCH_BYTES: usize = 256 << 10;
+const MAX_BATCH_BYTES: usize = 256 << 10;
 
 /// A key of the store that a change set will still write, because it is open, is being released gradually, or is
 /// temporary and will restore the old value.
@@ -32,8 +32,10 @@ pub async fn pending(client: &Client, prefix: &str) -> Result<Vec<PendingWrite>>
     // A server that does not support change sets has none pending. But if the store has records of some, the error
     // stands: overlooking one could let the user drop an encryption key that it needs.
     let no_limit = 0;
-    let mut open = match client.change_sets(UNDECIDED, no_limit).await {
-        Err(error) if error.kind == ErrorKind::Unsupported && !has_records(client).await => Vec::new(),
+    let mut open = match client.change_sets(UNDECIDED_STATES, no_limit).await {
+        Err(error) if error.kind == ErrorKind::Unsupported && !has_change_set_records(client).await => {
+            Vec::new()
+        }
         listed => listed?,
     };
     match client.scheduled_change_sets().await {
@@ -74,7 +76,7 @@ pub async fn pending(client: &Client, prefix: &str) -> Result<Vec<PendingWrite>>
 
 /// Returns whether the store has the records of any change sets. An older agent (this host's proxy for the cluster)
 /// cannot list them although the cluster has some.
-async fn has_records(client: &Client) -> bool {
+async fn has_change_set_records(client: &Client) -> bool {
     let found = client.range(&Range::prefix("/_cfgstore/change/").limit(1)).await;
     found.is_ok_and(|found| !found.kvs.is_empty())
 }
@@ -109,7 +111,8 @@ impl Proposer {
         }
     }
 
-    /// Adds the write of a resealed value. The batch so far is proposed first if it is full, or belongs to another rule.
+    /// Adds the write of a resealed value. The batch so far is proposed first if it is full, or belongs to another
+    /// rule.
     pub async fn add(
         &mut self,
         client: &Client,
@@ -133,7 +136,7 @@ impl Proposer {
             .rfind(|prefix| stored.key.starts_with(prefix))
             .cloned();
         let size_bytes = stored.key.len() + sealed.len();
-        if prefix != self.batch.prefix || self.batch.size_bytes + size_bytes > BATCH_BYTES {
+        if prefix != self.batch.prefix || self.batch.size_bytes + size_bytes > MAX_BATCH_BYTES {
             self.flush(client, output).await?;
         }
 

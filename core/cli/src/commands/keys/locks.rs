@@ -22,14 +22,14 @@ pub async fn run(client: &Client, prefix: &str, output: &mut Output) -> Result<(
 
     let mut rows = vec![HEADINGS.map(str::to_owned)];
     for lock in &locks {
-        rows.extend(lock.holders.iter().map(|holder| row(lock, holder, "holds")));
-        rows.extend(lock.waiters.iter().map(|waiter| row(lock, waiter, "waits")));
+        rows.extend(lock.holders.iter().map(|holder| table_row(lock, holder, "holds")));
+        rows.extend(lock.waiters.iter().map(|waiter| table_row(lock, waiter, "waits")));
     }
     Ok(output.table("", rows)?)
 }
 
 /// Returns the cells for one holder or waiter. For a read-write lock, the kind is the caller's mode.
-fn row(lock: &ListedLock, caller: &LockCaller, state: &str) -> [String; 8] {
+fn table_row(lock: &ListedLock, caller: &LockCaller, state: &str) -> [String; 8] {
     let kind = caller.mode.map_or(kind_name(lock.kind), mode_name);
     let [host, pid, client, since] = match &caller.process {
         Some(process) => [
@@ -49,7 +49,7 @@ fn row(lock: &ListedLock, caller: &LockCaller, state: &str) -> [String; 8] {
         pid,
         client,
         since,
-        lease_text(caller),
+        format_lease_id(caller),
     ]
 }
 
@@ -76,7 +76,7 @@ fn caller_json(caller: &LockCaller) -> Value {
         "client": process.map(|process| &process.client),
         "since": process.map(|process| utc(process.since_unix_ms)),
         "token": caller.token,
-        "lease": lease_text(caller),
+        "lease": format_lease_id(caller),
     })
 }
 
@@ -97,7 +97,7 @@ fn mode_name(mode: LockMode) -> &'static str {
 
 /// Formats the id of the caller's lease in hexadecimal, as `cfgctl lease` takes it. The caller's claim to the lock ends
 /// when that lease expires.
-fn lease_text(caller: &LockCaller) -> String {
+fn format_lease_id(caller: &LockCaller) -> String {
     format!("{:016x}", caller.lease)
 }
 

@@ -1,4 +1,5 @@
-//! `cfgctl set` and `cfgctl unset` change one field in a key's JSON document, which a path such as `/shop/db.port` names.
+//! `cfgctl set` and `cfgctl unset` change one field in a key's JSON document, which a path such as `/shop/db.port`
+//! names.
 
 use std::process::ExitCode;
 
@@ -8,12 +9,12 @@ use crate::arguments::{Intent, PathWrite};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::steps::check::WriteCheck;
-use crate::steps::paths::NameReader;
+use crate::steps::paths::NameResolver;
 use crate::steps::proposal;
 use crate::value;
 
 /// Sets a path to the value `json`, or removes it if that is `None`. With --propose, it stores the write for review.
-pub async fn write(
+pub async fn write_field(
     client: &Client,
     target: PathWrite,
     mut json: Option<Vec<u8>>,
@@ -34,8 +35,8 @@ pub async fn write(
     // this read is ignored, because the write below reports it.
     if json.is_some()
         && path.matches('.').count() > 1
-        && let Ok(Some(document)) = NameReader::without_layers(client)?.find(&path).await
-        && let Some(meant) = document.with_dots_in_name(&path)
+        && let Ok(Some(document)) = NameResolver::without_layers(client)?.find(&path).await
+        && let Some(meant) = document.suggest_escaped_dots(&path)
     {
         return Err(Failure::invalid(format!(
             "the document has a field with dots in its name, and this would add nested fields beside it; write \
@@ -48,11 +49,14 @@ pub async fn write(
     // variable for each item.
     if let Some(value @ [b'[' | b'{', ..]) = json.as_deref().map(<[u8]>::trim_ascii)
         && path.contains("/env.")
-        && let Ok(Some(document)) = NameReader::without_layers(client)?.find(&path).await
+        && let Ok(Some(document)) = NameResolver::without_layers(client)?.find(&path).await
         && document.is_variable_with_json()
     {
         let is_text = true;
-        json = Some(as_json(String::from_utf8_lossy(value).into_owned(), is_text)?);
+        json = Some(argument_to_json(
+            String::from_utf8_lossy(value).into_owned(),
+            is_text,
+        )?);
     }
 
     let options = PathOptions { if_revision, comment };
@@ -71,7 +75,7 @@ pub async fn write(
 
     let write = async {
         let (mut check, txn) = prepare.await?;
-        check.asks_about = super::warnings_to_confirm(yes, output);
+        check.kinds_to_confirm = super::warnings_to_confirm(yes, output);
         if strict {
             // --strict sends exactly the checked transaction. After a conflict, `write_path` would try again with a
             // document that was not checked.
@@ -85,11 +89,11 @@ pub async fn write(
     match write.await {
         Err(error) if error.kind == ErrorKind::NotFound => {
             let code = Failure::from(error).report(output.is_json());
-            let mut reader = NameReader::without_layers(client)?;
+            let mut resolver = NameResolver::without_layers(client)?;
             if !output.is_json()
-                && let Ok(found) = reader.find(&path).await
+                && let Ok(found) = resolver.find(&path).await
             {
-                reader.hint(&path, found, "name one of them").await;
+                resolver.print_hint(&path, found, "name one of them").await;
             }
             Ok(code)
         }
@@ -102,13 +106,13 @@ pub async fn write(
 
 /// Converts an argument to JSON. Text that is not JSON becomes a string, as readers would take it, and `is_text` forces
 /// that. Text that looks like a broken document is refused, because it is more likely a mistake.
-pub fn as_json(value: String, is_text: bool) -> Result<Vec<u8>, Failure> {
+pub fn argument_to_json(value: String, is_text: bool) -> Result<Vec<u8>, Failure> {
     if !is_text && let Some(error) = value::json_error(value.as_bytes()) {
         return Err(Failure::invalid(format!(
             "the value is not valid JSON: {error}; put a string in double quotes"
         )));
     }
-    if is_text || is_beyond_floats(&value) || !crate::input::is_json(value.as_bytes()) {
+    if is_text || is_out_of_float_range(&value) || !crate::input::is_json(value.as_bytes()) {
         return Ok(serde_json::Value::String(value).to_string().into());
     }
     Ok(value.into())
@@ -116,7 +120,7 @@ pub fn as_json(value: String, is_text: bool) -> Result<Vec<u8>, Failure> {
 
 /// Returns whether a value is valid as a JSON number, but too extreme for a float. Such text is more likely a commit
 /// hash: readers would get infinity for 12e4567, and 0 for 0e12345.
-pub fn is_beyond_floats(value: &str) -> bool {
+pub fn is_out_of_float_range(value: &str) -> bool {
     let Ok(number) = value.trim().parse::<f64>() else {
         return false;
     };

@@ -23,16 +23,16 @@ struct JsonReport {
 
 /// The differences as they are printed. Each is named without the prefix, as in `db.port`, which `--only` accepts.
 #[derive(Default)]
-struct ShownDifferences {
+struct PrintableDifferences {
     changes: Vec<KeyDifference>,
     skipped: Vec<(Bytes, SkipReason)>,
 }
 
-/// Returns the printable form of a plan, which has a row for each field that differs. A secret gets only one change,
-/// without values or paths, because the names of its fields are a part of the secret.
-fn shown_differences(plan: &Comparison, sides: &Sides) -> ShownDifferences {
-    let mut shown = ShownDifferences::default();
-    for key in &plan.keys {
+/// Returns the printable form of a comparison, which has a row for each field that differs. A secret gets only one
+/// change, without values or paths, because the names of its fields are a part of the secret.
+fn printable_differences(comparison: &Comparison, sides: &Sides) -> PrintableDifferences {
+    let mut differences = PrintableDifferences::default();
+    for key in &comparison.keys {
         let key_name = key.key.slice(sides.target.prefix.len()..);
         let mut changes = Vec::new();
         let mut skipped = Vec::new();
@@ -61,10 +61,10 @@ fn shown_differences(plan: &Comparison, sides: &Sides) -> ShownDifferences {
                 ));
             }
         }
-        shown.changes.extend(changes);
-        shown.skipped.extend(skipped);
+        differences.changes.extend(changes);
+        differences.skipped.extend(skipped);
     }
-    shown
+    differences
 }
 
 fn difference(key: Bytes, before: Option<Bytes>, after: Option<Bytes>) -> KeyDifference {
@@ -79,13 +79,13 @@ fn difference(key: Bytes, before: Option<Bytes>, after: Option<Bytes>) -> KeyDif
 /// Prints the differences. `set` is the change set (the stored proposal) that has them, if one was created. `outcome`
 /// begins the last line of text, and may be empty.
 pub fn print(
-    plan: &Comparison,
+    comparison: &Comparison,
     sides: &Sides,
     set: Option<&ChangeSet>,
     outcome: &str,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let ShownDifferences { changes, skipped } = shown_differences(plan, sides);
+    let PrintableDifferences { changes, skipped } = printable_differences(comparison, sides);
     let both_sides = [&sides.source, &sides.target];
     if output.is_json() {
         let [source, target] =
@@ -93,7 +93,7 @@ pub fn print(
         let skip = |(name, SkipReason(code, _)): &(Bytes, SkipReason)| json!({ "key": String::from_utf8_lossy(name), "reason": code });
         let rest = json!({
             "source": source, "target": target, "skipped": Vec::from_iter(skipped.iter().map(skip)),
-            "change_set": set.map(|set| set.id), "keys": plan.changed().count(),
+            "change_set": set.map(|set| set.id), "keys": comparison.changed().count(),
             "violations": set.map_or(0, |set| set.violations.count),
         });
         let changes = changes.iter().map(JsonDifference::of).collect();
@@ -105,7 +105,7 @@ pub fn print(
     let style = DifferenceStyle::of_stdout();
     for change in &changes {
         let prefix = sides.target.prefix.as_ref();
-        style.change_below(output, prefix, &for_log(&sides.target.client, prefix, change))?;
+        style.print_change_with_prefix(output, prefix, &for_log(&sides.target.client, prefix, change))?;
     }
     for (name, SkipReason(_, why)) in &skipped {
         output.line(&format!("skipped {}: it {why}", to_line(name)))?;

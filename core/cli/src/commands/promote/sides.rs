@@ -39,7 +39,7 @@ pub struct Side {
     pub content: cfgstore_promotion::Side,
 }
 
-fn entry(kv: KeyValue) -> KeyWithValue {
+fn to_entry(kv: KeyValue) -> KeyWithValue {
     KeyWithValue {
         key: kv.key,
         value: kv.value,
@@ -96,7 +96,7 @@ impl Sides {
             }
             for Side { client, content, .. } in [&mut source, &mut target] {
                 let values = content.entries.iter().map(|entry| (&entry.key, &entry.value));
-                content.revealed = sealed::reveal(client, values).await?;
+                content.revealed = sealed::reveal_managed_secrets(client, values).await?;
             }
         }
         Ok(Sides { source, target })
@@ -114,7 +114,7 @@ impl Side {
             cluster_id: found.cluster_id,
             content: cfgstore_promotion::Side {
                 prefix: prefix.clone().into(),
-                entries: found.kvs.into_iter().map(entry).collect(),
+                entries: found.kvs.into_iter().map(to_entry).collect(),
                 keyring: keyring.as_ref().and_then(|keyring| keyring.for_reading()),
                 revealed: Default::default(),
             },
@@ -124,14 +124,14 @@ impl Side {
         })
     }
 
-    /// Replaces the variables among `writes` by their stored forms, in which the secrets are encrypted. Only the server can
-    /// encrypt those, which it does in a dry run. It gets all variables, because they may refer to each other.
-    pub async fn encrypt(
+    /// Replaces the variables among `writes` by their stored forms, in which the secrets are encrypted. Only the server
+    /// can encrypt those, which it does in a dry run. It gets all variables, because they may refer to each other.
+    pub async fn encrypt_variables(
         &self,
         writes: &mut BTreeMap<Bytes, Option<Vec<u8>>>,
-        plan: &Comparison,
+        comparison: &Comparison,
     ) -> Result<(), Error> {
-        for (environment, variables) in self.variables_by_environment(writes, plan)? {
+        for (environment, variables) in self.variables_by_environment(writes, comparison)? {
             let request = WriteVariablesRequest {
                 environment: environment.to_string(),
                 variables,
@@ -143,9 +143,9 @@ impl Side {
                 let key = Bytes::from(environment.key(&result.name));
                 // The server encrypts a variable that looks like a secret, even if the source has it in plaintext.
                 if result.secret
-                    && plan
+                    && comparison
                         .changed()
-                        .any(|planned| planned.key == key && !planned.is_secret)
+                        .any(|compared| compared.key == key && !compared.is_secret)
                 {
                     let name = &result.name;
                     crate::stderr::hint(&format!(
@@ -165,23 +165,23 @@ impl Side {
     fn variables_by_environment(
         &self,
         writes: &BTreeMap<Bytes, Option<Vec<u8>>>,
-        plan: &Comparison,
+        comparison: &Comparison,
     ) -> Result<BTreeMap<Name, Vec<VariableWrite>>, Error> {
         let mut by_environment = BTreeMap::<_, Vec<_>>::new();
-        for planned in plan.changed() {
-            let Some((environment, name)) = self.content.variable(&planned.key) else {
+        for compared in comparison.changed() {
+            let Some((environment, name)) = self.content.variable(&compared.key) else {
                 continue;
             };
-            let Some(value) = &writes[&planned.key] else {
+            let Some(value) = &writes[&compared.key] else {
                 continue;
             };
 
             let name = check_name(name)?;
             // A secret has been decrypted already, so no keyring is passed.
             let text = Stored::parse(value)
-                .and_then(|stored| stored.open(&planned.key, None))
+                .and_then(|stored| stored.open(&compared.key, None))
                 .map_err(|error| error.of(name))?;
-            let secrecy = if planned.is_secret {
+            let secrecy = if compared.is_secret {
                 Secrecy::Secret
             } else {
                 Secrecy::Automatic
@@ -201,15 +201,15 @@ impl Side {
 
     /// Reads the keys of the folders above this prefix, each of which may list settings that are never promoted. A
     /// missing key has `None`, and one that the user may not read is left out.
-    pub async fn read_outer(&self) -> Result<Vec<(Bytes, Option<KeyWithValue>)>, Failure> {
-        let mut outer = Vec::new();
+    pub async fn read_parent_folder_keys(&self) -> Result<Vec<(Bytes, Option<KeyWithValue>)>, Failure> {
+        let mut parent_keys = Vec::new();
         for key in outer_keys(self.prefix.as_bytes()) {
             match self.client.get(key).await {
                 // A role for one environment may usually read nothing above it.
                 Err(error) if error.kind == ErrorKind::Denied => {}
-                found => outer.push((Bytes::copy_from_slice(key), found?.map(entry))),
+                found => parent_keys.push((Bytes::copy_from_slice(key), found?.map(to_entry))),
             }
         }
-        Ok(outer)
+        Ok(parent_keys)
     }
 }

@@ -17,39 +17,39 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::print::author::author_text;
 use crate::print::change_set::json::ChangeSetSummary;
-use crate::print::change_set::text::position;
+use crate::print::change_set::text::format_release_step;
 use crate::signals::Signals;
 use crate::time::{now, utc};
 
 /// How often the release is read. Its counts and verdicts are not keys, so they cannot be watched.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-pub struct Follower<'a> {
+pub struct ReleaseFollower<'a> {
     client: &'a Client,
     id: i64,
     /// How long the store may be unreachable before the command fails.
-    give_up_after: Duration,
+    outage_timeout: Duration,
     /// The state as it was last printed.
-    printed: ReleaseNews,
+    last_printed: ProgressSummary,
 }
 
 /// The part of a release's state whose change deserves a new line.
 #[derive(Default, PartialEq)]
-struct ReleaseNews {
+struct ProgressSummary {
     /// The number of events that the change set has recorded.
     events: usize,
     verdict: ReleaseVerdict,
     /// The reason for the verdict without its numbers, which change all the time.
-    reason_words: String,
+    reason_without_numbers: String,
 }
 
-impl<'a> Follower<'a> {
-    pub fn new(client: &'a Client, id: i64, follow: &Follow) -> Follower<'a> {
-        Follower {
+impl<'a> ReleaseFollower<'a> {
+    pub fn new(client: &'a Client, id: i64, follow: &Follow) -> ReleaseFollower<'a> {
+        ReleaseFollower {
             client,
             id,
-            give_up_after: Duration::from_millis(follow.give_up_after_ms),
-            printed: Default::default(),
+            outage_timeout: Duration::from_millis(follow.give_up_after_ms),
+            last_printed: Default::default(),
         }
     }
 
@@ -59,7 +59,7 @@ impl<'a> Follower<'a> {
         let id = self.id;
         let mut signals = Signals::new()?;
         tokio::select! {
-            ended = self.until_end(started, output) => ended,
+            ended = self.poll_until_finished(started, output) => ended,
             signal = signals.next() => Err(Failure::interrupted(
                 signal,
                 &format!(
@@ -70,28 +70,32 @@ impl<'a> Follower<'a> {
         }
     }
 
-    async fn until_end(&mut self, started: Option<ChangeSet>, output: &mut Output) -> Result<(), Failure> {
+    async fn poll_until_finished(
+        &mut self,
+        started: Option<ChangeSet>,
+        output: &mut Output,
+    ) -> Result<(), Failure> {
         let id = self.id;
         let mut set = match started {
             Some(set) => set,
-            None => self.read(output).await?,
+            None => self.read_with_retries(output).await?,
         };
         let proposed_unix_ms = set.time_unix_ms;
         loop {
             // A failure to print is ignored. cfgctl exits with 0 if its standard output is closed, and a pipeline would
             // take that for a publication.
-            let _ = self.print_news(&set, output);
+            let _ = self.print_progress(&set, output);
             match set.state {
                 ChangeSetState::Published => return Ok(()),
                 ChangeSetState::Releasing => sleep(POLL_INTERVAL).await,
                 _ => {
-                    let reason = printable(text::reason(&set));
+                    let reason = printable(text::verdict_reason(&set));
                     return Err(Failure::withdrawn(&format!(
                         "release {id} was withdrawn: {reason}"
                     )));
                 }
             }
-            set = self.read(output).await?;
+            set = self.read_with_retries(output).await?;
             // A restored or new store may reuse the id. The time of the proposal tells the two change sets apart.
             if set.time_unix_ms != proposed_unix_ms {
                 return Err(Failure::new(&format!(
@@ -101,8 +105,8 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Reads the release. It retries for `give_up_after`, to outlast an election or a restart.
-    async fn read(&self, output: &mut Output) -> Result<ChangeSet, Failure> {
+    /// Reads the release. It retries for `outage_timeout`, to outlast an election or a restart.
+    async fn read_with_retries(&self, output: &mut Output) -> Result<ChangeSet, Failure> {
         let began = Instant::now();
         let mut has_warned = false;
         loop {
@@ -110,7 +114,7 @@ impl<'a> Follower<'a> {
                 Err(error) if error.retryable() => error,
                 result => return Ok(result?),
             };
-            if began.elapsed() >= self.give_up_after {
+            if began.elapsed() >= self.outage_timeout {
                 let context = format!("release {} may still run, but its state is unknown", self.id);
                 return Err(Failure::from(error).explained(&context));
             }
@@ -124,18 +128,18 @@ impl<'a> Follower<'a> {
     }
 
     /// Prints the new events and the present state, unless nothing has changed since the last call.
-    fn print_news(&mut self, set: &ChangeSet, output: &mut Output) -> io::Result<()> {
+    fn print_progress(&mut self, set: &ChangeSet, output: &mut Output) -> io::Result<()> {
         let verdict = set.release.as_ref().map(|release| release.verdict());
-        let latest = ReleaseNews {
+        let latest = ProgressSummary {
             events: set.reviews.len(),
             verdict: verdict.unwrap_or_default(),
-            reason_words: text::reason(set).replace(
+            reason_without_numbers: text::verdict_reason(set).replace(
                 |character: char| character.is_ascii_digit() || character == '.',
                 "",
             ),
         };
-        let before = std::mem::replace(&mut self.printed, latest);
-        if before == self.printed {
+        let before = std::mem::replace(&mut self.last_printed, latest);
+        if before == self.last_printed {
             return Ok(());
         }
         if output.is_json() {
@@ -160,10 +164,10 @@ impl<'a> Follower<'a> {
         }
 
         if set.state != ChangeSetState::Releasing {
-            return output.line(&text::heading(set));
+            return output.line(&text::format_heading(set));
         }
-        let position = position(set);
-        let reason = printable(text::reason(set));
+        let position = format_release_step(set);
+        let reason = printable(text::verdict_reason(set));
         output.line(&format!("{}  {position}: {reason}", utc(now())))
     }
 }

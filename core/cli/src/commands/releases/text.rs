@@ -13,41 +13,48 @@ use cfgstore_common::printable;
 use cfgstore_releases::Share;
 
 use crate::output::Output;
-use crate::print::change_set::text::{keys_text, position, title};
+use crate::print::change_set::text::{format_keys, format_release_step, title};
 use crate::time::{duration_text, utc};
 
 /// Returns the reason for the server's verdict, or why the release has ended.
-pub fn reason(set: &ChangeSet) -> &str {
+pub fn verdict_reason(set: &ChangeSet) -> &str {
     set.release.as_ref().map_or("", |release| &release.reason)
 }
 
 /// Returns the state of a release: its step and the server's verdict, or how it has ended.
-fn status(set: &ChangeSet) -> String {
+fn format_status(set: &ChangeSet) -> String {
     let verdict = set.release.as_ref().map(ReleaseProgress::verdict);
     match (set.state, verdict.unwrap_or_default()) {
         (ChangeSetState::Published, _) => format!("published as revision {}", set.revision),
-        (ChangeSetState::Withdrawn, _) => format!("withdrawn at {}", position(set)),
-        (_, ReleaseVerdict::None) => position(set),
+        (ChangeSetState::Withdrawn, _) => format!("withdrawn at {}", format_release_step(set)),
+        (_, ReleaseVerdict::None) => format_release_step(set),
         (_, verdict) => {
             let verdict = verdict.as_str_name().to_lowercase().replace('_', " ");
-            format!("{}, {verdict}", position(set))
+            format!("{}, {verdict}", format_release_step(set))
         }
     }
 }
 
-pub fn heading(set: &ChangeSet) -> String {
-    format!("release {}: {}", set.id, status(set))
+pub fn format_heading(set: &ChangeSet) -> String {
+    format!("release {}: {}", set.id, format_status(set))
 }
 
-pub fn list(sets: &[ChangeSet], output: &mut Output) -> io::Result<()> {
-    let row = |set: &ChangeSet| [set.id.to_string(), status(set), keys_text(set), title(set)];
+pub fn print_list(sets: &[ChangeSet], output: &mut Output) -> io::Result<()> {
+    let row = |set: &ChangeSet| {
+        [
+            set.id.to_string(),
+            format_status(set),
+            format_keys(set),
+            title(set),
+        ]
+    };
     output.table("", sets.iter().map(row))
 }
 
 /// Prints the state, a table with a row for each planned step, and the limits. A step that has not begun has empty
 /// cells.
-pub fn details(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
-    output.line(&heading(set))?;
+pub fn print_details(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
+    output.line(&format_heading(set))?;
     output.line(&format!("> {}", printable(&title(set))))?;
     let Some(release) = &set.release else {
         return Ok(());
@@ -59,7 +66,11 @@ pub fn details(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
     let row = |(index, target): (usize, &String)| {
         let begun = release.steps.get(index);
         let [began, canary, stable] = begun.map_or_else(Default::default, |step| {
-            [utc(step.began_unix_ms), counts(step.canary), counts(step.stable)]
+            [
+                utc(step.began_unix_ms),
+                format_counts(step.canary),
+                format_counts(step.stable),
+            ]
         });
         [(index + 1).to_string(), target.clone(), began, canary, stable]
     };
@@ -69,10 +80,10 @@ pub fn details(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
         [head].into_iter().chain(plan.steps.iter().enumerate().map(row)),
     )?;
     output.line("")?;
-    output.line(&format!("plan: {}", options(&plan)))
+    output.line(&format!("plan: {}", format_plan_options(&plan)))
 }
 
-fn counts(counts: Option<RequestCounts>) -> String {
+fn format_counts(counts: Option<RequestCounts>) -> String {
     let RequestCounts {
         requests,
         failed,
@@ -82,7 +93,7 @@ fn counts(counts: Option<RequestCounts>) -> String {
 }
 
 /// Returns the limits as the options of `release start`, whose help explains them.
-fn options(plan: &ReleasePlan) -> String {
+fn format_plan_options(plan: &ReleasePlan) -> String {
     let responses = match plan.expected_difference.as_str() {
         "" if plan.compare_responses => " --compare-responses".to_owned(),
         "" => String::new(),

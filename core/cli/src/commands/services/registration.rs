@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::input::Input;
 
 /// Returns the registration. It is checked here, so that a wrong one starts no agent.
-pub fn read(Register { name, fields }: Register) -> Result<Registration, Failure> {
+pub fn parse(Register { name, fields }: Register) -> Result<Registration, Failure> {
     let registration = match name.as_bytes() {
         b"-" | [b'@' | b'{', ..] if fields != Fields::default() => {
             return Err(Failure::invalid(
@@ -18,7 +18,7 @@ pub fn read(Register { name, fields }: Register) -> Result<Registration, Failure
             ));
         }
         b"-" | [b'@' | b'{', ..] => {
-            Registration::parse(Input::of_argument(&name)?.any_document()?.as_bytes())?
+            Registration::parse(Input::from_argument(&name)?.parse_to_json()?.as_bytes())?
         }
         file if [".json", ".yaml", ".yml", ".toml"]
             .iter()
@@ -28,13 +28,13 @@ pub fn read(Register { name, fields }: Register) -> Result<Registration, Failure
                 "this name looks like a file; put @ before it to register what the file defines".to_owned(),
             ));
         }
-        _ => of_fields(Input::of_argument(&name)?.text()?, fields),
+        _ => from_options(Input::from_argument(&name)?.text()?, fields),
     };
     Ok(registration.completed()?)
 }
 
 /// Builds a registration from options. It has one health check if any option describes one, and otherwise none.
-fn of_fields(name: String, fields: Fields) -> Registration {
+fn from_options(name: String, fields: Fields) -> Registration {
     let check = Check {
         ttl: fields.ttl,
         http: fields.http,
@@ -45,7 +45,7 @@ fn of_fields(name: String, fields: Fields) -> Registration {
         remove_after: fields.remove_after,
         ..Check::default()
     };
-    let usual = Weights::default();
+    let default_weights = Weights::default();
     Registration {
         name,
         id: fields.id.unwrap_or_default(),
@@ -54,8 +54,8 @@ fn of_fields(name: String, fields: Fields) -> Registration {
         tags: fields.tags,
         meta: fields.meta.into_iter().collect(),
         weights: Weights {
-            passing: fields.weight.unwrap_or(usual.passing),
-            warning: fields.warning_weight.unwrap_or(usual.warning),
+            passing: fields.weight.unwrap_or(default_weights.passing),
+            warning: fields.warning_weight.unwrap_or(default_weights.warning),
         },
         checks: Vec::from_iter((check != Check::default()).then_some(check)),
     }

@@ -1,4 +1,5 @@
-//! Reads the instances of services from their keys in the store. Unlike a registration, this needs no agent on this host.
+//! Reads the instances of services from their keys in the store. Unlike a registration, this needs no agent on this
+//! host.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,9 +20,9 @@ pub struct ServiceSummary {
 }
 
 /// Returns the services that the caller may read, by name.
-pub async fn summaries(client: &Client) -> Result<Vec<ServiceSummary>> {
+pub async fn summarize_services(client: &Client) -> Result<Vec<ServiceSummary>> {
     let mut services = BTreeMap::<String, ServiceSummary>::new();
-    for kv in readable_keys(client).await? {
+    for kv in read_permitted_keys(client).await? {
         let Some(instance) = Instance::read(&kv.key, &kv.value) else {
             continue;
         };
@@ -44,7 +45,7 @@ pub async fn summaries(client: &Client) -> Result<Vec<ServiceSummary>> {
 /// Returns the keys of all instances that the caller may read. Reading a range fails unless all of it is readable,
 /// whereas a listing just omits the forbidden keys. So where a range is refused, this lists that folder and descends
 /// into it.
-async fn readable_keys(client: &Client) -> Result<Vec<KeyValue>> {
+async fn read_permitted_keys(client: &Client) -> Result<Vec<KeyValue>> {
     let mut kvs = Vec::new();
     let mut prefixes = vec![Bytes::from(PREFIX)];
     while let Some(prefix) = prefixes.pop() {
@@ -109,7 +110,7 @@ impl ServiceInstances {
 
     /// Waits for the next revision that changes a key of the service, and applies it. If the history has been compacted
     /// past that revision, it reads everything again.
-    pub async fn advance(&mut self, client: &Client) -> Result<()> {
+    pub async fn apply_next_change(&mut self, client: &Client) -> Result<()> {
         match self.changes.next().await {
             Err(error) if error.kind == ErrorKind::Compacted => {
                 *self = ServiceInstances::read(client, &self.name).await?

@@ -7,7 +7,7 @@ use cfgstore_client::services::{CheckState, Instance};
 use super::stored::ServiceSummary;
 use crate::output::Output;
 
-pub fn services(services: &[ServiceSummary], output: &mut Output) -> io::Result<()> {
+pub fn print_services(services: &[ServiceSummary], output: &mut Output) -> io::Result<()> {
     let row = |service: &ServiceSummary| {
         let counts = [service.passing, service.warning, service.critical];
         let [passing, warning, critical] = counts.map(|count| count.to_string());
@@ -15,10 +15,10 @@ pub fn services(services: &[ServiceSummary], output: &mut Output) -> io::Result<
         [service.name.clone(), passing, warning, critical, tags.join(",")]
     };
     let titles = ["SERVICE", "PASSING", "WARNING", "CRITICAL", "TAGS"];
-    table(titles, services.iter().map(row), output)
+    print_table(titles, services.iter().map(row), output)
 }
 
-pub fn instances(instances: &[Instance], output: &mut Output) -> io::Result<()> {
+pub fn print_instances(instances: &[Instance], output: &mut Output) -> io::Result<()> {
     let row = |instance: &Instance| {
         let host = match &*instance.datacenter {
             "" => instance.host.clone(),
@@ -39,11 +39,11 @@ pub fn instances(instances: &[Instance], output: &mut Output) -> io::Result<()> 
         ]
     };
     let titles = ["ID", "HOST", "ADDRESS", "STATUS", "WEIGHT", "TAGS", "META"];
-    table(titles, instances.iter().map(row), output)
+    print_table(titles, instances.iter().map(row), output)
 }
 
 /// Prints a row for each check, and one for an instance without any.
-pub fn checks(instances: &[Instance], output: &mut Output) -> io::Result<()> {
+pub fn print_checks(instances: &[Instance], output: &mut Output) -> io::Result<()> {
     let row = |instance: &Instance, check: Option<&CheckState>| {
         // The last column has the check's output, or else its notes.
         let mut texts = check
@@ -67,7 +67,7 @@ pub fn checks(instances: &[Instance], output: &mut Output) -> io::Result<()> {
         let checks = instance.checks.iter().map(Some).chain(without_check);
         checks.map(move |check| row(instance, check))
     });
-    table(
+    print_table(
         ["ID", "SERVICE", "ADDRESS", "STATUS", "CHECK", "KIND", "OUTPUT"],
         rows,
         output,
@@ -75,7 +75,7 @@ pub fn checks(instances: &[Instance], output: &mut Output) -> io::Result<()> {
 }
 
 /// Prints a table with titles, and a dash in each empty cell.
-fn table<const N: usize>(
+fn print_table<const N: usize>(
     titles: [&str; N],
     rows: impl Iterator<Item = [String; N]>,
     output: &mut Output,

@@ -1,7 +1,7 @@
 //! `cfgctl cluster init` writes the certificates and the settings files for a cluster that is set up by hand.
 //!
-//! Such a cluster starts closed: it refuses clients until `cfgctl auth init`. The command can be repeated, and keeps the files
-//! that exist.
+//! Such a cluster starts closed: it refuses clients until `cfgctl auth init`. The command can be repeated, and keeps
+//! the files that exist.
 
 use std::io;
 use std::net::IpAddr;
@@ -12,51 +12,49 @@ use cfgstore_common::text;
 use cfgstore_tls::{KeyFiles, Subject};
 use serde_json::json;
 
-use super::{AuthorityDirectory, LOOPBACK};
+use super::wording::{self, ClusterInitError, MemberError};
+use super::{AuthorityDirectory, LOOPBACK_HOSTS};
 use crate::arguments::ClusterInit;
 use crate::failure::Failure;
 use crate::output::Output;
 
 const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
-const ROOT: &str = "root";
-const ROOT_YEARS: u32 = 2;
+const ROOT_USER: &str = "root";
+const ROOT_CERT_YEARS: u32 = 2;
 /// The lifetimes of the members' certificates. They expire a month apart, so that a missed renewal at first takes down
 /// only one member.
-const MEMBER_DAYS: [u32; 5] = [365, 335, 305, 275, 245];
+const MEMBER_CERT_DAYS: [u32; 5] = [365, 335, 305, 275, 245];
 
 /// Runs the command. It checks everything before it writes the first file, and replaces none. With --join, the files
 /// are for members that are added to a running cluster.
 pub fn init(arguments: &ClusterInit, output: &mut Output) -> Result<(), Failure> {
     let dir = &arguments.dir;
-    let members = members(&arguments.members)?;
-    let [mut for_clients, mut for_peers] = AuthorityDirectory::open_both(dir)?;
-    if arguments.join && for_peers.is_new {
-        return Err(Failure::invalid(cause!(
-            "{} has no authority of a cluster: with --join, --dir must name that of the first members",
-            dir.display()
-        )));
+    let members = parse_members(&arguments.members)?;
+    let [mut client_ca, mut peer_ca] = AuthorityDirectory::open_both(dir)?;
+    if arguments.join && peer_ca.is_new {
+        return Err(ClusterInitError::JoinWithoutAuthority { dir }.into());
     }
     let bootstrap = if arguments.join {
         "# Append the settings that `cfgctl member add` prints.\nETCD_INITIAL_CLUSTER_STATE=existing"
             .to_owned()
     } else {
-        first_start(dir, &members)?
+        bootstrap_settings(dir, &members)?
     };
 
     // Issue the certificates and prepare the settings, all in memory.
-    let member_dir = shell_path(&arguments.member_dir)?;
+    let member_dir = quote_absolute_path(&arguments.member_dir)?;
     let mut files = Vec::new();
-    for (member, days) in members.iter().zip(MEMBER_DAYS.into_iter().cycle()) {
-        let loopback = LOOPBACK
+    for (member, days) in members.iter().zip(MEMBER_CERT_DAYS.into_iter().cycle()) {
+        let loopback = LOOPBACK_HOSTS
             .into_iter()
             .filter(|host| !member.hosts.iter().any(|own| own == host));
         let hosts: Vec<&str> = member.hosts.iter().map(String::as_str).chain(loopback).collect();
         // A common name in a certificate from the clients' authority would be taken for a user's name. So a member gets
         // one only in its peer certificate.
-        for (directory, common_name) in [(&mut for_clients, ""), (&mut for_peers, member.name)] {
+        for (directory, common_name) in [(&mut client_ca, ""), (&mut peer_ca, member.name)] {
             let subject = Subject::member(common_name, &hosts).valid_for_days(days);
-            issue_once(directory, member.name, &subject, &member.hosts)?;
+            issue_if_missing(directory, member.name, &subject, &member.hosts)?;
         }
         files.push((
             format!("{}.env", member.name),
@@ -64,24 +62,24 @@ pub fn init(arguments: &ClusterInit, output: &mut Output) -> Result<(), Failure>
         ));
     }
     if !arguments.join {
-        let root = Subject::client(ROOT).valid_for_years(ROOT_YEARS);
-        issue_once(&mut for_clients, ROOT, &root, &[])?;
+        let root = Subject::client(ROOT_USER).valid_for_years(ROOT_CERT_YEARS);
+        issue_if_missing(&mut client_ca, ROOT_USER, &root, &[])?;
         files.push((
             "cfgctl.sh".to_owned(),
-            client_settings(&members, &shell_path(dir)?),
+            client_script(&members, &quote_absolute_path(dir)?),
         ));
     }
 
     let is_renewal = false;
-    for_clients.write(is_renewal, output)?;
-    for_peers.write(is_renewal, output)?;
+    client_ca.write(is_renewal, output)?;
+    peer_ca.write(is_renewal, output)?;
     for (name, content) in files {
-        write_once(&dir.join(name), &content, output)?;
+        write_if_missing(&dir.join(name), &content, output)?;
     }
     output.warn(if arguments.join {
-        "next: append the settings from `cfgctl member add` to NAME.env, and start the member with that file"
+        wording::NEXT_STEP_FOR_ADDED_MEMBERS
     } else {
-        "next: start each member with its NAME.env, and run `cfgctl auth init` on the host of one"
+        wording::NEXT_STEP_FOR_NEW_CLUSTER
     });
     Ok(())
 }
@@ -94,25 +92,25 @@ struct Member<'a> {
 }
 
 /// Returns the members in the order of their names, so that the order of the arguments does not matter.
-fn members(arguments: &[String]) -> Result<Vec<Member<'_>>, Failure> {
+fn parse_members(arguments: &[String]) -> Result<Vec<Member<'_>>, Failure> {
     let parsed = arguments.iter().map(|argument| Member::parse(argument));
     let mut members = parsed.collect::<Result<Vec<_>, _>>()?;
     members.sort_by_key(|member| member.name);
     for (index, member) in members.iter().enumerate() {
-        let is_like = |other: &&Member| other.name == member.name || other.hosts[0] == member.hosts[0];
-        if let Some(other) = members[..index].iter().find(is_like) {
-            return Err(Failure::invalid(format!(
-                "the members {} and {} have the same name or address: give each its own, such as 127.0.0.1 and \
-                 127.0.0.2 on one machine",
-                other.name, member.name
-            )));
+        let collides = |other: &&Member| other.name == member.name || other.hosts[0] == member.hosts[0];
+        if let Some(other) = members[..index].iter().find(collides) {
+            return Err(ClusterInitError::DuplicateMember {
+                first: other.name,
+                second: member.name,
+            }
+            .into());
         }
     }
     Ok(members)
 }
 
 /// Returns whether `word` means the same in a file name, a URL, a shell and a unit's settings.
-fn is_plain(word: &str) -> bool {
+fn is_safe_word(word: &str) -> bool {
     word.starts_with(|first: char| first.is_ascii_alphanumeric())
         && word
             .chars()
@@ -121,21 +119,17 @@ fn is_plain(word: &str) -> bool {
 
 impl<'a> Member<'a> {
     fn parse(argument: &'a str) -> Result<Member<'a>, Failure> {
-        let invalid = |reason: &str| Failure::invalid(format!("--member {argument:?} {reason}"));
+        let invalid = |error| wording::invalid_member(argument, error);
         let (name, hosts) = argument
             .split_once('=')
-            .ok_or_else(|| invalid("has no address: use NAME=ADDRESS, as in a=10.0.0.1"))?;
-        if !is_plain(name) || ["ca", ROOT].contains(&name) {
-            return Err(invalid(
-                "needs a name of letters, digits, dots, hyphens and underscores, other than ca and root",
-            ));
+            .ok_or_else(|| invalid(MemberError::MissingAddress))?;
+        if !is_safe_word(name) || ["ca", ROOT_USER].contains(&name) {
+            return Err(invalid(MemberError::InvalidName));
         }
         let host = |host: &str| match host.trim_matches(['[', ']']).parse::<IpAddr>() {
             Ok(ip) if !ip.is_unspecified() => Ok(ip.to_string()),
-            Err(_) if is_plain(host) => Ok(host.to_ascii_lowercase()),
-            _ => Err(invalid(
-                "needs an IP address or a host name that others can reach, without a scheme or a port",
-            )),
+            Err(_) if is_safe_word(host) => Ok(host.to_ascii_lowercase()),
+            _ => Err(invalid(MemberError::InvalidHost)),
         };
         let hosts = hosts.split(',').map(host).collect::<Result<_, _>>()?;
         Ok(Member { name, hosts })
@@ -193,34 +187,32 @@ ETCD_CLIENT_CERT_AUTH=true
 }
 
 /// Returns a shell script that points `cfgctl` at the cluster, with root's certificate in `dir`.
-fn client_settings(members: &[Member], dir: &str) -> String {
+fn client_script(members: &[Member], dir: &str) -> String {
     let urls: Vec<_> = members.iter().map(|member| member.url(CLIENT_PORT)).collect();
     format!(
         "# Load this file into a shell, and cfgctl uses the cluster as its user root.
 export CFGSTORE_ENDPOINTS={}
-export CFGSTORE_CACERT={dir}/ca.crt CFGSTORE_CERT={dir}/{ROOT}.crt CFGSTORE_KEY={dir}/{ROOT}.key
+export CFGSTORE_CACERT={dir}/ca.crt CFGSTORE_CERT={dir}/{ROOT_USER}.crt CFGSTORE_KEY={dir}/{ROOT_USER}.key
 ",
         urls.join(",")
     )
 }
 
 /// Returns the absolute path, quoted if necessary, in a form that both a shell and systemd understand.
-fn shell_path(path: &Path) -> Result<String, Failure> {
+fn quote_absolute_path(path: &Path) -> Result<String, Failure> {
     let absolute: PathBuf = std::path::absolute(path)?.components().collect();
     match absolute.to_str() {
-        Some(text) if text.split('/').skip(1).all(is_plain) => Ok(text.to_owned()),
+        Some(text) if text.split('/').skip(1).all(is_safe_word) => Ok(text.to_owned()),
         Some(text) if !text.contains(|next: char| next == '\'' || next.is_control()) => {
             Ok(format!("'{text}'"))
         }
-        _ => Err(Failure::invalid(format!(
-            "the settings cannot name {absolute:?}: choose a path in UTF-8 without quotes and control characters"
-        ))),
+        _ => Err(ClusterInitError::UnquotablePath { path: &absolute }.into()),
     }
 }
 
 /// Returns the settings with which the members create their cluster. They must agree with those of an earlier
 /// run, or the members would not find each other.
-fn first_start(dir: &Path, members: &[Member]) -> Result<String, Failure> {
+fn bootstrap_settings(dir: &Path, members: &[Member]) -> Result<String, Failure> {
     let entry = |member: &Member| format!("{}={}", member.name, member.url(PEER_PORT));
     let list = members.iter().map(entry).collect::<Vec<_>>().join(",");
     let mut token = format!("cfgstore-{}", cfgstore_os::now_unix_ms());
@@ -244,13 +236,7 @@ fn first_start(dir: &Path, members: &[Member]) -> Result<String, Failure> {
             continue;
         };
         if value("ETCD_INITIAL_CLUSTER=") != Some(&list) {
-            return Err(Failure::invalid(
-                cause!("{} lists other first members", path.display()).hint_after(
-                    ": ",
-                    "give the same ones, add --join for a later one, or \
-                 choose another --dir for a new cluster",
-                ),
-            ));
+            return Err(ClusterInitError::DifferentInitialMembers { path: &path }.into());
         }
         earlier.clone_into(&mut token);
     }
@@ -264,7 +250,7 @@ ETCD_INITIAL_CLUSTER_TOKEN={token}"
 
 /// Issues a certificate, unless it exists. An existing one must be valid for `hosts`, and still have its authority. A
 /// key without a certificate is left from an interrupted run, and is replaced.
-fn issue_once(
+fn issue_if_missing(
     directory: &mut AuthorityDirectory,
     name: &str,
     subject: &Subject,
@@ -277,22 +263,26 @@ fn issue_once(
         return Ok(());
     }
 
-    let named = files
+    let certified_hosts = files
         .hosts()
         .map_err(|error| Failure::invalid(cause!("{error}")))?;
-    let problem = match hosts.iter().find(|host| !named.contains(host)) {
-        _ if directory.is_new => "lacks its authority: restore ca.crt and ca.key".to_owned(),
-        Some(host) => format!("is not valid for {host}: remove the files of {name}, also in peer/"),
-        None => return Ok(()),
-    };
-    Err(Failure::invalid(format!(
-        "{} {problem}, or choose another --dir",
-        files.cert_file.display()
-    )))
+    let cert_file = &files.cert_file;
+    if directory.is_new {
+        return Err(ClusterInitError::MissingAuthority { cert_file }.into());
+    }
+    if let Some(host) = hosts.iter().find(|host| !certified_hosts.contains(host)) {
+        return Err(ClusterInitError::HostNotInCertificate {
+            cert_file,
+            name,
+            host,
+        }
+        .into());
+    }
+    Ok(())
 }
 
 /// Writes a file, unless it exists. Its owner may have edited it.
-fn write_once(path: &Path, content: &str, output: &mut Output) -> Result<(), Failure> {
+fn write_if_missing(path: &Path, content: &str, output: &mut Output) -> Result<(), Failure> {
     let failed = |error: io::Error| Failure::internal(cause!("cannot write {}: {error}", path.display()));
     let is_new = !path.try_exists().map_err(failed)?;
     if is_new {

@@ -11,15 +11,15 @@ use cfgstore_store::{PermissionKind, application_permissions};
 use crate::arguments::CreateToken;
 use crate::failure::Failure;
 
-/// Creates the role, and returns its name. The name has a hash of the permissions, so a token with other permissions gets
-/// another role, and never widens an earlier token's.
-pub async fn create_role(client: &Client, asked: &CreateToken) -> Result<String, Failure> {
-    if asked.kind != "host" {
+/// Creates the role, and returns its name. The name has a hash of the permissions, so a token with other permissions
+/// gets another role, and never widens an earlier token's.
+pub async fn create_role(client: &Client, arguments: &CreateToken) -> Result<String, Failure> {
+    if arguments.kind != "host" {
         return Err(Failure::invalid(
             "--read-only-variables is only for the token of a host",
         ));
     }
-    if asked
+    if arguments
         .prefixes
         .iter()
         .any(|prefix| prefix.is_empty() || prefix.ends_with('*'))
@@ -30,25 +30,28 @@ pub async fn create_role(client: &Client, asked: &CreateToken) -> Result<String,
     }
 
     // The token's own environments must exist.
-    let mut own = Vec::new();
-    for name in &asked.environments {
+    let mut token_environments = Vec::new();
+    for name in &arguments.environments {
         let name: Name = name.parse().map_err(Error::from)?;
         client.environment(&name).await?;
-        own.push(name);
+        token_environments.push(name);
     }
     // Other environments may lie below the token's prefixes, so the permissions depend on all of them.
-    let all = Vec::from_iter(
+    let all_environments = Vec::from_iter(
         client
             .environments()
             .await?
             .iter()
             .flat_map(|environment| environment.name.parse()),
     );
-    let permissions = application_permissions(&own, &asked.prefixes, &all);
+    let permissions = application_permissions(&token_environments, &arguments.prefixes, &all_environments);
 
-    // The option requires at least one --env, so `own` is not empty.
+    // The option requires at least one --env, so `token_environments` is not empty.
     let hash = cfgstore_common::fnv1a(format!("{permissions:?}").as_bytes());
-    let role = format!("cfgstore:read-only-variables:{}:{hash:016x}", own[0]);
+    let role = format!(
+        "cfgstore:read-only-variables:{}:{hash:016x}",
+        token_environments[0]
+    );
 
     // An earlier token may have created the role already.
     let added = client.add_role(&role).await;

@@ -9,10 +9,10 @@ use std::process::{Command, Stdio};
 use tempfile::NamedTempFile;
 
 /// Returns the program that opens a page, if the user has named one or has a desktop.
-pub fn find() -> Option<OsString> {
-    let given = |name| env::var_os(name).filter(|value| !value.is_empty());
-    let desktop = given("DISPLAY").or_else(|| given("WAYLAND_DISPLAY"));
-    given("BROWSER").or_else(|| desktop.map(|_| "xdg-open".into()))
+pub fn find_program() -> Option<OsString> {
+    let non_empty_var = |name| env::var_os(name).filter(|value| !value.is_empty());
+    let desktop = non_empty_var("DISPLAY").or_else(|| non_empty_var("WAYLAND_DISPLAY"));
+    non_empty_var("BROWSER").or_else(|| desktop.map(|_| "xdg-open".into()))
 }
 
 /// Starts the browser with a private file that redirects to `address`. The address itself cannot be an argument,

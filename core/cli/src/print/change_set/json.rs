@@ -146,7 +146,7 @@ impl ChangeSetSummary<'_> {
                 "time": utc(schedule.at_unix_ms),
                 "time_unix_ms": schedule.at_unix_ms,
                 "grace_ms": schedule.grace_ms,
-                "release": schedule.release.as_ref().map(super::release_json::plan),
+                "release": schedule.release.as_ref().map(super::release_json::plan_to_json),
             })
         };
         let period = |period: Period| {
@@ -172,7 +172,7 @@ impl ChangeSetSummary<'_> {
             conflicts: set.conflicts,
             reviews: set.reviews.iter().map(review).collect(),
             requirements: set.requirements.iter().map(requirement).collect(),
-            release: set.release.as_ref().map(super::release_json::of),
+            release: set.release.as_ref().map(super::release_json::progress_to_json),
             schedule: set.schedule.as_ref().map(schedule),
             period: set.period.map(period),
             awaits_end: set.awaits_end,

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::time::utc;
 
-pub fn plan(plan: &ReleasePlan) -> Value {
+pub fn plan_to_json(plan: &ReleasePlan) -> Value {
     json!({
         "steps": plan.steps,
         "every_ms": plan.wait_ms,
@@ -19,7 +19,7 @@ pub fn plan(plan: &ReleasePlan) -> Value {
     })
 }
 
-pub fn of(release: &ReleaseProgress) -> Value {
+pub fn progress_to_json(release: &ReleaseProgress) -> Value {
     let counts = |counts: Option<RequestCounts>| {
         let RequestCounts {
             requests,
@@ -40,7 +40,7 @@ pub fn of(release: &ReleaseProgress) -> Value {
 
     let verdict = Some(release.verdict()).filter(|verdict| *verdict != ReleaseVerdict::None);
     json!({
-        "plan": plan(&release.plan.clone().unwrap_or_default()),
+        "plan": plan_to_json(&release.plan.clone().unwrap_or_default()),
         "step": release.steps.len(),
         "steps": Value::from_iter(release.steps.iter().map(step)),
         "paused": release.paused,

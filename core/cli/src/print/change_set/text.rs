@@ -22,7 +22,7 @@ use crate::output::Output;
 use crate::print::author::author_text;
 use crate::print::rules::{rule_line, violation_line};
 use crate::print::secrets::{for_log, masked};
-use crate::print::show::{DifferenceStyle, shown_bytes};
+use crate::print::show::{DifferenceStyle, format_bytes_truncated};
 use crate::time::utc;
 use crate::value::to_line;
 
@@ -30,15 +30,15 @@ use crate::value::to_line;
 const MAX_CONFLICT_ROWS: usize = 100;
 
 /// Returns the state with its qualifications, such as `open, needs approval, until …`.
-fn status(set: &ChangeSet) -> String {
+fn format_status(set: &ChangeSet) -> String {
     if set.state == ChangeSetState::Releasing {
-        return format!("releasing, {}", position(set));
+        return format!("releasing, {}", format_release_step(set));
     }
-    super::state_name(set) + readiness(set) + &schedule_note(set) + &end_note(set)
+    super::state_name(set) + readiness_note(set) + &schedule_note(set) + &end_note(set)
 }
 
 /// Returns the most important fact about whether a change set can be published.
-fn readiness(set: &ChangeSet) -> &'static str {
+fn readiness_note(set: &ChangeSet) -> &'static str {
     let is_emergency = set
         .reviews
         .iter()
@@ -98,12 +98,12 @@ fn is_held_back(set: &ChangeSet) -> bool {
     is_foreseen || (set.schedule.is_some() && has_just_missed(set))
 }
 
-/// Returns the lines with each key's values over time. Secrets are hidden unless `reveals` is set.
-pub fn timelines(client: &Client, set: &ChangeSet, reveals: bool) -> Vec<String> {
+/// Returns the lines with each key's values over time. Secrets are hidden unless `reveal_secrets` is set.
+pub fn format_timelines(client: &Client, set: &ChangeSet, reveal_secrets: bool) -> Vec<String> {
     if set.timelines.is_empty() {
         return Vec::new();
     }
-    let keyring = crate::clients::keyring_of(client);
+    let keyring = crate::clients::loaded_keyring(client);
     let proposed_value = |key: &[u8]| {
         let index = set
             .differences
@@ -115,7 +115,7 @@ pub fn timelines(client: &Client, set: &ChangeSet, reveals: bool) -> Vec<String>
             timeline,
             proposed_value(&timeline.key),
             keyring.as_deref(),
-            reveals,
+            reveal_secrets,
         )
     }));
 
@@ -140,8 +140,8 @@ pub fn timelines(client: &Client, set: &ChangeSet, reveals: bool) -> Vec<String>
 
 /// Prints the values over time on standard error, because scripts read the command's result on standard output.
 pub fn warn_of_timelines(client: &Client, set: &ChangeSet) {
-    let reveals = false;
-    for line in timelines(client, set, reveals) {
+    let reveal_secrets = false;
+    for line in format_timelines(client, set, reveal_secrets) {
         crate::stderr::say(&line);
     }
 }
@@ -162,7 +162,7 @@ fn end_note(set: &ChangeSet) -> String {
 
 /// Describes the period of an open change set, which an approval covers besides the values. The text lacks its subject,
 /// as in "sets only the changed fields at …, with no end".
-pub fn period(set: &ChangeSet) -> Option<String> {
+pub fn describe_period(set: &ChangeSet) -> Option<String> {
     if set.state != ChangeSetState::Open {
         return None;
     }
@@ -185,7 +185,7 @@ pub fn period(set: &ChangeSet) -> Option<String> {
     ))
 }
 
-pub fn heading(set: &ChangeSet) -> String {
+pub fn format_heading(set: &ChangeSet) -> String {
     match set.state {
         _ if set.id == 0 => "dry run: nothing is stored".to_owned(),
         ChangeSetState::Published => format!(
@@ -194,12 +194,12 @@ pub fn heading(set: &ChangeSet) -> String {
             set.revision,
             end_note(set)
         ),
-        _ => format!("change set {}: {}", set.id, status(set)),
+        _ => format!("change set {}: {}", set.id, format_status(set)),
     }
 }
 
 /// Names the only key, or the common prefix and the number of keys.
-pub fn keys_text(set: &ChangeSet) -> String {
+pub fn format_keys(set: &ChangeSet) -> String {
     match set.keys {
         1 => to_line(&set.prefix),
         count => format!("{}* ({count} keys)", to_line(&set.prefix)),
@@ -211,14 +211,14 @@ pub fn title(set: &ChangeSet) -> String {
     set.description.lines().next().unwrap_or_default().to_owned()
 }
 
-pub fn list(sets: &[ChangeSet], output: &mut Output) -> io::Result<()> {
+pub fn print_list(sets: &[ChangeSet], output: &mut Output) -> io::Result<()> {
     let rows = sets.iter().map(|set| {
         [
             set.id.to_string(),
-            status(set),
+            format_status(set),
             utc(set.time_unix_ms),
             author_text(&set.author),
-            keys_text(set),
+            format_keys(set),
             title(set),
         ]
     });
@@ -226,26 +226,26 @@ pub fn list(sets: &[ChangeSet], output: &mut Output) -> io::Result<()> {
 }
 
 /// Prints all that a reviewer needs.
-pub fn details(
+pub fn print_details(
     client: &Client,
     set: &ChangeSet,
-    reveals: bool,
+    reveal_secrets: bool,
     warnings: &[String],
     output: &mut Output,
 ) -> io::Result<()> {
-    output.line(&heading(set))?;
+    output.line(&format_heading(set))?;
     for line in set.description.lines() {
         output.line(&format!("> {}", printable(line)))?;
     }
     print_reviews(set, output)?;
-    if let Some(period) = period(set) {
+    if let Some(period) = describe_period(set) {
         output.line(&format!("it {period}"))?;
     }
     print_requirements(set, output)?;
     output.line("")?;
 
     print_changes(set, output)?;
-    for line in timelines(client, set, reveals) {
+    for line in format_timelines(client, set, reveal_secrets) {
         output.line(&line)?;
     }
     let awaits_review = set.id != 0 && set.state == ChangeSetState::Open;
@@ -260,10 +260,10 @@ pub fn details(
     for warning in warnings {
         output.line(&format!("warning: {warning}"))?;
     }
-    for line in violations(set) {
+    for line in format_violations(set) {
         output.line(&line)?;
     }
-    conflicts(client, set, output)
+    print_conflicts(client, set, output)
 }
 
 /// Prints a table of the proposal and each later event.
@@ -293,7 +293,12 @@ fn print_requirements(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
     for requirement in &set.requirements {
         let mut line = rule_line(&requirement.rule);
         if !requirement.approved_by.is_empty() {
-            let names = Vec::from_iter(requirement.approved_by.iter().map(|user| approver(set, user)));
+            let names = Vec::from_iter(
+                requirement
+                    .approved_by
+                    .iter()
+                    .map(|user| approver_name(set, user)),
+            );
             line += &format!("; approved by {}", printable(&names.join(", ")));
         }
         output.line(&line)?;
@@ -336,7 +341,7 @@ fn print_changes(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
 
 /// Returns the name of a user who has approved. For a person from single sign-on, it adds the name that the approval
 /// has recorded.
-fn approver(set: &ChangeSet, user: &str) -> String {
+fn approver_name(set: &ChangeSet, user: &str) -> String {
     let approvals = set
         .reviews
         .iter()
@@ -348,7 +353,7 @@ fn approver(set: &ChangeSet, user: &str) -> String {
 }
 
 /// Returns a line for each violation of a schema that the server has listed, and one that counts the others.
-pub fn violations(set: &ChangeSet) -> Vec<String> {
+pub fn format_violations(set: &ChangeSet) -> Vec<String> {
     let listed = set.violations.list.iter();
     let more = set.violations.count.saturating_sub(listed.len() as u64);
     listed
@@ -365,7 +370,7 @@ pub fn violations(set: &ChangeSet) -> Vec<String> {
 
 /// Prints a table for each key that has changed since the proposal. It compares three sides: the value on which the
 /// proposal was based, the current value, and the proposed one.
-pub fn conflicts(client: &Client, set: &ChangeSet, output: &mut Output) -> io::Result<()> {
+pub fn print_conflicts(client: &Client, set: &ChangeSet, output: &mut Output) -> io::Result<()> {
     for proposed in set.differences.iter().filter(|proposed| proposed.conflict) {
         output.line(&format!("conflict in {}:", to_line(&proposed.change.key)))?;
         let sides = sides_without_secrets(client, proposed);
@@ -394,7 +399,8 @@ fn sides_without_secrets(client: &Client, proposed: &ProposedChange) -> [Option<
 /// Prints a row for each path in which the sides differ, or one row with the whole values.
 fn print_conflict_table(sides: [Option<&[u8]>; 3], output: &mut Output) -> io::Result<()> {
     let row = |name: &str, values: [Option<&[u8]>; 3]| {
-        let [base, current, proposed] = values.map(|value| value.map_or("(absent)".to_owned(), shown_bytes));
+        let [base, current, proposed] =
+            values.map(|value| value.map_or("(absent)".to_owned(), format_bytes_truncated));
         [name.to_owned(), base, current, proposed]
     };
     let mut rows = vec![["PATH", "BASE", "CURRENT", "PROPOSED"].map(str::to_owned)];
@@ -429,7 +435,7 @@ fn differing_paths(sides: [Option<&[u8]>; 3]) -> BTreeSet<String> {
 }
 
 /// Returns how far the gradual release of a change set has come, such as `step 2 of 4 (10%), paused`.
-pub fn position(set: &ChangeSet) -> String {
+pub fn format_release_step(set: &ChangeSet) -> String {
     let Some(release) = &set.release else {
         return String::new();
     };

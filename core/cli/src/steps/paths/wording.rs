@@ -1,0 +1,37 @@
+//! The messages about a name that is a path into a document, such as `/shop/db.port`.
+
+use cfgstore_client::{Error, cause};
+
+use crate::failure::Failure;
+use crate::value::to_line;
+
+pub fn path_instead_of_key(name: &str, key: &[u8]) -> Failure {
+    Failure::invalid(
+        cause!(
+            "{name:?} is a path in the key {}, and this command takes whole keys",
+            to_line(key)
+        )
+        .hint("name that key, or use `cfgctl set`"),
+    )
+}
+
+pub fn watch_of_field(name: &str, key: &str) -> String {
+    format!("this watches whole keys, and {name:?} is a field; watch {key} instead")
+}
+
+pub fn rule_for_field(name: &str, document: &str) -> String {
+    format!(
+        "warning: this covers only whole keys; if {name} is a field of a document such as {document}, name the document"
+    )
+}
+
+pub fn unreadable_parent_key(error: &Error) -> String {
+    format!(
+        "it may be a path into a key that cannot be read: {}",
+        error.cause_first()
+    )
+}
+
+pub fn escape_dots(meant: &str) -> String {
+    format!("did you mean '{meant}'? A dot in a field's name is written as \\.")
+}
