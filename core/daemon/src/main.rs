@@ -43,7 +43,7 @@ fn main() -> ExitCode {
 
 fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
     start_logging(&flags.logging()?)?;
-    log_sources_of(&flags);
+    log_flag_sources(&flags);
     cfgstore_daemon::raise_open_files_limit();
 
     // Both steps start threads: one that returns free memory to the system, and those of the runtime.
@@ -58,7 +58,7 @@ fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
 }
 
 /// Logs where the flags come from, and which of the given settings have no effect.
-fn log_sources_of(flags: &Flags) {
+fn log_flag_sources(flags: &Flags) {
     if let Some(file) = &flags.autostart_file {
         tracing::info!(file = %file.display(), "flags are read from a file");
     }

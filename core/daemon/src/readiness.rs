@@ -13,23 +13,23 @@ use cfgstore_client::host::SERVICE_DIR;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// The runtime directories of `cfgstored.service` and `cfgstore-agent.service`.
-const DIRECTORIES: [&str; 2] = [SERVICE_DIR, "/run/cfgstore"];
+const RUNTIME_DIRECTORIES: [&str; 2] = [SERVICE_DIR, "/run/cfgstore"];
 /// The file for which a unit waits. It holds systemd's id of the last start that succeeded.
-const FILE_NAME: &str = "started";
+const STARTED_FILE: &str = "started";
 /// A few mistakes show only when the store opens. That is usually quick, so a member gets this much time for it.
-const TIME_TO_OPEN: Duration = Duration::from_secs(2);
+const STORE_OPEN_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 /// Writes the file for which the unit waits. It does nothing outside our units, and may be called again.
-pub(crate) fn report() {
+pub(crate) fn notify_started() {
     let (Ok(directories), Ok(id)) = (env::var("RUNTIME_DIRECTORY"), env::var("INVOCATION_ID")) else {
         return;
     };
     // A drop-in may add further directories.
     for directory in directories
         .split(':')
-        .filter(|directory| DIRECTORIES.contains(directory))
+        .filter(|directory| RUNTIME_DIRECTORIES.contains(directory))
     {
-        let file = Path::new(directory).join(FILE_NAME);
+        let file = Path::new(directory).join(STARTED_FILE);
         if let Err(error) = cfgstore_os::replace_file(&file, id.as_bytes(), 0o644) {
             tracing::warn!(target: "cfgstored", directory, %error, "cannot tell systemd that the server has started");
         }
@@ -38,12 +38,12 @@ pub(crate) fn report() {
 
 /// Reports success for a member that has bound its ports, but still replays its log or waits for other members. `bound`
 /// gets a message once the ports are bound. This never returns, and is cancelled when the start completes.
-pub(crate) async fn report_slow_start(bound: &mut UnboundedReceiver<Vec<SocketAddr>>) -> Infallible {
+pub(crate) async fn notify_after_slow_start(bound: &mut UnboundedReceiver<Vec<SocketAddr>>) -> Infallible {
     if bound.recv().await.is_some() {
         // Only the first start of the process matters to systemd.
         bound.close();
-        tokio::time::sleep(TIME_TO_OPEN).await;
-        report();
+        tokio::time::sleep(STORE_OPEN_GRACE_PERIOD).await;
+        notify_started();
     }
     std::future::pending().await
 }

@@ -9,7 +9,7 @@ use cfgstore_replica::OpenError;
 use cfgstore_server::StartError;
 
 /// This status is the `RestartPreventExitStatus` of `cfgstored.service`.
-const REJECTED: u8 = 78;
+const EXIT_CODE_REJECTED: u8 = 78;
 
 /// The error with which the server exits when its cluster refuses this host's token or login.
 #[derive(Debug, thiserror::Error)]
@@ -29,7 +29,7 @@ pub fn exit_code(error: &(dyn Error + 'static)) -> ExitCode {
     let is_service = std::env::var_os("RUNTIME_DIRECTORY").is_some_and(|directory| directory == SERVICE_DIR);
     let is_rejected = error.is::<Rejected>() || error.downcast_ref().is_some_and(is_unknown_member);
     if is_service && is_rejected {
-        REJECTED.into()
+        EXIT_CODE_REJECTED.into()
     } else {
         ExitCode::FAILURE
     }

@@ -15,7 +15,7 @@ static ORIGINAL_LIMIT: OnceLock<Option<u64>> = OnceLock::new();
 /// programs that use `select`.
 pub fn raise_open_files_limit() {
     let before = getrlimit(Resource::Nofile);
-    match limit_open_files(before.maximum) {
+    match set_open_files_limit(before.maximum) {
         Ok(()) => drop(ORIGINAL_LIMIT.set(before.current)),
         Err(error) => {
             tracing::warn!(target: "cfgstore_server::net::open_files", %error, "the limit on open files cannot be raised to the hard limit")
@@ -27,12 +27,12 @@ pub fn raise_open_files_limit() {
 pub(crate) fn restore_limit(command: &mut Command) {
     if let Some(&before) = ORIGINAL_LIMIT.get() {
         // SAFETY: the closure only makes two system calls. It neither allocates nor locks, so it is safe after a fork.
-        unsafe { command.pre_exec(move || limit_open_files(before)) };
+        unsafe { command.pre_exec(move || set_open_files_limit(before)) };
     }
 }
 
 /// Sets the soft limit, and keeps the hard one.
-fn limit_open_files(current: Option<u64>) -> io::Result<()> {
+fn set_open_files_limit(current: Option<u64>) -> io::Result<()> {
     let maximum = getrlimit(Resource::Nofile).maximum;
     Ok(setrlimit(Resource::Nofile, Rlimit { current, maximum })?)
 }

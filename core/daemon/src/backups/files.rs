@@ -4,8 +4,7 @@
 //! cluster's CA. Its file name has its time, the id of its store, and its kind, which says why it was taken.
 //!
 //! A backup is *confirmed* if a majority of the members has confirmed that its data was current. Every kind except
-//! [`UNCONFIRMED`] is confirmed. The kind [`VARIABLES`] follows a change of *variables*, which are the settings of an
-//! *environment*, the replacement for an application's `.env` file.
+//! [`UNCONFIRMED`] is confirmed. The kind [`VARIABLES`] follows a change of an environment's variables.
 
 use std::fs::{self, File};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -25,7 +24,7 @@ use cfgstore_store::{Record, State};
 use super::{LOG, MANUAL, UNCONFIRMED};
 
 /// This much of the disk stays free for the store's log.
-const RESERVE_BYTES: u64 = 256 << 20;
+const MIN_FREE_BYTES: u64 = 256 << 20;
 
 /// The directory of one member's backups.
 #[derive(Clone)]
@@ -48,7 +47,7 @@ impl BackupFiles {
 
     /// Returns this store's backups, the newest first. Backups dated in the future are left out. They would always
     /// count as the newest, so retention would delete the really new ones.
-    pub fn of_this_store(&self) -> io::Result<Vec<Backup>> {
+    pub fn list_backups(&self) -> io::Result<Vec<Backup>> {
         let mut backups = list(&self.dir)?;
         backups.retain(|backup| backup.store == self.store_id() && backup.time_ms <= now_unix_ms() as i64);
         Ok(backups)
@@ -56,7 +55,7 @@ impl BackupFiles {
 
     /// Returns the newest backup of another store, which suggests that this member has lost its data. It returns `None`
     /// if a join, a leave or a restore has replaced that store on purpose.
-    pub fn backup_of_lost_store(&self) -> Option<Backup> {
+    pub fn find_backup_of_lost_store(&self) -> Option<Backup> {
         let config = &self.ctx.config;
         let has_joined = config
             .node
@@ -74,7 +73,7 @@ impl BackupFiles {
 
     /// Returns the manifest that a backup of `state` would have now. Only a member of a cluster with join tokens has a
     /// `config.node`, and only its manifest lists the members and has the *keychain* with the cluster's CAs.
-    pub fn manifest(&self, state: &State) -> io::Result<Manifest> {
+    pub fn build_manifest(&self, state: &State) -> io::Result<Manifest> {
         let config = &self.ctx.config;
         // Only the hook's program is noted, because its arguments may contain a password.
         let hook_program = self.hook.as_ref().and_then(|hook| hook.split_whitespace().next());
@@ -92,7 +91,7 @@ impl BackupFiles {
             // Move this member to the front: its sort key is `false`, which comes before `true`.
             members.sort_by_key(|(name, _)| *name != node.name);
             let hasher = BuildHasherDefault::<DefaultHasher>::new();
-            // The scheduler compares this hash with that of the newest backup, to notice changed machines, tokens or
+            // `back_up_if_due` compares this hash with that of the newest backup, to notice changed machines, tokens or
             // CAs.
             manifest.membership_hash = hasher.hash_one((ids, keychain.authorities.newest()));
             manifest.keychain = Some(keychain);
@@ -120,13 +119,13 @@ impl BackupFiles {
     /// one of an empty store, which has revision 1.
     pub fn load_saved_revision(&self, newest: &Path) {
         if self.saved_revision.load(Ordering::Relaxed) == 0 {
-            let revision = self.verify(newest).unwrap_or(1);
+            let revision = self.verify_backup(newest).unwrap_or(1);
             self.saved_revision.fetch_max(revision, Ordering::Relaxed);
         }
     }
 
     /// Reads a backup back, and returns its revision.
-    fn verify(&self, file: &Path) -> io::Result<i64> {
+    fn verify_backup(&self, file: &Path) -> io::Result<i64> {
         let skip_hash_check = false;
         let opened = open_file(File::open(file)?, file, &self.dir, skip_hash_check);
         let status = opened.and_then(|(_manifest, snapshot)| snapshot.status());
@@ -135,10 +134,10 @@ impl BackupFiles {
 
     /// Deletes older backups to make room for one of this kind. It deletes none if that would not free enough, and
     /// never the newest one with confirmed data.
-    fn make_room(&self, dir: &File, kind: &str, needed: u64) -> io::Result<()> {
+    fn free_disk_space(&self, dir: &File, kind: &str, needed: u64) -> io::Result<()> {
         // A file system that does not report its free space is assumed to have enough.
         let mut free = cfgstore_os::free_bytes(&rustix::fs::fstatvfs(dir)?).unwrap_or(needed);
-        let backups = self.of_this_store()?;
+        let backups = self.list_backups()?;
         // Only backups older than the newest confirmed one may go. If none is confirmed, the newest of all stays.
         let newest_confirmed = backups.iter().position(|backup| backup.kind != UNCONFIRMED);
         let mut deletable = Vec::from_iter(backups.iter().skip(newest_confirmed.unwrap_or(0) + 1));
@@ -169,28 +168,28 @@ impl BackupFiles {
 
     /// Takes a backup, and returns its file. Unless space is short, older backups of the kind are deleted only after
     /// the new one has been read back.
-    pub fn write(&self, kind: &str) -> io::Result<PathBuf> {
+    pub fn write_backup(&self, kind: &str) -> io::Result<PathBuf> {
         let dir = self.lock_dir()?;
-        let part = StagedFile::with_suffix(&self.dir.join(".backup"), ".part", 0o600)?;
+        let staged_file = StagedFile::with_suffix(&self.dir.join(".backup"), ".part", 0o600)?;
         let source = snapshot_source(&self.ctx);
         let state = self.ctx.member.state();
-        let manifest = self.manifest(&state)?;
+        let manifest = self.build_manifest(&state)?;
         // A cluster's data always lists its members, so an empty list means that replication has not caught up.
         if manifest.keychain.is_some() && manifest.members.is_empty() {
             return Err(io::Error::other("this member has not received the data yet"));
         }
 
-        // The factor 3 makes room for the archive, for the copy that `verify` extracts, and for a snapshot that the
+        // The factor 3 makes room for the archive, for the copy that is read back, and for a snapshot that the
         // store may take by itself meanwhile.
         let snapshot = EtcdSnapshot::new(State::clone(&state), source);
-        self.make_room(&dir, kind, 3 * snapshot.database_bytes() + RESERVE_BYTES)?;
-        pack(&part.file, &manifest, &snapshot)?;
-        part.file.sync_all()?;
+        self.free_disk_space(&dir, kind, 3 * snapshot.database_bytes() + MIN_FREE_BYTES)?;
+        pack(&staged_file.file, &manifest, &snapshot)?;
+        staged_file.file.sync_all()?;
 
-        let older = self.of_this_store()?;
-        self.verify(part.temporary_path())?;
+        let older = self.list_backups()?;
+        self.verify_backup(staged_file.temporary_path())?;
         let file = self.dir.join(file_name(manifest.time_ms, &self.store_id(), kind));
-        fs::rename(part.temporary_path(), &file)?;
+        fs::rename(staged_file.temporary_path(), &file)?;
         // Some network file systems cannot sync a directory.
         let _ = dir.sync_all();
         if kind != UNCONFIRMED {

@@ -1,10 +1,8 @@
 //! Decides when a member takes a backup, runs the hook `--on-backup` that copies it elsewhere, and reports problems.
 //!
 //! A backup has a *kind*, which says why it was taken: by the schedule, after a change of the cluster's machines or
-//! tokens, after a change of variables, or by a command. The files are the only lasting record, so each decision starts
-//! from them.
-//!
-//! A *variable* is one setting of an *environment*, which replaces an application's `.env` file.
+//! tokens, after a change of an environment's variables, or by a command. The files are the only lasting record, so
+//! each decision starts from them.
 
 mod files;
 mod wording;
@@ -32,13 +30,13 @@ use wording::BackupProblem;
 
 const LOG: &str = "cfgstore_server::backups";
 /// The shortest pause between two rounds of a task.
-const TICK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
 const HOOK_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// The wait between a change of variables and its backup. It lets one backup cover a series of changes, and bounds the
 /// rate of such backups.
-const VARIABLES_DELAY: Duration = Duration::from_secs(8);
+const VARIABLES_BACKUP_DELAY: Duration = Duration::from_secs(8);
 const MANUAL: &str = "manual";
 const SCHEDULED: &str = "scheduled";
 const MEMBERSHIP: &str = "membership";
@@ -58,9 +56,9 @@ pub(crate) struct Backups {
 
 /// Returns the directory from `--backup-dir`, or else from `CFGSTORE_BACKUP_DIR`. The packaged systemd unit sets the
 /// variable instead of the flag, because an older server would refuse the flag, and `--config-file` would override it.
-fn chosen_dir(flags: &BackupFlags) -> Option<PathBuf> {
-    let of_unit = std::env::var_os("CFGSTORE_BACKUP_DIR").map(PathBuf::from);
-    std::path::absolute(flags.backup_dir.clone().or(of_unit)?).ok()
+fn configured_dir(flags: &BackupFlags) -> Option<PathBuf> {
+    let from_environment = std::env::var_os("CFGSTORE_BACKUP_DIR").map(PathBuf::from);
+    std::path::absolute(flags.backup_dir.clone().or(from_environment)?).ok()
 }
 
 /// Replaces every character but printable ASCII with `?`, because a status can carry no others.
@@ -70,14 +68,21 @@ fn to_ascii(text: &str) -> String {
 
 /// Returns the facts about this host that `cfgctl` needs before it lists or restores backups. `backups` is `None` on an
 /// agent, which has no store.
-pub(crate) async fn overview(flags: &BackupFlags, data_dir: &Path, backups: Option<&Backups>) -> Overview {
+pub(crate) async fn build_overview(
+    flags: &BackupFlags,
+    data_dir: &Path,
+    backups: Option<&Backups>,
+) -> Overview {
     let mut overview = Overview {
         data_dir: std::path::absolute(data_dir).unwrap_or_default(),
-        backup_dir: chosen_dir(flags).unwrap_or_else(|| default_dir(data_dir)),
+        backup_dir: configured_dir(flags).unwrap_or_else(|| default_dir(data_dir)),
         ..Overview::default()
     };
     let Some(backups) = backups else { return overview };
-    overview.orphan = backups.backup_of_lost_store().await.map(|backup| backup.file);
+    overview.orphan = backups
+        .find_backup_of_lost_store()
+        .await
+        .map(|backup| backup.file);
 
     let member = &backups.files.ctx.member;
     let state = member.state();
@@ -85,7 +90,7 @@ pub(crate) async fn overview(flags: &BackupFlags, data_dir: &Path, backups: Opti
     overview.cluster_id = member.cluster_id();
     overview.revision = state.revision();
     overview.environments = state.environments().map(ToString::to_string).collect();
-    overview.variables = newest_variables(&state);
+    overview.variables = hash_newest_variables(&state);
     overview.expects_backup = !backups.interval.is_zero() && backups.files.has_new_variables();
     overview.lacks_backup_command = backups.files.hook.is_none();
 
@@ -98,7 +103,7 @@ pub(crate) async fn overview(flags: &BackupFlags, data_dir: &Path, backups: Opti
     overview.hosts = hosts.map(str::to_owned).collect();
     overview.machines = cfgstore_server::known_machines(&state);
 
-    overview.is_cut_off = !backups.is_confirmed().await;
+    overview.is_cut_off = !backups.is_confirmed_by_majority().await;
     if !overview.is_cut_off {
         overview.members = members
             .iter()
@@ -111,7 +116,7 @@ pub(crate) async fn overview(flags: &BackupFlags, data_dir: &Path, backups: Opti
 }
 
 /// Returns the keys of the variables that were written last, each with a hash of its value.
-fn newest_variables(state: &cfgstore_store::State) -> Vec<(String, u64)> {
+fn hash_newest_variables(state: &cfgstore_store::State) -> Vec<(String, u64)> {
     const MAX_VARIABLES: usize = 1_000;
     let mut records = Vec::from_iter(
         state
@@ -130,19 +135,19 @@ fn newest_variables(state: &cfgstore_store::State) -> Vec<(String, u64)> {
 }
 
 /// Returns when a backup was taken, in Unix seconds.
-fn taken_at(backup: &Backup) -> u64 {
+fn backup_time_secs(backup: &Backup) -> u64 {
     backup.time_ms as u64 / 1_000
 }
 
-fn age_of(backup: &Backup) -> Duration {
-    Duration::from_secs(now().saturating_sub(taken_at(backup)))
+fn backup_age(backup: &Backup) -> Duration {
+    Duration::from_secs(now().saturating_sub(backup_time_secs(backup)))
 }
 
 impl Backups {
     pub fn new(flags: &BackupFlags, ctx: Arc<Context>, state: watch::Sender<BackupState>) -> Backups {
         // Backups are daily by default if the administrator has shown interest in them, or the member has joined a
         // cluster.
-        let dir = chosen_dir(flags);
+        let dir = configured_dir(flags);
         let is_wanted = dir.is_some() || flags.on_backup.is_some() || ctx.config.node.is_some();
         let default_interval = if is_wanted { DAY } else { Duration::ZERO };
         let interval = flags.backup_interval.unwrap_or(default_interval);
@@ -176,8 +181,8 @@ impl Backups {
         if let Some(backups) = backups {
             tokio::join!(
                 backups.report_lost_data(),
-                backups.schedule(),
-                backups.follow_variables(),
+                backups.run_schedule(),
+                backups.watch_variables(),
                 backups.run_hook()
             );
         }
@@ -185,26 +190,32 @@ impl Backups {
     }
 
     /// Takes a backup now, even without a majority. Returns the file, and whether its data is known to be current.
-    pub async fn create(&self) -> Result<(PathBuf, bool), String> {
-        let is_confirmed = self.is_confirmed().await;
+    pub async fn create_manual_backup(&self) -> Result<(PathBuf, bool), String> {
+        let is_confirmed = self.is_confirmed_by_majority().await;
         let kind = if is_confirmed { MANUAL } else { UNCONFIRMED };
-        Ok((self.run_blocking(|files| files.write(kind)).await?, is_confirmed))
+        Ok((
+            self.run_blocking(|files| files.write_backup(kind)).await?,
+            is_confirmed,
+        ))
     }
 
     /// Returns whether a majority confirms within a moment that this member has the current data.
-    async fn is_confirmed(&self) -> bool {
-        timeout(2 * TICK, self.files.ctx.member.ready()).await.is_ok()
+    async fn is_confirmed_by_majority(&self) -> bool {
+        timeout(2 * POLL_INTERVAL, self.files.ctx.member.ready())
+            .await
+            .is_ok()
     }
 
     /// Returns whether this is a single host whose store was never written. Such a store gets no automatic backup,
     /// because the empty backup would become the newest, and hide earlier ones with data.
-    fn is_unused(&self) -> bool {
+    fn is_store_unused(&self) -> bool {
         self.files.ctx.config.node.is_none() && self.files.ctx.member.state().revision() <= 1
     }
 
-    /// Returns a backup that suggests that this member has lost its data. See [`BackupFiles::backup_of_lost_store`].
-    async fn backup_of_lost_store(&self) -> Option<Backup> {
-        self.run_blocking(|files| Ok(files.backup_of_lost_store()))
+    /// Returns a backup that suggests that this member has lost its data. See
+    /// [`BackupFiles::find_backup_of_lost_store`].
+    async fn find_backup_of_lost_store(&self) -> Option<Backup> {
+        self.run_blocking(|files| Ok(files.find_backup_of_lost_store()))
             .await
             .ok()?
     }
@@ -216,14 +227,14 @@ impl Backups {
         self.files.ctx.member.ready().await;
         // While this file exists, the server's messages do not advise creating a new cluster.
         let marker_file = self.files.ctx.config.data_dir.join(STARTED_EMPTY);
-        while let Some(Backup { store, .. }) = self.backup_of_lost_store().await {
+        while let Some(Backup { store, .. }) = self.find_backup_of_lost_store().await {
             set_mark(&marker_file, true);
             let problem = BackupProblem::DataMayBeLost {
                 dir: &self.files.dir,
                 store: &store,
             };
             self.set_problem("data", Some(problem.into_text()));
-            sleep(TICK).await;
+            sleep(POLL_INTERVAL).await;
         }
         set_mark(&marker_file, false);
         self.set_problem("data", None);
@@ -240,18 +251,18 @@ impl Backups {
         }
         while file.exists() {
             self.set_problem("hook", Some(BackupProblem::HookLost { file: &file }.into_text()));
-            sleep(TICK).await;
+            sleep(POLL_INTERVAL).await;
         }
         self.set_problem("hook", None);
     }
 
     /// Takes the scheduled backups, and those after a change of the cluster's machines or tokens.
-    async fn schedule(&self) {
-        let mut delay = TICK;
+    async fn run_schedule(&self) {
+        let mut delay = POLL_INTERVAL;
         let mut checked_revision = 0;
         while !self.interval.is_zero() {
             let started = Instant::now();
-            let problem = self.take_if_due(&mut checked_revision).await.err();
+            let problem = self.back_up_if_due(&mut checked_revision).await.err();
             // After a failure, the pause doubles. After a success, it is as long as the work was, so that backups take
             // at most half of the time, however often hosts join.
             delay = if problem.is_some() {
@@ -259,7 +270,7 @@ impl Backups {
             } else {
                 started.elapsed()
             };
-            delay = delay.clamp(TICK, MAX_RETRY_DELAY);
+            delay = delay.clamp(POLL_INTERVAL, MAX_RETRY_DELAY);
             self.set_problem("schedule", problem);
             sleep(delay).await;
         }
@@ -268,17 +279,17 @@ impl Backups {
     /// Takes a backup if the interval has passed, or if the cluster's machines or tokens differ from those in the
     /// newest backup. `checked_revision` is the last revision at which no backup was needed. While the store stays at
     /// that revision, the newest backup need not be read again.
-    async fn take_if_due(&self, checked_revision: &mut i64) -> Result<(), String> {
-        let backups = self.run_blocking(BackupFiles::of_this_store).await?;
+    async fn back_up_if_due(&self, checked_revision: &mut i64) -> Result<(), String> {
+        let backups = self.run_blocking(BackupFiles::list_backups).await?;
         let state = self.files.ctx.member.state();
         let revision = state.revision();
         let newest = backups.iter().find(|backup| backup.kind != UNCONFIRMED);
         self.state
-            .send_modify(|state| state.newest = newest.map(taken_at));
+            .send_modify(|state| state.newest = newest.map(backup_time_secs));
 
-        let is_recent = |backup: &Backup| backup.kind == SCHEDULED && age_of(backup) < self.interval;
+        let is_recent = |backup: &Backup| backup.kind == SCHEDULED && backup_age(backup) < self.interval;
         let is_due = !backups.iter().any(is_recent);
-        if self.is_unused() || (!is_due && revision == *checked_revision) {
+        if self.is_store_unused() || (!is_due && revision == *checked_revision) {
             return Ok(());
         }
 
@@ -286,7 +297,7 @@ impl Backups {
         let newest_file = newest.map(|backup| backup.file.clone()).unwrap_or_default();
         let is_needed = self.run_blocking(move |files| {
             let saved = File::open(newest_file).and_then(|file| unpack(file, None));
-            let current = files.manifest(&state)?;
+            let current = files.build_manifest(&state)?;
             let has_changed = !saved.is_ok_and(|saved| saved.membership_hash == current.membership_hash);
             // A member that has just joined has not received the data yet.
             let has_data = current.keychain.is_none() || !current.members.is_empty();
@@ -299,10 +310,10 @@ impl Backups {
 
         // Without a majority, the data may be stale, so the backup waits. That is a problem only once it is well
         // overdue.
-        let is_overdue = |backup: &Backup| age_of(backup).saturating_sub(self.interval) > MAX_RETRY_DELAY;
-        if self.is_confirmed().await {
+        let is_overdue = |backup: &Backup| backup_age(backup).saturating_sub(self.interval) > MAX_RETRY_DELAY;
+        if self.is_confirmed_by_majority().await {
             let kind = if is_due { SCHEDULED } else { MEMBERSHIP };
-            self.run_blocking(|files| files.write(kind)).await?;
+            self.run_blocking(|files| files.write_backup(kind)).await?;
             self.state.send_modify(|state| state.newest = Some(now()));
         } else if newest.is_some_and(is_overdue) {
             return Err(BackupProblem::Overdue.into_text());
@@ -312,28 +323,28 @@ impl Backups {
 
     /// Takes a backup soon after variables have changed. It runs beside the schedule, so that its failures delay no
     /// other backup.
-    async fn follow_variables(&self) {
-        let mut delay = TICK;
+    async fn watch_variables(&self) {
+        let mut delay = POLL_INTERVAL;
         while !self.interval.is_zero() {
             sleep(delay).await;
             let started = Instant::now();
-            let problem = self.save_new_variables().await.err();
-            // As in `schedule`, the pause is as long as the work, and doubles after a failure.
-            let worked = started.elapsed().saturating_sub(VARIABLES_DELAY);
-            delay = if problem.is_some() { 2 * delay } else { worked };
-            delay = delay.clamp(TICK, MAX_RETRY_DELAY);
+            let problem = self.back_up_new_variables().await.err();
+            // As in `run_schedule`, the pause is as long as the work, and doubles after a failure.
+            let work_time = started.elapsed().saturating_sub(VARIABLES_BACKUP_DELAY);
+            delay = if problem.is_some() { 2 * delay } else { work_time };
+            delay = delay.clamp(POLL_INTERVAL, MAX_RETRY_DELAY);
             self.set_problem(VARIABLES, problem);
         }
     }
 
-    /// Takes a backup after [`VARIABLES_DELAY`] if a variable is newer than the newest backup.
-    async fn save_new_variables(&self) -> Result<(), String> {
+    /// Takes a backup after [`VARIABLES_BACKUP_DELAY`] if a variable is newer than the newest backup.
+    async fn back_up_new_variables(&self) -> Result<(), String> {
         let is_needed = |files: &BackupFiles| -> io::Result<bool> {
             if !files.has_new_variables() {
                 return Ok(false);
             }
             // The schedule takes the first backup, and reports a directory that cannot be read.
-            let backups = files.of_this_store().unwrap_or_default();
+            let backups = files.list_backups().unwrap_or_default();
             let Some(newest) = backups.iter().find(|backup| backup.kind != UNCONFIRMED) else {
                 return Ok(false);
             };
@@ -343,10 +354,10 @@ impl Backups {
             Ok(files.has_new_variables())
         };
         if self.run_blocking(is_needed).await? {
-            sleep(VARIABLES_DELAY).await;
+            sleep(VARIABLES_BACKUP_DELAY).await;
             // Another backup may have saved the variables in the meantime.
-            if self.is_confirmed().await && self.run_blocking(is_needed).await? {
-                self.run_blocking(|files| files.write(VARIABLES)).await?;
+            if self.is_confirmed_by_majority().await && self.run_blocking(is_needed).await? {
+                self.run_blocking(|files| files.write_backup(VARIABLES)).await?;
             }
         }
         Ok(())
@@ -359,11 +370,11 @@ impl Backups {
         let Some(hook) = &self.files.hook else { return };
 
         let mut last_copied = PathBuf::new();
-        let mut delay = TICK;
+        let mut delay = POLL_INTERVAL;
         loop {
             sleep(delay).await;
             let backups = self
-                .run_blocking(BackupFiles::of_this_store)
+                .run_blocking(BackupFiles::list_backups)
                 .await
                 .unwrap_or_default();
             let Some(Backup { file, .. }) = backups.first().filter(|newest| newest.file != last_copied)
@@ -378,7 +389,7 @@ impl Backups {
                 delay = MAX_RETRY_DELAY.min(2 * delay);
             } else {
                 last_copied = file.clone();
-                delay = TICK;
+                delay = POLL_INTERVAL;
             }
             self.state
                 .send_modify(|state| state.hook_error = failure.as_deref().map(to_ascii));
@@ -427,7 +438,7 @@ impl Backups {
 impl Collector for Backups {
     fn collect(&self, samples: &mut Samples) {
         let state = self.state.borrow().clone();
-        if state.is_enabled && !self.is_unused() {
+        if state.is_enabled && !self.is_store_unused() {
             let age = now().saturating_sub(state.newest.unwrap_or(0));
             samples.add(&catalog::BACKUP_AGE, &[], age);
         }

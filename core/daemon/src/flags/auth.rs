@@ -28,7 +28,7 @@ pub(super) struct AuthFlags {
     #[arg(long, default_value = "simple", value_name = "KIND", help_heading = "Users")]
     auth_token: String,
     /// Idle time after which a simple token expires, such as 600 (seconds) or 10m [default: 300]
-    #[arg(long, value_name = "TIME", value_parser = whole_seconds, help_heading = "Users")]
+    #[arg(long, value_name = "TIME", value_parser = parse_whole_seconds, help_heading = "Users")]
     auth_token_ttl: Option<u64>,
     /// Cost of new password hashes, from 4 to 16; each step doubles the time of a login [default: 10]
     #[arg(long, value_name = "COST", help_heading = "Users")]
@@ -42,7 +42,7 @@ pub(super) struct AuthFlags {
 }
 
 /// Parses a number of seconds, which is all that etcd takes here, or a duration with a unit.
-fn whole_seconds(text: &str) -> Result<u64, &'static str> {
+fn parse_whole_seconds(text: &str) -> Result<u64, &'static str> {
     let with_unit = duration::parse(text).ok().filter(|time| time.subsec_nanos() == 0);
     let secs = text.parse().ok().or(with_unit.map(|time| time.as_secs()));
     secs.ok_or("expected a whole number of seconds, or a duration such as 10m")
@@ -54,7 +54,7 @@ impl AuthFlags {
         let default = AuthSettings::default();
         let ttl_secs = self.auth_token_ttl.filter(|secs| *secs > 0);
         Ok(AuthSettings {
-            master_keys: self.master_keys()?,
+            master_keys: self.read_master_keys()?,
             tokens: TokenKind::parse(&self.auth_token)?,
             simple_token_ttl: ttl_secs.map_or(default.simple_token_ttl, Duration::from_secs),
             bcrypt_cost: self
@@ -65,7 +65,7 @@ impl AuthFlags {
     }
 
     /// Reads `--master-key-file`. Without that flag, there are no keys.
-    fn master_keys(&self) -> Result<MasterKeys, StartError> {
+    fn read_master_keys(&self) -> Result<MasterKeys, StartError> {
         let Some(file) = &self.master_key_file else {
             return Ok(MasterKeys::default());
         };

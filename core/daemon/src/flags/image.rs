@@ -9,18 +9,18 @@ use cfgstore_client::join_token;
 use cfgstore_os::data_dir;
 
 use super::Flags;
-use super::sources::{flag_of, names_in};
+use super::sources::{flag_names_in, variable_to_flag};
 
 impl Flags {
     /// Parses the flags like [`Flags::read`]. If they are an image's defaults and the server would refuse to start with
     /// all of them, it leaves out those that conflict with the environment.
-    pub(super) fn read_with_defaults(
+    pub(super) fn read_with_image_defaults(
         arguments: &[OsString],
         environment: &[(OsString, OsString)],
     ) -> Result<Flags, clap::Error> {
-        let complete = Flags::read(arguments.to_vec(), environment.to_vec())?;
-        if !complete.image_defaults || complete.can_start() {
-            return Ok(complete);
+        let all_flags = Flags::read(arguments.to_vec(), environment.to_vec())?;
+        if !all_flags.image_defaults || all_flags.can_start() {
+            return Ok(all_flags);
         }
 
         // The command is the program, --image-defaults, and pairs of a flag and its value.
@@ -28,13 +28,21 @@ impl Flags {
         let read_with = |pairs: &[&[OsString]]| {
             Flags::read([fixed_start, &pairs.concat()].concat(), environment.to_vec())
         };
-        let set_by_variables = Vec::from_iter(environment.iter().filter_map(flag_of).map(|(name, _)| name));
+        let set_by_variables = Vec::from_iter(
+            environment
+                .iter()
+                .filter_map(variable_to_flag)
+                .map(|(name, _)| name),
+        );
 
         // Add the defaults one by one. Skip one if a variable sets the same flag, and take it back if the server could
         // not start with it.
         let mut kept = Vec::new();
         for pair in defaults.chunks(2) {
-            if names_in(pair).iter().any(|name| set_by_variables.contains(name)) {
+            if flag_names_in(pair)
+                .iter()
+                .any(|name| set_by_variables.contains(name))
+            {
                 continue;
             }
             kept.push(pair);

@@ -22,6 +22,7 @@ mod sources;
 mod tests;
 mod tls;
 mod values;
+mod wording;
 mod zookeeper;
 
 use std::path::{Path, PathBuf};

@@ -12,9 +12,9 @@ use clap::Args;
 use super::values::{given, listed};
 use crate::listeners::sign_on::SingleSignOn;
 
-const ISSUER: &str = "--oidc-issuer";
-const REDIRECT: &str = "--oidc-redirect-url";
-const ROLE: &str = "--oidc-role";
+const ISSUER_FLAG: &str = "--oidc-issuer";
+const REDIRECT_URL_FLAG: &str = "--oidc-redirect-url";
+const ROLE_FLAG: &str = "--oidc-role";
 
 #[derive(Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = "Single sign-on")]
@@ -73,18 +73,23 @@ impl OidcFlags {
         }
 
         // `given` treats an empty value like a missing flag. `protected_url` accepts only https, or http on loopback.
-        let required = |flag, text| given(text).map(str::to_owned).ok_or_else(|| missing(flag));
-        let issuer = required(ISSUER, &self.oidc_issuer)?;
-        protected_url(&issuer).map_err(|reason| StartError::config(ISSUER, reason))?;
+        let required = |flag, text| {
+            given(text)
+                .map(str::to_owned)
+                .ok_or_else(|| missing_flag_error(flag))
+        };
+        let issuer = required(ISSUER_FLAG, &self.oidc_issuer)?;
+        protected_url(&issuer).map_err(|reason| StartError::config(ISSUER_FLAG, reason))?;
         if issuer.contains("/.well-known/") {
-            return Err(StartError::config(ISSUER, "must end before /.well-known/"));
+            return Err(StartError::config(ISSUER_FLAG, "must end before /.well-known/"));
         }
 
-        let redirect_url = required(REDIRECT, &self.oidc_redirect_url)?;
-        let page = protected_url(&redirect_url).map_err(|reason| StartError::config(REDIRECT, reason))?;
-        if page.path() != "/" || page.query().or(page.fragment()).is_some() {
+        let redirect_url = required(REDIRECT_URL_FLAG, &self.oidc_redirect_url)?;
+        let parsed_url =
+            protected_url(&redirect_url).map_err(|reason| StartError::config(REDIRECT_URL_FLAG, reason))?;
+        if parsed_url.path() != "/" || parsed_url.query().or(parsed_url.fragment()).is_some() {
             let reason = "must be the console's address without a path, such as https://config.example.com/";
-            return Err(StartError::config(REDIRECT, reason));
+            return Err(StartError::config(REDIRECT_URL_FLAG, reason));
         }
 
         let tls = Connector::new(&ClientSettings {
@@ -110,22 +115,25 @@ impl OidcFlags {
             trusted_audiences: listed(&self.oidc_trusted_audience),
             tls: tls.map_err(|error| StartError::config("--oidc-ca-file", error.to_string()))?,
         });
-        let provider = provider.map_err(|error| StartError::config(ISSUER, error.to_string()))?;
-        Ok(Some(SingleSignOn::new(provider, self.roles()?)))
+        let provider = provider.map_err(|error| StartError::config(ISSUER_FLAG, error.to_string()))?;
+        Ok(Some(SingleSignOn::new(provider, self.parse_roles()?)))
     }
 
     /// Returns the pairs of a group and a role that `--oidc-role` names.
-    fn roles(&self) -> Result<Vec<(String, String)>, StartError> {
+    fn parse_roles(&self) -> Result<Vec<(String, String)>, StartError> {
         let rules = listed(&self.oidc_role);
         if rules.is_empty() {
-            return Err(missing(ROLE));
+            return Err(missing_flag_error(ROLE_FLAG));
         }
         let parse = |rule: &String| {
             // Split at the last equals sign, because a group from LDAP contains some too: `cn=ops,dc=example=admin`
             // gives the role `admin`.
             let (group, role) = rule.rsplit_once('=').unwrap_or_default();
             if group.trim().is_empty() || role.trim().is_empty() {
-                return Err(StartError::config(ROLE, format!("{rule:?} is not GROUP=ROLE")));
+                return Err(StartError::config(
+                    ROLE_FLAG,
+                    format!("{rule:?} is not GROUP=ROLE"),
+                ));
             }
             Ok((group.trim().to_owned(), role.trim().to_owned()))
         };
@@ -133,7 +141,7 @@ impl OidcFlags {
     }
 }
 
-fn missing(flag: &'static str) -> StartError {
+fn missing_flag_error(flag: &'static str) -> StartError {
     StartError::config(
         flag,
         "is required for single sign-on; add it, or remove all --oidc flags",

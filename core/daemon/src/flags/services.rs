@@ -12,10 +12,12 @@ use clap::Args;
 
 use super::addresses;
 use super::values::{given, listed};
+use super::wording::ServiceFlagError;
 use crate::listeners::consul::{self, ConsulListener};
 use crate::listeners::dns::DnsListener;
 
-const HOST_TTL: std::ops::RangeInclusive<Duration> = Duration::from_secs(2)..=Duration::from_secs(3_600);
+const HOST_TTL_RANGE: std::ops::RangeInclusive<Duration> =
+    Duration::from_secs(2)..=Duration::from_secs(3_600);
 const MAX_OTHER_DATACENTERS: usize = 32;
 
 #[derive(Debug, Args)]
@@ -76,9 +78,9 @@ pub(super) struct ServiceFlags {
 }
 
 impl ServiceFlags {
-    /// Checks the flags, and returns the settings of service discovery. `login` has the TLS settings and credentials
-    /// for the other data centres.
-    pub fn read(&self, login: &Options) -> Result<ServicesConfig, StartError> {
+    /// Checks the flags, and returns the settings of service discovery. `client_options` has the TLS settings and
+    /// credentials for the other data centres.
+    pub fn read(&self, client_options: &Options) -> Result<ServicesConfig, StartError> {
         // An empty host or address selects the default that the flag's help describes.
         let host = given(&self.service_host).unwrap_or_default();
         if !host.is_empty() {
@@ -87,11 +89,10 @@ impl ServiceFlags {
         }
         let address = given(&self.service_address).unwrap_or_default();
         if !address.is_empty() && !is_address(address) {
-            let reason =
-                format!("{address:?} is not valid: use an IP address or a host name, without a port");
+            let reason = ServiceFlagError::InvalidAddress(address);
             return Err(StartError::config("--service-address", reason));
         }
-        if !HOST_TTL.contains(&self.service_host_ttl) {
+        if !HOST_TTL_RANGE.contains(&self.service_host_ttl) {
             return Err(StartError::config(
                 "--service-host-ttl",
                 "must be between 2s and 1h",
@@ -99,7 +100,7 @@ impl ServiceFlags {
         }
 
         let parse_one = |text: String| {
-            let reason = format!("{text:?} is not valid: use an address, or a network such as 10.0.0.0/8");
+            let reason = ServiceFlagError::InvalidNetwork(&text);
             parse_network(&text).ok_or_else(|| StartError::config("--service-check-networks", reason))
         };
         let parse_all = |texts: &Vec<String>| listed(texts).into_iter().map(parse_one).collect();
@@ -117,7 +118,7 @@ impl ServiceFlags {
             datacenter: parse_datacenter(&self.datacenter)
                 .map_err(|reason| StartError::config("--datacenter", reason))?,
             other_datacenters: self
-                .other_datacenters(login)
+                .parse_other_datacenters(client_options)
                 .map_err(|reason| StartError::config("--other-datacenter", reason))?,
             ..Settings::default()
         };
@@ -126,32 +127,31 @@ impl ServiceFlags {
     }
 
     /// Returns the name of each other data centre, and the options of a client for it.
-    fn other_datacenters(&self, login: &Options) -> Result<Vec<(String, Options)>, String> {
+    fn parse_other_datacenters(&self, client_options: &Options) -> Result<Vec<(String, Options)>, String> {
         let mut others = Vec::<(String, Options)>::new();
         for text in listed(&self.other_datacenter) {
-            let syntax = || format!("{text:?} is not valid: use NAME=http://HOST:PORT[,http://HOST:PORT…]");
-            let (name, urls) = text.split_once('=').ok_or_else(syntax)?;
+            let syntax_error = || String::from(ServiceFlagError::InvalidOtherDatacenter(&text));
+            let (name, urls) = text.split_once('=').ok_or_else(syntax_error)?;
             let name = parse_datacenter(name)?;
-            let address = Address::parse_with(urls, &login.tls);
+            let address = Address::parse_with(urls, &client_options.tls);
             // Only URLs of members name a data centre. Other kinds of address, such as a local socket, are refused.
             let address @ Address::Members(_) = address.map_err(|error| error.message)? else {
-                return Err(syntax());
+                return Err(syntax_error());
             };
 
             if name.eq_ignore_ascii_case(&self.datacenter) || others.iter().any(|(other, _)| *other == name) {
-                return Err(format!(
-                    "two data centres have the name {name}; --datacenter names this one"
-                ));
+                return Err(ServiceFlagError::DuplicateDatacenter(&name).into());
             }
             if others.len() == MAX_OTHER_DATACENTERS {
-                return Err(format!("names more than {MAX_OTHER_DATACENTERS} data centres"));
+                let limit = MAX_OTHER_DATACENTERS;
+                return Err(ServiceFlagError::TooManyDatacenters { limit }.into());
             }
 
             // The client must never start a local server in place of the other data centre.
             let options = Options {
                 address,
                 autostart: false,
-                ..login.clone()
+                ..client_options.clone()
             };
             others.push((name, options));
         }
@@ -184,9 +184,7 @@ impl ServiceFlags {
 fn parse_datacenter(name: &str) -> Result<String, String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
     if !(1..=63).contains(&name.len()) || !name.bytes().all(is_allowed) {
-        return Err(format!(
-            "{name:?} is not valid: use 1 to 63 letters, digits, - and _"
-        ));
+        return Err(ServiceFlagError::InvalidDatacenterName(name).into());
     }
     Ok(name.to_ascii_lowercase())
 }

@@ -23,14 +23,15 @@ use cfgstore_server::ETCD_API_VERSION;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches};
 
+use super::wording::{ConfigFileError, IgnoredVariables};
 use super::{Flags, etcd_only};
 
 /// Prefix of environment variables: `ETCD_DATA_DIR` sets `--data-dir`.
-const ENVIRONMENT_PREFIX: &str = "ETCD_";
+pub(super) const ENVIRONMENT_PREFIX: &str = "ETCD_";
 
 /// The flags with which an agent connects to its members. The environment does not set them, because scripts use
 /// variables such as `ETCD_ENDPOINTS` for clients.
-const AGENT_ONLY: [&str; 8] = [
+const AGENT_ONLY_FLAGS: [&str; 8] = [
     "endpoints",
     "cacert",
     "cert",
@@ -40,20 +41,20 @@ const AGENT_ONLY: [&str; 8] = [
     "user",
     "password-file",
 ];
-const CONFIG_FILE: &str = "config-file";
+pub(super) const CONFIG_FILE_FLAG: &str = "config-file";
 /// The file with the flags of a server that a client starts.
 const AUTOSTART_FILE: &str = cfgstore_os::data_dir::FLAGS;
 /// The flags that [`AUTOSTART_FILE`] must not set. With other values, the client would not find its server.
-const CHOSEN_BY_CLIENT: [&str; 3] = ["data-dir", "endpoints", "socket"];
+const CLIENT_CHOSEN_FLAGS: [&str; 3] = ["data-dir", "endpoints", "socket"];
 /// etcd's section for its v3 discovery.
-const DISCOVERY: &str = "discovery-config";
+const DISCOVERY_SECTION: &str = "discovery-config";
 /// Configuration files are small, so a larger file was probably given by mistake.
 const MAX_CONFIG_FILE_BYTES: u64 = 1 << 20;
 
 impl Flags {
     /// Parses the flags of this process. The output of `--help` and `--version` is also returned as an error.
     pub fn from_process(version: &str) -> Result<Flags, clap::Error> {
-        Flags::read_with_defaults(
+        Flags::read_with_image_defaults(
             &Vec::from_iter(std::env::args_os()),
             &Vec::from_iter(std::env::vars_os()),
         )
@@ -64,7 +65,7 @@ impl Flags {
             // Show the version again, with the `etcd Version` line that existing scripts search for. clap needs a
             // static string, hence the leak.
             let version: &str = format!("{version}\netcd Version: {ETCD_API_VERSION}").leak();
-            let shown = command()
+            let shown = flag_parser()
                 .version(version)
                 .try_get_matches_from(["cfgstored", "--version"]);
             shown.err().unwrap_or(error)
@@ -76,12 +77,11 @@ impl Flags {
         arguments: Vec<OsString>,
         environment: Vec<(OsString, OsString)>,
     ) -> Result<Flags, clap::Error> {
-        let arguments: Vec<_> = arguments.into_iter().map(normalized).collect();
-        let typed_names = names_in(&arguments);
-        let arguments = with_environment(arguments, &environment);
-        let matches = command().try_get_matches_from(&arguments)?;
-        // A variable is *outranked* if the command line gives its flag another value.
-        let mut outranked_variables = outranked_by_flags(&environment, &typed_names, &matches);
+        let arguments: Vec<_> = arguments.into_iter().map(normalize_flag).collect();
+        let command_line_flags = flag_names_in(&arguments);
+        let arguments = append_environment_flags(arguments, &environment);
+        let matches = flag_parser().try_get_matches_from(&arguments)?;
+        let mut overridden_variables = find_overridden_variables(&environment, &command_line_flags, &matches);
 
         let config_file = matches
             .get_one::<String>("config_file")
@@ -94,16 +94,16 @@ impl Flags {
             None
         };
 
-        // A configuration file replaces the command line and the environment, so no variable is outranked by a flag
+        // A configuration file replaces the command line and the environment, so no variable is overridden by a flag
         // then. The autostart file only adds to them.
         let mut overridden = Vec::new();
         let matches = if let Some(path) = config_file {
-            let of_file = from_file(Path::new(path), arguments.first())?;
-            overridden = differing_flags(&typed_names, [&matches, &of_file]);
-            outranked_variables.clear();
-            of_file
+            let file_matches = parse_config_file(Path::new(path), arguments.first())?;
+            overridden = differing_flags(&command_line_flags, [&matches, &file_matches]);
+            overridden_variables.clear();
+            file_matches
         } else if let Some(path) = &autostart_file {
-            with_autostart_file(path, arguments).map_err(|reason| {
+            parse_with_autostart_file(path, arguments).map_err(|reason| {
                 clap::Error::raw(
                     ErrorKind::ValueValidation,
                     format!("{}: {reason}\n", path.display()),
@@ -117,26 +117,30 @@ impl Flags {
         let mut flags = Flags::from_arg_matches(&matches)?;
         flags.autostart_file = autostart_file;
         flags.overridden = overridden;
-        flags.ignored_variables = if outranked_variables.is_empty() {
-            describe_misspelt(&environment)
+        let ignored_variables = if overridden_variables.is_empty() {
+            find_misspelt_variable(&environment)
         } else {
-            Some(describe_outranked(&outranked_variables, flags.image_defaults))
+            Some(IgnoredVariables::Overridden {
+                variables: overridden_variables,
+                by_image_defaults: flags.image_defaults,
+            })
         };
+        flags.ignored_variables = ignored_variables.map(IgnoredVariables::into_warning_and_remedy);
         let unused = etcd_only::check(&matches)
-            .map_err(|error| command().error(ErrorKind::ValueValidation, error.to_string()))?;
+            .map_err(|error| flag_parser().error(ErrorKind::ValueValidation, error.to_string()))?;
         flags.without_effect = unused.iter().map(|name| format!("--{name}")).collect();
         Ok(flags)
     }
 }
 
 /// Returns the parser of all flags, including those that only etcd implements. The last use of a repeated flag wins.
-fn command() -> clap::Command {
+fn flag_parser() -> clap::Command {
     etcd_only::add_to(Flags::command().args_override_self(true))
 }
 
 /// Normalizes a flag to two dashes and its current name: `-experimental-foo` becomes `--foo`. etcd, like other Go
 /// programs, also accepts a single dash.
-fn normalized(argument: OsString) -> OsString {
+fn normalize_flag(argument: OsString) -> OsString {
     let Some(text) = argument.to_str() else {
         return argument;
     };
@@ -144,20 +148,20 @@ fn normalized(argument: OsString) -> OsString {
     match name {
         // Leave one-letter flags and negative numbers unchanged.
         Some(name) if name.len() > 1 && !name.starts_with(|first: char| first.is_ascii_digit()) => {
-            format!("--{}", current_name(name)).into()
+            format!("--{}", strip_experimental_prefix(name)).into()
         }
         _ => argument,
     }
 }
 
 /// Returns the name of a flag in the latest etcd. Older versions prefix many flags with `experimental-`.
-fn current_name(name: &str) -> &str {
+fn strip_experimental_prefix(name: &str) -> &str {
     name.strip_prefix("experimental-").unwrap_or(name)
 }
 
 /// Returns the names and visible aliases, without dashes, of the flags that `is_wanted` selects.
-fn long_names(is_wanted: fn(&Arg) -> bool) -> BTreeSet<String> {
-    let command = command();
+fn long_flag_names(is_wanted: fn(&Arg) -> bool) -> BTreeSet<String> {
+    let command = flag_parser();
     let names = command
         .get_arguments()
         .filter(|argument| is_wanted(argument))
@@ -166,7 +170,7 @@ fn long_names(is_wanted: fn(&Arg) -> bool) -> BTreeSet<String> {
 }
 
 /// Returns the names of the flags on a command line, without their dashes.
-pub(super) fn names_in(arguments: &[OsString]) -> BTreeSet<String> {
+pub(super) fn flag_names_in(arguments: &[OsString]) -> BTreeSet<String> {
     arguments
         .iter()
         .filter_map(|argument| argument.to_str()?.strip_prefix("--"))
@@ -179,95 +183,81 @@ fn differing_flags(names: &BTreeSet<String>, sources: [&ArgMatches; 2]) -> Vec<S
     let differs = |flag: &Arg| {
         let name = flag
             .get_long()
-            .filter(|name| *name != CONFIG_FILE && names.contains(*name))?;
+            .filter(|name| *name != CONFIG_FILE_FLAG && names.contains(*name))?;
         let [one, other] = sources.map(|source| source.get_raw(flag.get_id().as_str()).map(Vec::from_iter));
         (one != other).then(|| format!("--{name}"))
     };
-    command().get_arguments().filter_map(differs).collect()
+    flag_parser().get_arguments().filter_map(differs).collect()
 }
 
 /// Converts a variable such as `ETCD_DATA_DIR` to a flag's name and value. It returns `None` for an empty value,
-/// another prefix or an [`AGENT_ONLY`] flag.
+/// another prefix or an [`AGENT_ONLY_FLAGS`] flag.
 ///
 /// The flag need not exist, because other programs use the prefix too, as in `ETCD_UNSUPPORTED_ARCH` and the variables
 /// of linked containers.
-pub(super) fn flag_of((variable, value): &(OsString, OsString)) -> Option<(String, &str)> {
+pub(super) fn variable_to_flag((variable, value): &(OsString, OsString)) -> Option<(String, &str)> {
     let name = variable
         .to_str()?
         .strip_prefix(ENVIRONMENT_PREFIX)?
         .to_ascii_lowercase()
         .replace('_', "-");
-    let name = current_name(&name);
+    let name = strip_experimental_prefix(&name);
     let value = value.to_str()?;
-    if AGENT_ONLY.contains(&name) || value.is_empty() {
+    if AGENT_ONLY_FLAGS.contains(&name) || value.is_empty() {
         return None;
     }
     Some((name.to_owned(), value))
 }
 
 /// Returns the names of the variables that have no effect, because the command line gives their flags other values.
-fn outranked_by_flags(
+fn find_overridden_variables(
     environment: &[(OsString, OsString)],
-    typed_names: &BTreeSet<String>,
+    command_line_flags: &BTreeSet<String>,
     matches: &ArgMatches,
 ) -> Vec<String> {
-    let name_if_outranked = |entry @ (variable, _): &(OsString, OsString)| {
-        let (name, value) = flag_of(entry).filter(|(name, _)| typed_names.contains(name))?;
-        let command = command();
+    let name_if_overridden = |entry @ (variable, _): &(OsString, OsString)| {
+        let (name, value) = variable_to_flag(entry).filter(|(name, _)| command_line_flags.contains(name))?;
+        let command = flag_parser();
         let flag = command
             .get_arguments()
             .find(|flag| flag.get_long() == Some(&name))?;
-        let typed_values = matches.get_raw(flag.get_id().as_str())?;
-        let typed_value = Vec::from_iter(typed_values.map(|part| part.to_string_lossy())).join(",");
-        if typed_value == value {
+        let command_line_values = matches.get_raw(flag.get_id().as_str())?;
+        let command_line_value =
+            Vec::from_iter(command_line_values.map(|part| part.to_string_lossy())).join(",");
+        if command_line_value == value {
             return None;
         }
         Some(variable.to_string_lossy().into_owned())
     };
-    environment.iter().filter_map(name_if_outranked).collect()
+    environment.iter().filter_map(name_if_overridden).collect()
 }
 
-/// Returns the warning about variables that flags outrank, and its remedy. `are_flags_of_image` says that the flags
-/// come from the container image's default command, and not from the user.
-fn describe_outranked(variables: &[String], are_flags_of_image: bool) -> (String, String) {
-    let warning = format!(
-        "the server ignores {}, because its flags take precedence",
-        variables.join(", ")
-    );
-    let remedy = if are_flags_of_image {
-        "those flags are the image's, so give the container the command `cfgstored` alone"
-    } else {
-        "remove each variable or its flag"
-    };
-    (warning, remedy.to_owned())
-}
-
-/// Describes the first variable that almost names a flag, and its remedy. Other unknown ones may be for other programs.
-fn describe_misspelt(environment: &[(OsString, OsString)]) -> Option<(String, String)> {
-    let known = long_names(|flag| flag.get_long().is_some_and(|name| !AGENT_ONLY.contains(&name)));
+/// Finds the first variable that almost names a flag. Other unknown ones may be for other programs.
+fn find_misspelt_variable(environment: &[(OsString, OsString)]) -> Option<IgnoredVariables> {
+    let known = long_flag_names(|flag| {
+        flag.get_long()
+            .is_some_and(|name| !AGENT_ONLY_FLAGS.contains(&name))
+    });
     environment.iter().find_map(|entry @ (variable, _)| {
-        let (name, _) = flag_of(entry).filter(|(name, _)| !known.contains(name))?;
-        let meant = cfgstore_common::closest(&name, known.iter().map(String::as_str))?;
-        Some((
-            format!(
-                "the server ignores {}, because it has no such setting",
-                variable.display()
-            ),
-            format!(
-                "did you mean {ENVIRONMENT_PREFIX}{}?",
-                meant.to_ascii_uppercase().replace('-', "_")
-            ),
-        ))
+        let (name, _) = variable_to_flag(entry).filter(|(name, _)| !known.contains(name))?;
+        let closest = cfgstore_common::closest(&name, known.iter().map(String::as_str))?;
+        Some(IgnoredVariables::Misspelt {
+            variable: variable.clone(),
+            closest_flag: closest.to_owned(),
+        })
     })
 }
 
 /// Appends the flags from the environment that the command line does not set.
-fn with_environment(mut arguments: Vec<OsString>, environment: &[(OsString, OsString)]) -> Vec<OsString> {
-    let given = names_in(&arguments);
-    let known = long_names(|_| true);
+fn append_environment_flags(
+    mut arguments: Vec<OsString>,
+    environment: &[(OsString, OsString)],
+) -> Vec<OsString> {
+    let given = flag_names_in(&arguments);
+    let known = long_flag_names(|_| true);
     let flags = environment
         .iter()
-        .filter_map(flag_of)
+        .filter_map(variable_to_flag)
         .filter(|(name, _)| known.contains(name) && !given.contains(name));
     let mut found = Vec::from_iter(flags.map(|(name, value)| format!("--{name}={value}")));
     found.sort();
@@ -276,19 +266,19 @@ fn with_environment(mut arguments: Vec<OsString>, environment: &[(OsString, OsSt
 }
 
 /// Parses a configuration file in etcd's format, ignoring the command line.
-fn from_file(path: &Path, program: Option<&OsString>) -> Result<ArgMatches, clap::Error> {
-    let refuse = |reason: String| {
-        let text = format!("--{CONFIG_FILE} {}: {reason}", path.display());
-        command().error(ErrorKind::ValueValidation, text)
+fn parse_config_file(path: &Path, program: Option<&OsString>) -> Result<ArgMatches, clap::Error> {
+    let file_error = |reason: String| {
+        let text = format!("--{CONFIG_FILE_FLAG} {}: {reason}", path.display());
+        flag_parser().error(ErrorKind::ValueValidation, text)
     };
-    let file = File::open(path).map_err(|error| refuse(error.to_string()))?;
-    let flags = read_flags(file).map_err(refuse)?;
+    let file = File::open(path).map_err(|error| file_error(error.to_string()))?;
+    let flags = read_flags(file).map_err(file_error)?;
     let program = program.cloned().unwrap_or_default();
     let arguments = std::iter::once(program).chain(flags.into_iter().map(OsString::from));
-    command()
+    flag_parser()
         .try_get_matches_from(arguments)
         // clap's message about a flag also applies to the corresponding line in the file.
-        .map_err(|error| refuse(error.to_string().trim_start_matches("error: ").to_owned()))
+        .map_err(|error| file_error(error.to_string().trim_start_matches("error: ").to_owned()))
 }
 
 /// Looks for [`AUTOSTART_FILE`] in the data directory. For an agent it also looks in the parent directory, because the
@@ -303,43 +293,37 @@ fn find_autostart_file(matches: &ArgMatches) -> Option<PathBuf> {
 }
 
 /// Parses the flags of the file followed by the command line, which therefore wins.
-fn with_autostart_file(path: &Path, mut arguments: Vec<OsString>) -> Result<ArgMatches, String> {
+fn parse_with_autostart_file(path: &Path, mut arguments: Vec<OsString>) -> Result<ArgMatches, String> {
     // The file must be trustworthy, because a flag can run a command, and a group may share the directory.
     let user = cfgstore_os::effective_user_id();
-    let untrusted = || {
-        format!(
-            "must be a file of root or of user {user} that others cannot write, and no link; use chown and chmod go-w"
-        )
-    };
+    let untrusted_error = || ConfigFileError::Untrusted { user }.to_string();
     // `O_NOFOLLOW` refuses a link with `ELOOP`, and `O_NONBLOCK` keeps a named pipe from blocking the start.
     let opened = File::options()
         .read(true)
         .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
         .open(path);
     let file = opened.map_err(|error| match error.raw_os_error() {
-        Some(libc::ELOOP) => untrusted(),
+        Some(libc::ELOOP) => untrusted_error(),
         _ => error.to_string(),
     })?;
     let metadata = file.metadata().map_err(|error| error.to_string())?;
     let has_trusted_owner = [0, user].contains(&metadata.uid());
     let others_may_write = metadata.mode() & 0o022 != 0;
     if !metadata.is_file() || !has_trusted_owner || others_may_write {
-        return Err(untrusted());
+        return Err(untrusted_error());
     }
 
     let flags = read_flags(file)?;
     let is_set = |name: &&str| flags.iter().any(|flag| flag.starts_with(&format!("--{name}=")));
-    if let Some(name) = CHOSEN_BY_CLIENT.into_iter().find(is_set) {
-        return Err(format!(
-            "the client that starts the server chooses {name}; remove it here"
-        ));
+    if let Some(name) = CLIENT_CHOSEN_FLAGS.into_iter().find(is_set) {
+        return Err(ConfigFileError::SetsClientFlag { name }.to_string());
     }
 
     // Insert the file's flags right after the program's name.
     arguments.splice(1..1, flags.into_iter().map(OsString::from));
     // Keep only the first line of clap's error. The client shows the user just the end of the server's log, where
     // clap's usage text would hide the cause.
-    command().try_get_matches_from(arguments).map_err(|error| {
+    flag_parser().try_get_matches_from(arguments).map_err(|error| {
         let text = error.to_string();
         text.lines()
             .next()
@@ -357,39 +341,38 @@ fn read_flags(file: File) -> Result<Vec<String>, String> {
         .read_to_end(&mut bytes)
         .map_err(|error| error.to_string())?;
     if bytes.len() as u64 > MAX_CONFIG_FILE_BYTES {
-        return Err(format!(
-            "is longer than the limit of {MAX_CONFIG_FILE_BYTES} bytes"
-        ));
+        let limit = MAX_CONFIG_FILE_BYTES;
+        return Err(ConfigFileError::TooLong { limit }.to_string());
     }
-    parse(&bytes)
+    parse_yaml_flags(&bytes)
 }
 
 /// Converts the entries of a file to flags, skipping entries without a value.
-fn parse(bytes: &[u8]) -> Result<Vec<String>, String> {
+fn parse_yaml_flags(bytes: &[u8]) -> Result<Vec<String>, String> {
     let map = match parse_yaml_as_text(bytes).map_err(|error| error.to_string())? {
         Value::Null => return Ok(Vec::new()),
         Value::Object(map) => map,
-        _ => return Err("must be one YAML map from flag names, without dashes, to values".to_owned()),
+        _ => return Err(ConfigFileError::NotMap.to_string()),
     };
     let mut entries = Vec::new();
     for (name, value) in map {
         match value {
-            Value::Object(section) => add_section(&name, section, &mut entries)?,
+            Value::Object(section) => flatten_section(&name, section, &mut entries)?,
             value => entries.push((name, value)),
         }
     }
 
-    let text_flags = long_names(takes_text);
+    let text_flags = long_flag_names(takes_text);
     let mut flags = Vec::new();
     for (name, value) in &entries {
-        let name = current_name(name);
-        flags.extend(flags_of_entry(name, value, text_flags.contains(name))?);
+        let name = strip_experimental_prefix(name);
+        flags.extend(entry_to_flags(name, value, text_flags.contains(name))?);
     }
     Ok(flags)
 }
 
 /// Adds the entries in one of etcd's sections under the names of their flags.
-fn add_section(
+fn flatten_section(
     name: &str,
     section: Vec<(String, Value)>,
     entries: &mut Vec<(String, Value)>,
@@ -397,10 +380,10 @@ fn add_section(
     for (key, value) in section {
         match value {
             // The discovery section has subsections for the client, TLS and the user.
-            Value::Object(inner) if name == DISCOVERY => add_section(name, inner, entries)?,
+            Value::Object(inner) if name == DISCOVERY_SECTION => flatten_section(name, inner, entries)?,
             value => {
-                let name = in_section(name, &key)
-                    .ok_or_else(|| format!("has a map under {name:?}, where a value is expected"))?;
+                let name = section_key_to_flag(name, &key)
+                    .ok_or_else(|| ConfigFileError::UnknownSection { name }.to_string())?;
                 entries.push((name, value));
             }
         }
@@ -410,7 +393,7 @@ fn add_section(
 
 /// Returns the flag for a key in one of etcd's sections, or `None` for an unknown section. For example, `cert-file`
 /// under `peer-transport-security` is the flag `peer-cert-file`.
-fn in_section(section: &str, key: &str) -> Option<String> {
+fn section_key_to_flag(section: &str, key: &str) -> Option<String> {
     let is_allow_list = key.starts_with("allowed-");
     Some(match section {
         "client-transport-security" if is_allow_list => format!("client-cert-{key}"),
@@ -418,14 +401,14 @@ fn in_section(section: &str, key: &str) -> Option<String> {
         "peer-transport-security" if is_allow_list => format!("peer-cert-{key}"),
         "peer-transport-security" => format!("peer-{key}"),
         "socket-options" => format!("socket-{key}"),
-        DISCOVERY if key == "username" => "discovery-user".to_owned(),
-        DISCOVERY => format!("discovery-{key}"),
+        DISCOVERY_SECTION if key == "username" => "discovery-user".to_owned(),
+        DISCOVERY_SECTION => format!("discovery-{key}"),
         _ => return None,
     })
 }
 
 /// Flags that take a duration. In a file, etcd reads a number there as nanoseconds.
-const DURATIONS: [&str; 5] = [
+const DURATION_FLAGS: [&str; 5] = [
     "discovery-dial-timeout",
     "discovery-request-timeout",
     "grpc-keepalive-interval",
@@ -434,7 +417,7 @@ const DURATIONS: [&str; 5] = [
 ];
 
 /// Flags that are given once for each value. Others take a list as one value, separated by commas.
-const REPEATED: [&str; 4] = ["on-change", "local-access", "other-datacenter", "oidc-role"];
+const REPEATABLE_FLAGS: [&str; 4] = ["on-change", "local-access", "other-datacenter", "oidc-role"];
 
 /// Returns whether a flag takes text, so that `007` or `True` in a file must keep its spelling. Times, and the hidden
 /// flags that only etcd implements, do not count, although clap parses them as strings.
@@ -456,14 +439,14 @@ fn takes_text(argument: &Arg) -> bool {
 
 /// Converts YAML's spellings of an integer or a boolean to that of the command line: `0x10` becomes `16`, and `True`
 /// becomes `true`. `name` is the flag.
-fn respelled(name: &str, text: &str) -> String {
+fn normalize_scalar(name: &str, text: &str) -> String {
     let integer = match text.split_at_checked(2) {
         Some(("0x", digits)) => i64::from_str_radix(digits, 16),
         Some(("0o", digits)) => i64::from_str_radix(digits, 8),
         _ => text.parse(),
     };
     match integer {
-        Ok(number) if DURATIONS.contains(&name) => format!("{number}ns"),
+        Ok(number) if DURATION_FLAGS.contains(&name) => format!("{number}ns"),
         Ok(number) => number.to_string(),
         Err(_) if matches!(text, "True" | "TRUE" | "False" | "FALSE") => text.to_ascii_lowercase(),
         Err(_) => text.to_owned(),
@@ -471,22 +454,22 @@ fn respelled(name: &str, text: &str) -> String {
 }
 
 /// Converts one entry of a file to flags. An empty value gives none, and a list may give several.
-fn flags_of_entry(name: &str, value: &Value, takes_text: bool) -> Result<Vec<String>, String> {
+fn entry_to_flags(name: &str, value: &Value, takes_text: bool) -> Result<Vec<String>, String> {
     let scalar = |value: &Value| match value {
         Value::String(text) if takes_text => Ok(text.clone()),
-        Value::String(text) => Ok(respelled(name, text)),
+        Value::String(text) => Ok(normalize_scalar(name, text)),
         Value::Null => Ok(String::new()),
-        _ => Err(format!("{name:?} is neither a value nor a list of values")),
+        _ => Err(ConfigFileError::NestedValue { name }.to_string()),
     };
     let mut values = match value {
         Value::Array(list) => list.iter().map(scalar).collect::<Result<Vec<_>, _>>()?,
         other => vec![scalar(other)?],
     };
-    if !REPEATED.contains(&name) {
+    if !REPEATABLE_FLAGS.contains(&name) {
         values = vec![values.join(",")];
     }
-    if name == CONFIG_FILE {
-        return Err(format!("names another file under {CONFIG_FILE:?}"));
+    if name == CONFIG_FILE_FLAG {
+        return Err(ConfigFileError::NamesOtherFile.to_string());
     }
     let values = values.iter().filter(|value| !value.is_empty());
     Ok(values.map(|value| format!("--{name}={value}")).collect())
@@ -541,8 +524,8 @@ discovery-config:
             "--discovery-insecure-transport=true",
             "--discovery-user=u",
         ];
-        assert_eq!(parse(text.as_bytes()).unwrap(), expected);
-        assert_eq!(parse(b"").unwrap(), [""; 0]);
+        assert_eq!(parse_yaml_flags(text.as_bytes()).unwrap(), expected);
+        assert_eq!(parse_yaml_flags(b"").unwrap(), [""; 0]);
     }
 
     #[test]
@@ -562,7 +545,7 @@ discovery-config:
             ("pre-vote: True", "--pre-vote=true"),
             ("auto-tls: FALSE", "--auto-tls=false"),
         ] {
-            assert_eq!(parse(line.as_bytes()).unwrap(), [flag]);
+            assert_eq!(parse_yaml_flags(line.as_bytes()).unwrap(), [flag]);
         }
     }
 
@@ -571,19 +554,24 @@ discovery-config:
         let text = "\u{feff}client-transport-security: &tls\r\n  key-file:\t/k\r\npeer-transport-security:\r\n  <<: *tls\r\n";
         let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [text.as_bytes(), &utf16] {
-            assert_eq!(parse(bytes).unwrap(), ["--key-file=/k", "--peer-key-file=/k"]);
+            assert_eq!(
+                parse_yaml_flags(bytes).unwrap(),
+                ["--key-file=/k", "--peer-key-file=/k"]
+            );
         }
     }
 
     #[test]
     fn endless_files_and_aliases_are_refused() {
-        let error = from_file(Path::new("/dev/zero"), None).unwrap_err().to_string();
+        let error = parse_config_file(Path::new("/dev/zero"), None)
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("longer than the limit"), "{error}");
         let bomb = (1..60).fold("a0: &a0 [1]\n".to_owned(), |text, i| {
             text + &format!("a{i}: &a{i} [*a{0}, *a{0}]\n", i - 1)
         });
         assert!(
-            parse(bomb.as_bytes())
+            parse_yaml_flags(bomb.as_bytes())
                 .unwrap_err()
                 .contains("expand to more than")
         );
@@ -600,7 +588,7 @@ discovery-config:
             ("--", "--"),
             ("x", "x"),
         ] {
-            assert_eq!(normalized(given.into()), expected);
+            assert_eq!(normalize_flag(given.into()), expected);
         }
     }
 
@@ -614,7 +602,7 @@ discovery-config:
             ("config-file: x", "another file"),
             ("{[a]: b}", "can't be a name"),
         ] {
-            let error = parse(text.as_bytes()).unwrap_err();
+            let error = parse_yaml_flags(text.as_bytes()).unwrap_err();
             assert!(error.contains(reason), "{text}: {error}");
         }
     }
@@ -630,7 +618,7 @@ discovery-config:
             ("ETCD_EXPERIMENTAL_MAX_LEARNERS", "3"),
         ]
         .map(|(name, value)| (name.into(), value.into()));
-        let all = with_environment(arguments, &environment);
+        let all = append_environment_flags(arguments, &environment);
         assert_eq!(
             all,
             ["cfgstored", "--name", "line", "--data-dir=/e", "--max-learners=3"].map(OsString::from)

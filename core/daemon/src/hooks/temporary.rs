@@ -12,18 +12,18 @@ use rustix::fs::{Access, access};
 
 use super::LOG;
 
-const VARIABLE: &str = "TMPDIR";
+const TMPDIR_VARIABLE: &str = "TMPDIR";
 
 /// The directory for temporary files. It stays unset if `TMPDIR` is set already or `/tmp` is writable.
-static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
+static TEMP_DIR: OnceLock<PathBuf> = OnceLock::new();
 
 /// Decides whether the commands of this process need a directory. It changes no file.
-pub(crate) fn choose_directory(data_dir: &Path) {
-    if std::env::var_os(VARIABLE).is_none()
+pub(crate) fn choose_temp_dir(data_dir: &Path) {
+    if std::env::var_os(TMPDIR_VARIABLE).is_none()
         && access("/tmp", Access::WRITE_OK).is_err()
         && let Ok(directory) = std::path::absolute(data_dir.join(HOOK_TMP))
     {
-        DIRECTORY.get_or_init(|| directory);
+        TEMP_DIR.get_or_init(|| directory);
     }
 }
 
@@ -31,11 +31,11 @@ pub(crate) fn choose_directory(data_dir: &Path) {
 /// earlier server have left there.
 pub(super) fn provide(command: &mut Command) {
     static CLEARED: Once = Once::new();
-    let Some(directory) = DIRECTORY.get() else { return };
+    let Some(directory) = TEMP_DIR.get() else { return };
     CLEARED.call_once(|| drop(std::fs::remove_dir_all(directory)));
     if let Err(error) = cfgstore_os::create_dirs(directory, 0o700) {
         tracing::warn!(target: LOG, directory = %directory.display(), %error, "cannot create the directory for temporary files");
         return;
     }
-    command.env(VARIABLE, directory);
+    command.env(TMPDIR_VARIABLE, directory);
 }

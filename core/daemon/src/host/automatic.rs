@@ -3,14 +3,12 @@
 //!
 //! Containers and machines from an image get a join token as an environment variable. The server acts on each such
 //! token once, at its start or while it runs, and records the token's id. It must also start during an outage of the
-//! cluster, so it retries a transient failure, and exits only on a *refusal*, which is a permanent one.
+//! cluster, so it retries a transient failure, and exits only on a permanent one.
 //!
 //! - A [`Node`] is the host's own record of its identity in a cluster.
 //! - An *agent* is the server of an application host (`Kind::Host`). It has no store, and follows the members.
-//! - An *ephemeral* host is one that the cluster may forget when it is gone.
 //! - A *mirror* is the copy of the data in shared memory from which local programs read.
 //! - The *entrypoint* is `cfgctl entrypoint`, which starts this server in a container.
-//! - To *set aside* a store or an identity is to move its files to a subfolder, where they are no longer used.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -26,22 +24,22 @@ use cfgstore_replica::{Member, MemberConfig};
 use cfgstore_server::{Agent, remove_mirrors};
 use tokio::time::{Instant, sleep};
 
-use super::join::{self, own_content};
-use super::settings::{has_entrypoint, is_autostarted};
-use super::wording::{JoinWarning, StartRefusal, refused, token_rejected};
+use super::join::{self, describe_store_content};
+use super::settings::{is_autostarted, is_started_by_entrypoint};
+use super::wording::{JoinWarning, StartupError, request_error, token_rejected_error};
 use super::{Host, LOG, ServeResult};
 use crate::readiness;
 
-/// The interval of polling, and the first delay of a retry.
-pub(super) const TICK: Duration = Duration::from_secs(1);
+/// This is also the first delay of a retry.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a healthy host asks for new members and CAs, and thereby shows that it still exists.
-const REPORT_PERIOD: Duration = Duration::from_secs(20);
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(20);
 pub(super) const MAX_RETRY_DELAY: Duration = Duration::from_secs(8);
 
 /// The token on stdin, if a client or the entrypoint has started this server and passes the token that way. The server
 /// reads it early in its start, so that the secret does not stay in the pipe.
 pub(super) static PIPED_TOKEN: LazyLock<Option<Secret>> = LazyLock::new(|| {
-    let has_starter = is_autostarted() || has_entrypoint();
+    let has_starter = is_autostarted() || is_started_by_entrypoint();
     if !has_starter || std::env::var_os(join_token::FILE_VARIABLE)? != join_token::PIPED {
         return None;
     }
@@ -51,34 +49,34 @@ pub(super) static PIPED_TOKEN: LazyLock<Option<Secret>> = LazyLock::new(|| {
 });
 
 /// Returns the text of the token that this server was given, if there is one.
-fn token_text() -> Option<Result<Secret>> {
+fn read_token_text() -> Option<Result<Secret>> {
     PIPED_TOKEN.clone().map(Ok).or_else(join_token::read)
 }
 
 /// Parses the token that this server was given. `Ok(None)` means that there is none, and an error that it is unreadable
 /// or malformed.
-pub(super) fn token_of_environment() -> Result<Option<Token>> {
-    let Some(text) = token_text().transpose()? else {
+pub(super) fn parse_environment_token() -> Result<Option<Token>> {
+    let Some(text) = read_token_text().transpose()? else {
         return Ok(None);
     };
     Token::parse(text.expose().as_bytes())
         .map(Some)
-        .map_err(|error| refused(format!("{TOKEN_VARIABLE}: {}", error.message)))
+        .map_err(|error| request_error(format!("{TOKEN_VARIABLE}: {}", error.message)))
 }
 
 /// Returns the id of the environment's token, or `None` if there is no usable token.
-pub(super) fn id_of_environment_token() -> Option<String> {
-    Some(token_of_environment().ok()??.id())
+pub(super) fn environment_token_id() -> Option<String> {
+    Some(parse_environment_token().ok()??.id())
 }
 
 /// Returns the token of the environment, if the host has not acted on it yet.
-fn new_token(node: &Node) -> Option<Token> {
-    let token = token_of_environment().ok()?;
+fn unused_environment_token(node: &Node) -> Option<Token> {
+    let token = parse_environment_token().ok()?;
     token.filter(|token| token.id() != node.environment_token)
 }
 
 /// Joins the token's cluster, and commits the change at once. The caller must hold the host's `join_lock`.
-async fn join_by_itself(host: &Host, token: &Token) -> Result<()> {
+async fn join_automatically(host: &Host, token: &Token) -> Result<()> {
     // A permanent host has joined by a command, with rights that an administrator chose. A token must not change them.
     let keep_rights = host.node()?.is_some_and(|node| !node.is_ephemeral);
     let request = local::Join {
@@ -88,7 +86,7 @@ async fn join_by_itself(host: &Host, token: &Token) -> Result<()> {
     };
     let mut changed = local::Changed::default();
     let no_server = None;
-    if let Some(commit) = join::prepare(host, request, no_server, &mut changed).await? {
+    if let Some(commit) = join::prepare_join(host, request, no_server, &mut changed).await? {
         commit()?;
     }
 
@@ -103,12 +101,12 @@ async fn join_by_itself(host: &Host, token: &Token) -> Result<()> {
 
 async fn lock_and_join(host: &Host, token: &Token) -> Result<()> {
     let _join_guard = host.join_lock.lock().await;
-    join_by_itself(host, token).await
+    join_automatically(host, token).await
 }
 
 /// Returns whether a token is for another cluster than the host's own.
-async fn is_foreign(host: &Host, node: &Node, token: &Token) -> bool {
-    let folder = host.folder();
+async fn is_token_for_other_cluster(host: &Host, node: &Node, token: &Token) -> bool {
+    let folder = host.identity_folder();
     let own_endpoints = node.endpoints();
     let shares_ca = folder.trusts(token);
     let shares_address = token
@@ -120,7 +118,7 @@ async fn is_foreign(host: &Host, node: &Node, token: &Token) -> bool {
     }
 
     if let Ok(cluster) = enroll::discover(token).await
-        && let Ok(relation) = join::relation(&folder, node, &cluster).await
+        && let Ok(relation) = join::query_cluster_relation(&folder, node, &cluster).await
     {
         return relation.is_foreign;
     }
@@ -139,34 +137,34 @@ async fn is_foreign(host: &Host, node: &Node, token: &Token) -> bool {
 
 /// Fails if a host that has joined is started with the token of another cluster. That keeps a copied disk from serving
 /// its old cluster to the programs of another.
-pub(super) async fn check_at_start(host: &Host) -> ServeResult<()> {
+pub(super) async fn check_token_at_start(host: &Host) -> ServeResult<()> {
     let Some(node) = host.node()? else { return Ok(()) };
-    if let Err(error) = token_of_environment() {
+    if let Err(error) = parse_environment_token() {
         // A joined host no longer needs its token, so a missing or unreadable one is only a warning. But text that
         // looks like a damaged token may have been meant for another cluster, and stops the start.
-        let is_damaged = matches!(token_text(), Some(Ok(text)) if text.expose().contains(Token::PREFIX));
+        let is_damaged = matches!(read_token_text(), Some(Ok(text)) if text.expose().contains(Token::PREFIX));
         if is_damaged {
-            withdraw_mirrors(host)?;
+            lock_and_remove_mirrors(host)?;
             return Err(error.message.into());
         }
         tracing::warn!(target: LOG, reason = error.message, "the join token is unusable, so this host stays in its cluster");
     }
-    let Some(token) = new_token(&node) else {
+    let Some(token) = unused_environment_token(&node) else {
         return Ok(());
     };
-    if !is_foreign(host, &node, &token).await {
+    if !is_token_for_other_cluster(host, &node, &token).await {
         return Ok(());
     }
 
     // The token is foreign, but `cfgctl join` may since have moved the host out of the token's cluster on purpose. An
     // identity from release 0.3.0 does not record that. The evidence is then a set-aside identity that trusts the
     // token.
-    let folder = host.folder();
+    let folder = host.identity_folder();
     if folder.lacks_environment_token()
         && IdentityFolder::former(&host.data_dir).any(|former| former.trusts(&token))
     {
         tracing::warn!(target: LOG, "{TOKEN_VARIABLE} is for a cluster that this host has left, and is ignored");
-        host.lock()?;
+        host.lock_data_dir()?;
         return Ok(folder.save_node(&Node {
             environment_token: token.id(),
             ..node
@@ -174,11 +172,11 @@ pub(super) async fn check_at_start(host: &Host) -> ServeResult<()> {
     }
 
     // Programs must find the old cluster's values neither in the mirrors nor in the saved copies.
-    withdraw_mirrors(host)?;
+    lock_and_remove_mirrors(host)?;
     for copies in cfgstore_link_fallback::SavedFolder::all(&HostPaths::new(&host.data_dir)) {
         copies.remove_all()?;
     }
-    Err(StartRefusal::ForeignToken {
+    Err(StartupError::ForeignToken {
         token: &token,
         node: &node,
     }
@@ -186,8 +184,8 @@ pub(super) async fn check_at_start(host: &Host) -> ServeResult<()> {
 }
 
 /// Locks the data directory and removes the mirrors, so that programs stop reading their data.
-fn withdraw_mirrors(host: &Host) -> ServeResult<()> {
-    host.lock()?;
+fn lock_and_remove_mirrors(host: &Host) -> ServeResult<()> {
+    host.lock_data_dir()?;
     Ok(remove_mirrors(
         &HostPaths::new(&host.data_dir),
         host.flags.mirror_dir.as_deref(),
@@ -202,33 +200,33 @@ fn withdraw_mirrors(host: &Host) -> ServeResult<()> {
 /// Returns `true` if the join is not complete, and the caller must serve the seed meanwhile. `false` means that the
 /// host has joined, or has no token.
 pub(super) async fn join_at_start(host: &Host) -> ServeResult<bool> {
-    let Some(token) = token_of_environment()? else {
+    let Some(token) = parse_environment_token()? else {
         return Ok(false);
     };
     host.check_flags_before_join(token.kind)?;
-    host.lock()?;
+    host.lock_data_dir()?;
 
     if data_dir::role(&host.data_dir).has_store {
         check_store_is_empty(host).await?;
         // Programs would read the empty store until the cluster's first copy arrives.
-        withdraw_mirrors(host)?;
+        lock_and_remove_mirrors(host)?;
     } else if host.data_dir.join(data_dir::LEFT).exists() {
         // The host has left a cluster, whose data may still be in the mirrors.
-        withdraw_mirrors(host)?;
+        lock_and_remove_mirrors(host)?;
     }
 
     // An entrypoint may have supplied the saved data of another container with this token, which serves like a seed.
-    let lent_copy = has_entrypoint().then(|| host.data_dir.join(data_dir::LAST_COPY));
+    let entrypoint_copy = is_started_by_entrypoint().then(|| host.data_dir.join(data_dir::LAST_COPY));
     let has_seed = host
         .flags
         .seed()
         .into_iter()
-        .chain(lent_copy)
+        .chain(entrypoint_copy)
         .any(|file| file.exists());
     if has_seed && token.kind == Kind::Host && !data_dir::role(&host.data_dir).has_store {
         // With a seed to serve, the start waits only briefly for the cluster. The join then goes on beside the agent.
         let may_retry = true;
-        let Ok(joined) = tokio::time::timeout(TICK, keep_joining(host, may_retry)).await else {
+        let Ok(joined) = tokio::time::timeout(POLL_INTERVAL, join_with_retries(host, may_retry)).await else {
             return Ok(true);
         };
         joined?;
@@ -238,19 +236,19 @@ pub(super) async fn join_at_start(host: &Host) -> ServeResult<bool> {
     // If a client has started this server, fail at the first error. The client shows the reason only if the server
     // exits, and does the retrying itself.
     let may_retry = !is_autostarted();
-    keep_joining(host, may_retry).await?;
+    join_with_retries(host, may_retry).await?;
     Ok(false)
 }
 
-/// Opens the host's own store, and fails if joining would set some of its content aside.
+/// Opens the host's own store, and fails if joining would leave some of its content behind.
 async fn check_store_is_empty(host: &Host) -> ServeResult<()> {
     let mut config = MemberConfig::new(&host.data_dir);
     config.refuse_cluster = true;
     let member = Member::open(config).await?;
-    let content = own_content(&member.state());
+    let content = describe_store_content(&member.state());
     member.shutdown().await?;
     match content {
-        Some(content) => Err(StartRefusal::OwnContent { content }.into()),
+        Some(content) => Err(StartupError::StoreNotEmpty { content }.into()),
         None => Ok(()),
     }
 }
@@ -263,21 +261,21 @@ fn cluster_ids_of_copies(host: &Host) -> Vec<u64> {
     let exported = std::env::var(EXPORTED_FROM_VARIABLE)
         .ok()
         .and_then(|id| id.parse().ok());
-    if !has_entrypoint() {
+    if !is_started_by_entrypoint() {
         return Vec::new();
     }
     in_volume.into_iter().chain(exported).collect()
 }
 
 /// Returns whether a failed join is permanent, which ends the server and with it a container.
-async fn is_refusal(host: &Host, error: &Error) -> bool {
+async fn is_permanent_failure(host: &Host, error: &Error) -> bool {
     if enroll::is_transient(error) {
         return false;
     }
 
     // A container with a copy of the data keeps running on it, unless the very cluster of that copy refuses it.
     let copied_clusters = cluster_ids_of_copies(host);
-    match (error.kind, token_of_environment()) {
+    match (error.kind, parse_environment_token()) {
         _ if copied_clusters.is_empty() => true,
         // A failure in TLS may come from an unrelated server at the members' addresses.
         (ErrorKind::Tls, _) => false,
@@ -294,17 +292,17 @@ async fn is_refusal(host: &Host, error: &Error) -> bool {
 
 /// Tries to join until that succeeds or is refused, or only once unless `may_retry` is set. It is safe to cancel this,
 /// and to call it again.
-pub(super) async fn keep_joining(host: &Host, may_retry: bool) -> ServeResult<()> {
-    let mut delay = TICK;
-    while let Some(token) = token_of_environment()?
+pub(super) async fn join_with_retries(host: &Host, may_retry: bool) -> ServeResult<()> {
+    let mut delay = POLL_INTERVAL;
+    while let Some(token) = parse_environment_token()?
         && let Err(error) = lock_and_join(host, &token).await
     {
-        if !may_retry || is_refusal(host, &error).await {
-            return Err(token_rejected(&error).into());
+        if !may_retry || is_permanent_failure(host, &error).await {
+            return Err(token_rejected_error(&error).into());
         }
         tracing::warn!(target: LOG, reason = error.message, "cannot join the cluster yet; retrying");
         // `systemctl start` must not wait for the end of the outage.
-        readiness::report();
+        readiness::notify_started();
         sleep(delay).await;
         delay = MAX_RETRY_DELAY.min(2 * delay);
     }
@@ -318,15 +316,15 @@ pub(super) fn is_denied<T>(result: &Result<T>) -> bool {
 }
 
 /// Keeps an agent's certificate current. Returns when the agent must restart with other members or another identity.
-pub(super) async fn renew(host: &Host, agent: &Agent) -> ServeResult<()> {
-    let folder = host.folder();
+pub(super) async fn renew_registration(host: &Host, agent: &Agent) -> ServeResult<()> {
+    let folder = host.identity_folder();
     // The error of the previous round, so that it is logged only once. It is empty at first and after a success.
     let mut logged_reason = String::new();
     // The id of the last token that was refused, or empty.
     let mut refused_token = String::new();
-    let mut delay = TICK;
+    let mut delay = POLL_INTERVAL;
     loop {
-        let must_restart = follow_new_token(host, &mut refused_token).await;
+        let must_restart = apply_new_token(host, &mut refused_token).await;
         if must_restart {
             return Ok(());
         }
@@ -338,18 +336,18 @@ pub(super) async fn renew(host: &Host, agent: &Agent) -> ServeResult<()> {
         }
         // "Unregistered" means that the cluster has forgotten or removed this host.
         let is_unregistered = renewed.as_ref().is_err_and(enroll::is_unregistered);
-        let may_return = |error: &Error| folder.node().is_ok_and(|node| host.may_return(&node, error.kind));
-        let result = match (renewed, token_of_environment()) {
-            (Ok(node), _) if has_lost_members(agent, &node) => return Ok(()),
+        let may_rejoin = |error: &Error| folder.node().is_ok_and(|node| host.may_rejoin(&node, error.kind));
+        let result = match (renewed, parse_environment_token()) {
+            (Ok(node), _) if has_only_unknown_members(agent, &node) => return Ok(()),
             // A host that the cluster has forgotten joins again with its token.
-            (Err(error), Ok(Some(token))) if token.kind == Kind::Host && may_return(&error) => {
+            (Err(error), Ok(Some(token))) if token.kind == Kind::Host && may_rejoin(&error) => {
                 lock_and_join(host, &token).await
             }
             (renewed, _) => renewed.map(drop),
         };
 
         if is_unregistered && let Err(error) = &result {
-            withdraw_if_removed(&folder, agent, error).await;
+            clear_mirrors_if_removed(&folder, agent, error).await;
         }
         // Joining again has committed a new identity, which takes effect at the restart.
         if data_dir::is_pending(&host.data_dir) {
@@ -362,13 +360,13 @@ pub(super) async fn renew(host: &Host, agent: &Agent) -> ServeResult<()> {
             && is_first_failure
             && host.is_new_container.get()
             && let Err(error) = &result
-            && is_refusal(host, error).await
+            && is_permanent_failure(host, error).await
         {
-            return Err(token_rejected(error).into());
+            return Err(token_rejected_error(error).into());
         }
 
         delay = if result.is_ok() && agent.is_following() {
-            TICK
+            POLL_INTERVAL
         } else {
             MAX_RETRY_DELAY.min(2 * delay)
         };
@@ -377,17 +375,17 @@ pub(super) async fn renew(host: &Host, agent: &Agent) -> ServeResult<()> {
             tracing::warn!(target: LOG, reason, "cannot renew this host's registration; retrying");
         }
         logged_reason = reason;
-        until_next_renewal(&folder, agent, delay).await;
+        wait_for_next_renewal(&folder, agent, delay).await;
     }
 }
 
 /// Acts on a token that has appeared in the environment, and returns whether the agent must restart. `refused_token`
 /// keeps the id of one that has failed for good, so that it is not tried again.
-async fn follow_new_token(host: &Host, refused_token: &mut String) -> bool {
-    let Ok(node) = host.folder().node() else {
+async fn apply_new_token(host: &Host, refused_token: &mut String) -> bool {
+    let Ok(node) = host.identity_folder().node() else {
         return false;
     };
-    let Some(token) = new_token(&node) else {
+    let Some(token) = unused_environment_token(&node) else {
         return false;
     };
     if token.id() == *refused_token {
@@ -395,11 +393,11 @@ async fn follow_new_token(host: &Host, refused_token: &mut String) -> bool {
     }
 
     let _join_guard = host.join_lock.lock().await;
-    match join_by_itself(host, &token).await {
+    match join_automatically(host, &token).await {
         Ok(()) => true,
         Err(error) if enroll::is_transient(&error) => false,
-        // The token is for another cluster. Restart, so that `check_at_start` refuses it and removes the mirrors.
-        Err(_) if is_foreign(host, &node, &token).await => true,
+        // The token is for another cluster. Restart, so that `check_token_at_start` refuses it and removes the mirrors.
+        Err(_) if is_token_for_other_cluster(host, &node, &token).await => true,
         Err(error) => {
             tracing::warn!(target: LOG, reason = error.message, "cannot use {TOKEN_VARIABLE}, so this host stays as it is");
             *refused_token = token.id();
@@ -409,14 +407,14 @@ async fn follow_new_token(host: &Host, refused_token: &mut String) -> bool {
 }
 
 /// Returns whether the cluster is only at addresses that the agent never used, as it may be after a restore.
-fn has_lost_members(agent: &Agent, renewed: &Node) -> bool {
+fn has_only_unknown_members(agent: &Agent, renewed: &Node) -> bool {
     let is_known = |url: &str| agent.endpoints().iter().any(|known| known == url);
     !agent.is_following() && !renewed.urls().split(',').any(is_known)
 }
 
 /// Empties the mirrors if the cluster has removed this host. A restored cluster has not removed a host that it never
 /// knew, so that host keeps its values.
-async fn withdraw_if_removed(folder: &IdentityFolder, agent: &Agent, error: &Error) {
+async fn clear_mirrors_if_removed(folder: &IdentityFolder, agent: &Agent, error: &Error) {
     // Ask again, to tell a removal from a restore. With 0 as the time of the last write, the answer is `Denied` only if
     // the cluster still has the id that this host has recorded.
     let no_last_write = 0;
@@ -427,13 +425,13 @@ async fn withdraw_if_removed(folder: &IdentityFolder, agent: &Agent, error: &Err
     }
 }
 
-/// Waits for `delay`, and then for the rest of [`REPORT_PERIOD`] as long as all is well.
-async fn until_next_renewal(folder: &IdentityFolder, agent: &Agent, delay: Duration) {
-    let due = Instant::now() + REPORT_PERIOD;
+/// Waits for `delay`, and then for the rest of [`RENEWAL_INTERVAL`] as long as all is well.
+async fn wait_for_next_renewal(folder: &IdentityFolder, agent: &Agent, delay: Duration) {
+    let due = Instant::now() + RENEWAL_INTERVAL;
     sleep(delay).await;
     // The timer stands still while a machine is suspended. So also compare the certificate with the wall clock, and
     // renew as soon as half of its lifetime is over.
     while Instant::now() < due && agent.is_following() && !is_half_over(&folder.certificate()) {
-        sleep(TICK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

@@ -3,8 +3,7 @@
 //! They are the calls of [`cfgstore_join::local`], and run one at a time. A call goes on if `cfgctl` is interrupted.
 //! One that changes the host's role only prepares the *switch*, which is committed once the running server has stopped.
 //!
-//! The roles are those of a *single host* with a store of its own, a *member* that replicates a cluster's store, and an
-//! *agent* that has no store.
+//! A host is a *single host* with a store of its own, a member of a cluster, or an agent without a store.
 
 use std::time::Duration;
 
@@ -17,29 +16,28 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::settings::is_autostarted;
-use super::wording::refused;
-use super::{Host, Running, StopReason, join, leave};
-use crate::backups::{Backups, overview};
+use super::wording::{CommandError, request_error};
+use super::{Host, RunningServer, StopReason, join, leave};
+use crate::backups::{Backups, build_overview};
 
 /// The allowed lifetimes of a new cluster's certificates.
-const CERTIFICATE_SECS: std::ops::RangeInclusive<u64> = 10..=3_650 * 24 * 3_600;
+const CERTIFICATE_TTL_RANGE_SECS: std::ops::RangeInclusive<u64> = 10..=3_650 * 24 * 3_600;
 /// How long the call `role` waits for a member to become ready.
-const READY_WAIT: Duration = Duration::from_millis(500);
+const READY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The last step of a switch, which checks the store once more and commits the new files. It runs when the server has
 /// stopped, so no write comes between.
-pub(super) type Commit = Box<dyn FnOnce() -> Result<()>>;
+pub(super) type CommitFn = Box<dyn FnOnce() -> Result<()>>;
 
-fn parse<T: DeserializeOwned>(call: &LocalCall) -> Result<T> {
+fn parse_request<T: DeserializeOwned>(call: &LocalCall) -> Result<T> {
     // The parser's message could quote a token.
-    serde_json::from_slice(&call.body)
-        .map_err(|_| refused("the request is malformed; use a cfgctl of the server's version"))
+    serde_json::from_slice(&call.body).map_err(|_| CommandError::MalformedRequest.into())
 }
 
 /// Answers calls, and returns once one has prepared a switch.
 pub(super) async fn serve(
     host: &Host,
-    running: &Running,
+    running: &RunningServer,
     backups: Option<&Backups>,
     calls: &mut mpsc::Receiver<LocalCall>,
 ) -> StopReason {
@@ -49,9 +47,9 @@ pub(super) async fn serve(
             "join" | "leave" => Some(host.join_lock.lock().await),
             _ => None,
         };
-        let answer = answer(host, running, backups, &call, &mut commit).await;
+        let response = handle_call(host, running, backups, &call, &mut commit).await;
         // The caller may have been interrupted, so nobody may get this reply.
-        let _ = call.reply.send(answer.map_err(status_of));
+        let _ = call.reply.send(response.map_err(status_of));
         // A restore has committed its switch already, so it needs only a restart.
         if commit.is_some() || data_dir::is_pending(running.data_dir()) {
             break;
@@ -61,36 +59,36 @@ pub(super) async fn serve(
 }
 
 /// Carries out one call, and returns its response. If the call prepares a switch, its last step is stored in `commit`.
-async fn answer(
+async fn handle_call(
     host: &Host,
-    running: &Running,
+    running: &RunningServer,
     backups: Option<&Backups>,
     call: &LocalCall,
-    commit: &mut Option<Commit>,
+    commit: &mut Option<CommitFn>,
 ) -> Result<Value> {
     let mut changed = local::Changed::default();
     match call.name.as_str() {
-        "role" => return Ok(json!(role(host, running).await?)),
+        "role" => return Ok(json!(describe_role(host, running).await?)),
         "backups" => {
-            let overview = overview(&host.flags.backups, &host.data_dir, backups).await;
-            return serde_json::to_value(overview).map_err(refused);
+            let overview = build_overview(&host.flags.backups, &host.data_dir, backups).await;
+            return serde_json::to_value(overview).map_err(request_error);
         }
         "backup" => {
-            let backups = backups.ok_or_else(|| refused("this host has no store; run this on a member"))?;
-            let (file, is_confirmed) = backups.create().await.map_err(refused)?;
+            let backups = backups.ok_or(CommandError::NoStore)?;
+            let (file, is_confirmed) = backups.create_manual_backup().await.map_err(request_error)?;
             return Ok(json!({ "file": file.to_string_lossy(), "confirmed": is_confirmed }));
         }
-        "console/enable" => return super::console::change(host, running, Some(parse(call)?)).await,
-        "console/disable" => return super::console::change(host, running, None).await,
-        "restore" => restore(host, running).await?,
-        "create" => *commit = create(host, running, parse(call)?).await?,
-        "join" => *commit = join::prepare(host, parse(call)?, Some(running), &mut changed).await?,
-        "leave" => *commit = leave::prepare(host, parse(call)?, running, &mut changed).await?,
-        _ => {
-            return Err(refused(
-                "the server does not know this call; restart it after an upgrade",
-            ));
+        "console/enable" => {
+            return super::console::set_enabled(host, running, Some(parse_request(call)?)).await;
         }
+        "console/disable" => return super::console::set_enabled(host, running, None).await,
+        "restore" => commit_restore(host, running).await?,
+        "create" => *commit = prepare_create(host, running, parse_request(call)?).await?,
+        "join" => {
+            *commit = join::prepare_join(host, parse_request(call)?, Some(running), &mut changed).await?
+        }
+        "leave" => *commit = leave::prepare_leave(host, parse_request(call)?, running, &mut changed).await?,
+        _ => return Err(CommandError::UnknownCall.into()),
     }
 
     // The failure of an earlier switch no longer matters.
@@ -99,10 +97,10 @@ async fn answer(
 }
 
 /// Describes the host's present role and state.
-async fn role(host: &Host, running: &Running) -> Result<local::Role> {
+async fn describe_role(host: &Host, running: &RunningServer) -> Result<local::Role> {
     let is_ready = match running {
-        Running::Member(server) => tokio::time::timeout(READY_WAIT, server.ready()).await.is_ok(),
-        Running::Agent(agent) => agent.is_following(),
+        RunningServer::Member(server) => tokio::time::timeout(READY_TIMEOUT, server.ready()).await.is_ok(),
+        RunningServer::Agent(agent) => agent.is_following(),
     };
     let node = host.node()?;
     Ok(local::Role {
@@ -117,21 +115,22 @@ async fn role(host: &Host, running: &Running) -> Result<local::Role> {
 
 /// Prepares turning a single host into the first member of a new cluster, with the store that it has. Returns `None` if
 /// the host is a member at that address already.
-async fn create(host: &Host, running: &Running, request: local::Create) -> Result<Option<Commit>> {
+async fn prepare_create(
+    host: &Host,
+    running: &RunningServer,
+    request: local::Create,
+) -> Result<Option<CommitFn>> {
     if let Some(node) = host.node()? {
         // The command may be repeated.
         if node.address == Some(request.address) {
             return Ok(None);
         }
-        return Err(refused(
-            "this host already belongs to a cluster; add others to it with `cfgctl token create`. To change the \
-             address of its only member, run `cfgctl backup create` and `cfgctl backup restore --address ADDRESS --name NAME`",
-        ));
+        return Err(CommandError::AlreadyInCluster.into());
     }
-    if !CERTIFICATE_SECS.contains(&request.certificate_secs) {
-        return Err(refused("--certificate-ttl must be between 10s and 3650d"));
+    if !CERTIFICATE_TTL_RANGE_SECS.contains(&request.certificate_secs) {
+        return Err(CommandError::CertificateTtlOutOfRange.into());
     }
-    host.flags.check_for_joining().map_err(refused)?;
+    host.flags.check_for_joining().map_err(request_error)?;
     check_single_host(running)?;
 
     // Unless the administrator has confirmed it with `keep_users`, the store's users must not gain access to the new
@@ -160,7 +159,8 @@ async fn create(host: &Host, running: &Running, request: local::Create) -> Resul
         &Keychain::new(request.certificate_secs)?,
     )?;
     // The settings and the bound ports are dropped at once. Only their errors matter.
-    host.settings(Some(&folder.node()?)).map_err(refused)?;
+    host.build_settings(Some(&folder.node()?))
+        .map_err(request_error)?;
     enroll::bind(&request.address).await?;
 
     Ok(Some(Box::new(move || {
@@ -170,16 +170,14 @@ async fn create(host: &Host, running: &Running, request: local::Create) -> Resul
 }
 
 /// Commits the switch to the store that `cfgctl` has restored from a backup, if the server could start with it.
-async fn restore(host: &Host, running: &Running) -> Result<()> {
+async fn commit_restore(host: &Host, running: &RunningServer) -> Result<()> {
     let staged = Stage::Restore.path(&host.data_dir);
     let present = host.node()?;
     if present.is_none() && !running.has_no_peers() {
-        return Err(refused(
-            "flags choose this host's cluster; use `cfgctl snapshot restore`",
-        ));
+        return Err(CommandError::RestoreInManualCluster.into());
     }
     let restored = IdentityFolder::of_host(&staged).node().ok();
-    host.settings(restored.as_ref()).map_err(refused)?;
+    host.build_settings(restored.as_ref()).map_err(request_error)?;
 
     // Check that the restored member's ports are free, by binding them briefly. Skip that if the running member holds
     // the same ports.
@@ -194,28 +192,26 @@ async fn restore(host: &Host, running: &Running) -> Result<()> {
 
 /// Fails if the store could not become a cluster: it has peers already, has an alarm that blocks writes, or has clients
 /// that authentication would lock out.
-fn check_single_host(running: &Running) -> Result<()> {
-    let is_alone = |ctx: &Context| {
+fn check_single_host(running: &RunningServer) -> Result<()> {
+    let has_no_peers = |ctx: &Context| {
         ctx.member
             .members()
             .iter()
             .all(|member| member.peer_urls.is_empty())
     };
-    let Some(ctx) = running.context().filter(|ctx| is_alone(ctx)) else {
-        return Err(refused(
-            "this store belongs to a cluster that was set up with flags",
-        ));
+    let Some(ctx) = running.context().filter(|ctx| has_no_peers(ctx)) else {
+        return Err(CommandError::CreateInManualCluster.into());
     };
     let state = ctx.member.state();
     if !state.alarms().is_empty() {
-        return Err(refused("the store accepts no writes; see `cfgctl alarm list`"));
+        return Err(CommandError::StoreHasAlarm.into());
     }
     check_other_protocols(running)
 }
 
 /// Fails if a cluster would lock out the present clients of Consul's API, DNS or ZooKeeper's protocol. A cluster
 /// enables authentication, so those clients need a role or a user from a flag.
-pub(super) fn check_other_protocols(running: &Running) -> Result<()> {
+pub(super) fn check_other_protocols(running: &RunningServer) -> Result<()> {
     let Some(ctx) = running.context() else {
         return Ok(());
     };
@@ -230,12 +226,10 @@ pub(super) fn check_other_protocols(running: &Running) -> Result<()> {
         ("dns", "--service-role", service_role),
         ("zookeeper", "--zookeeper-user", zookeeper_user),
     ] {
-        if let Some(url) = running.listening(protocol).first()
+        if let Some(url) = running.listener_urls(protocol).first()
             && identity.is_none()
         {
-            return Err(refused(format!(
-                "a cluster requires authentication, which would lock out the clients of {url}; start cfgstored with {flag} first"
-            )));
+            return Err(CommandError::WouldLockOutClients { url, flag }.into());
         }
     }
     Ok(())

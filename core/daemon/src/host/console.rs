@@ -7,7 +7,7 @@
 
 use std::convert::Infallible;
 use std::fs;
-use std::io::ErrorKind::{AddrInUse, NotFound, PermissionDenied};
+use std::io::ErrorKind::NotFound;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
@@ -25,22 +25,22 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::{JoinSet, spawn_blocking};
 
-use super::wording::invalid;
-use super::{Host, LOG, Running};
+use super::wording::{ConsoleError, request_error_with_hint};
+use super::{Host, LOG, RunningServer};
 use crate::listeners::console::serve;
 use crate::listeners::sign_on::SingleSignOn;
 
-const SETTINGS: &str = "settings.json";
+const SETTINGS_FILE: &str = "settings.json";
 /// The default port on loopback, if a proxy in front of the console provides its TLS.
-const PORT_FOR_PROXY: u16 = 2390;
-const CHECK_PERIOD: Duration = Duration::from_secs(3);
+const DEFAULT_PORT_BEHIND_PROXY: u16 = 2390;
+const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
 
 type Result<T> = std::result::Result<T, Message>;
-pub(super) type Console = tokio::sync::Mutex<Serving>;
+pub(super) type Console = tokio::sync::Mutex<ConsoleState>;
 
 /// The state of the console's listener.
 #[derive(Default)]
-pub(super) struct Serving {
+pub(super) struct ConsoleState {
     /// The task that serves the port. The set has at most one, and aborts it when dropped.
     task: JoinSet<()>,
     /// The settings with which the task runs, or `None` while the console is closed.
@@ -50,13 +50,13 @@ pub(super) struct Serving {
 /// The settings whose change makes the console reopen.
 #[derive(PartialEq)]
 struct OpenConsole {
-    site: Website,
+    location: ConsoleAddress,
     has_sso: bool,
 }
 
 /// Where the console is served, according to settings that have been checked.
 #[derive(PartialEq)]
-struct Website {
+struct ConsoleAddress {
     /// The host name in the console's URL.
     name: String,
     /// The scheme, host and port of that URL.
@@ -66,13 +66,13 @@ struct Website {
     has_tls: bool,
 }
 
-fn failed(error: impl ToString) -> Message {
+fn to_message(error: impl ToString) -> Message {
     Message::new(error.to_string())
 }
 
 /// Checks the settings, and chooses the address to listen on if they name none.
-fn website_of(settings: &Settings, folder: &Path) -> Result<Website> {
-    let url = cfgstore_oidc::protected_url(&settings.url).map_err(failed)?;
+fn resolve_console_address(settings: &Settings, folder: &Path) -> Result<ConsoleAddress> {
+    let url = cfgstore_oidc::protected_url(&settings.url).map_err(to_message)?;
     let origin = url.origin().ascii_serialization();
     let name = url.host_str().unwrap_or_default().to_owned();
     let has_tls = settings.files.is_some();
@@ -86,25 +86,23 @@ fn website_of(settings: &Settings, folder: &Path) -> Result<Website> {
     let listen: SocketAddr = if let Some(chosen) = settings.listen {
         chosen
     } else if is_behind_proxy {
-        (Ipv4Addr::LOCALHOST, PORT_FOR_PROXY).into()
+        (Ipv4Addr::LOCALHOST, DEFAULT_PORT_BEHIND_PROXY).into()
     } else if name == "localhost" {
         (Ipv4Addr::LOCALHOST, address.client_port).into()
     } else {
-        // Listen on the IP address in the URL. `to_bind_again` may fall back to all interfaces, see `load`.
+        // Listen on the IP address in the URL. `to_bind_again` may fall back to all interfaces, see `load_settings`.
         let [for_clients, _for_peers] = address.to_bind_again(folder);
         for_clients
     };
 
     if url.as_str() != format!("{origin}/") || listen.port() == 0 {
-        return Err(cause!("the console needs a fixed port, and a URL without a path")
-            .hint("give it a host name or a port of its own"));
+        return Err(ConsoleError::UnusableUrl.into());
     }
     let protects_passwords = has_tls || listen.ip().is_loopback();
     if !protects_passwords && !settings.allows_plain_text {
-        let hint = "use 127.0.0.1, or add --allow-plain-text if that network is private";
-        return Err(cause!("{listen} would receive passwords in plain text").hint(hint));
+        return Err(ConsoleError::PlainTextPasswords { listen }.into());
     }
-    Ok(Website {
+    Ok(ConsoleAddress {
         name,
         origin,
         listen,
@@ -113,19 +111,15 @@ fn website_of(settings: &Settings, folder: &Path) -> Result<Website> {
 }
 
 async fn bind(address: SocketAddr) -> Result<TcpListener> {
-    TcpListener::bind(address).await.map_err(|error| {
-        cause!("cannot listen on {address}: {error}").hint(match error.kind() {
-            PermissionDenied => "use a port above 1023 in the URL, such as :2390, or use --behind-proxy",
-            AddrInUse => "stop the program that has the port, or give `cfgctl ui enable` another one",
-            _ => "give `cfgctl ui enable` an address of this host with --listen",
-        })
-    })
+    TcpListener::bind(address)
+        .await
+        .map_err(|error| ConsoleError::Bind { address, error }.into())
 }
 
 /// Returns the running member's handles, or fails unless people can log in there.
-fn member_with_logins(running: &Running) -> Result<(&cfgstore_server::Host, &Context)> {
-    let Running::Member(server) = running else {
-        return Err(cause!("an application host cannot serve the console").hint("enable it on a member"));
+fn require_member_with_auth(running: &RunningServer) -> Result<(&cfgstore_server::Host, &Context)> {
+    let RunningServer::Member(server) = running else {
+        return Err(ConsoleError::NotMember.into());
     };
     let (member, ctx) = server
         .host()
@@ -136,40 +130,37 @@ fn member_with_logins(running: &Running) -> Result<(&cfgstore_server::Host, &Con
     if has_tokens && member.is_auth_enabled() {
         return Ok((member, ctx));
     }
-    let hint = if !has_tokens {
-        "remove the empty --auth-token"
+    let error = if !has_tokens {
+        ConsoleError::TokensDisabled
     } else if ctx.config.peer_urls.is_empty() {
-        // Unlike `auth enable`, this command does not lock out a single host's programs.
-        ctx.unless_data_is_lost(
-            "run `sudo cfgctl cluster create --address 127.0.0.1`, with this host's own address if others will join",
-        )
+        ConsoleError::AuthDisabledOnSingleHost { ctx }
     } else {
-        "run `sudo cfgctl auth init`"
+        ConsoleError::AuthDisabledInCluster
     };
-    Err(cause!("nobody can log in, because authentication is off").hint(hint))
+    Err(error.into())
 }
 
 struct SavedConsole {
     settings: Settings,
     /// A problem with the certificate, if there is one. The console is served nevertheless.
-    certificate_flaw: Option<String>,
+    certificate_problem: Option<String>,
 }
 
 /// Reads the console's folder, or returns `None` if the console is not enabled. This blocks.
-fn load(folder: &Path) -> Result<Option<SavedConsole>> {
-    let settings: Settings = match fs::read(folder.join(SETTINGS)) {
+fn load_settings(folder: &Path) -> Result<Option<SavedConsole>> {
+    let settings: Settings = match fs::read(folder.join(SETTINGS_FILE)) {
         Err(error) if error.kind() == NotFound => return Ok(None),
         read => read
             .and_then(|json| Ok(serde_json::from_slice(&json)?))
-            .map_err(|error| cause!("cannot read {}/{SETTINGS}: {error}", folder.display()))?,
+            .map_err(|error| cause!("cannot read {}/{SETTINGS_FILE}: {error}", folder.display()))?,
     };
-    let site = website_of(&settings, folder)?;
+    let location = resolve_console_address(&settings, folder)?;
 
     // `track_absence` records in the folder whether this machine has the IP address. Early in a later boot, the network
-    // may not be up yet. The record then keeps `website_of` from falling back to all interfaces.
-    if !site.listen.ip().is_unspecified() {
+    // may not be up yet. The record then keeps `resolve_console_address` from falling back to all interfaces.
+    if !location.listen.ip().is_unspecified() {
         let address = Address {
-            host: site.listen.ip().to_string(),
+            host: location.listen.ip().to_string(),
             ..Address::default()
         };
         address.track_absence(folder);
@@ -178,17 +169,17 @@ fn load(folder: &Path) -> Result<Option<SavedConsole>> {
     // Without TLS, the files are empty and the result of this check is ignored.
     let files = KeyFiles::named(folder, "tls");
     let pem = [&files.cert_file, &files.key_file].map(|file| fs::read_to_string(file).unwrap_or_default());
-    let checked = files.check_for_browsers(&pem, &site.name);
-    let flaw = checked.unwrap_or_else(|error| Some(error.to_string()));
-    let certificate_flaw = if site.has_tls { flaw } else { None };
+    let checked = files.check_for_browsers(&pem, &location.name);
+    let problem = checked.unwrap_or_else(|error| Some(error.to_string()));
+    let certificate_problem = if location.has_tls { problem } else { None };
     Ok(Some(SavedConsole {
         settings,
-        certificate_flaw,
+        certificate_problem,
     }))
 }
 
 /// Writes the console's folder, or removes it if there is no request to enable the console. This blocks.
-fn save(folder: &Path, request: Option<Enable>) -> std::io::Result<()> {
+fn save_settings(folder: &Path, request: Option<Enable>) -> std::io::Result<()> {
     let Some(Enable { settings, pem, .. }) = request else {
         if folder.exists() {
             fs::remove_dir_all(folder)?;
@@ -198,7 +189,7 @@ fn save(folder: &Path, request: Option<Enable>) -> std::io::Result<()> {
 
     let files = KeyFiles::named(folder, "tls");
     let json = json!(settings).to_string();
-    let paths = [files.cert_file, files.key_file, folder.join(SETTINGS)];
+    let paths = [files.cert_file, files.key_file, folder.join(SETTINGS_FILE)];
     // `pem` has the certificate and the key, in the order of `paths`.
     let contents = paths.iter().zip(pem.iter().chain([&json]));
     cfgstore_os::create_dirs(folder, 0o700)?;
@@ -206,17 +197,17 @@ fn save(folder: &Path, request: Option<Enable>) -> std::io::Result<()> {
         .map_err(|(_path, error)| error)
 }
 
-impl Serving {
+impl ConsoleState {
     async fn close(&mut self) {
         self.open = None;
         self.task.shutdown().await;
     }
 
     /// Applies the saved settings as far as possible, and reports any problem in the log and the status.
-    async fn refresh(&mut self, host: &Host, running: &Running) -> Result<()> {
+    async fn refresh(&mut self, host: &Host, running: &RunningServer) -> Result<()> {
         let mut command = "sudo cfgctl ui enable URL …".to_owned();
-        let result = self.follow_settings(host, running, &mut command).await;
-        let url = self.open.as_ref().map(|open| open.site.origin.clone());
+        let result = self.apply_saved_settings(host, running, &mut command).await;
+        let url = self.open.as_ref().map(|open| open.location.origin.clone());
         host.supervisor.console_url.send_replace(url);
 
         // A problem without a remedy of its own is solved by enabling the console again.
@@ -239,23 +230,28 @@ impl Serving {
 
     /// Opens, reopens or closes the console as its folder says. It may return an error although the console is open.
     /// `command` is set to the command line that enabled the console, for use in a remedy.
-    async fn follow_settings(&mut self, host: &Host, running: &Running, command: &mut String) -> Result<()> {
+    async fn apply_saved_settings(
+        &mut self,
+        host: &Host,
+        running: &RunningServer,
+        command: &mut String,
+    ) -> Result<()> {
         let folder = host.data_dir.join(CONSOLE);
         let loaded_folder = folder.clone();
-        let Some(saved) = spawn_blocking(move || load(&loaded_folder))
+        let Some(saved) = spawn_blocking(move || load_settings(&loaded_folder))
             .await
-            .map_err(failed)??
+            .map_err(to_message)??
         else {
             self.close().await;
-            if host.flags.oidc.is_set() && running.listening("console").is_empty() {
-                return Err(cause!("single sign-on is set up, but the console is off"));
+            if host.flags.oidc.is_set() && running.listener_urls("console").is_empty() {
+                return Err(ConsoleError::SsoWithoutConsole.into());
             }
             return Ok(());
         };
         command.clone_from(&saved.settings.command);
-        let (member, _) = member_with_logins(running)?;
+        let (member, _) = require_member_with_auth(running)?;
         let mut wanted = OpenConsole {
-            site: website_of(&saved.settings, &folder)?,
+            location: resolve_console_address(&saved.settings, &folder)?,
             has_sso: host.flags.oidc.is_set(),
         };
 
@@ -271,8 +267,10 @@ impl Serving {
         }
 
         // The console is open. Report the problems that did not prevent that.
-        sso.map_err(|error| failed(error).hint("correct that flag of cfgstored, or its file"))?;
-        saved.certificate_flaw.map_or(Ok(()), |flaw| Err(failed(flaw)))
+        sso.map_err(|error| to_message(error).hint("correct that flag of cfgstored, or its file"))?;
+        saved
+            .certificate_problem
+            .map_or(Ok(()), |problem| Err(to_message(problem)))
     }
 
     async fn reopen(
@@ -283,8 +281,8 @@ impl Serving {
         sso: Option<SingleSignOn>,
     ) -> Result<()> {
         self.close().await;
-        let site = &wanted.site;
-        let page = Arc::new(Page::load().map_err(failed)?);
+        let location = &wanted.location;
+        let page = Arc::new(Page::load().map_err(to_message)?);
 
         // If both the port and the certificate fail, the port's error is reported.
         let tls_settings = ServerSettings {
@@ -292,16 +290,18 @@ impl Serving {
             protocol: member.config().client_tls.settings.protocol.clone(),
             ..ServerSettings::default()
         };
-        let tls = site.has_tls.then(|| ServerTls::start("console", tls_settings));
-        let listener = bind(site.listen).await?;
-        let socket = member.adopt(listener, tls.transpose().map_err(failed)?);
+        let tls = location
+            .has_tls
+            .then(|| ServerTls::start("console", tls_settings));
+        let listener = bind(location.listen).await?;
+        let socket = member.adopt(listener, tls.transpose().map_err(to_message)?);
 
-        let transport = if site.has_tls {
+        let transport = if location.has_tls {
             Transport::Tls
         } else {
             Transport::Loopback {
-                other_hosts: vec![site.name.clone(), site.listen.ip().to_string()],
-                public_origin: Some(site.origin.clone()),
+                other_hosts: vec![location.name.clone(), location.listen.ip().to_string()],
+                public_origin: Some(location.origin.clone()),
             }
         };
         self.task
@@ -311,43 +311,48 @@ impl Serving {
     }
 
     /// Fails unless the console could open as requested, and says who could log in to it. It changes nothing.
-    async fn check(&self, host: &Host, running: &Running, request: &Enable) -> Result<Enabled> {
+    async fn check_enable_request(
+        &self,
+        host: &Host,
+        running: &RunningServer,
+        request: &Enable,
+    ) -> Result<Enabled> {
         let folder = host.data_dir.join(CONSOLE);
-        let site = website_of(&request.settings, &folder)?;
+        let location = resolve_console_address(&request.settings, &folder)?;
         if let Some(files) = &request.settings.files {
             let [cert_file, key_file] = files.clone().map(Into::into);
-            let checked = KeyFiles { cert_file, key_file }.check_for_browsers(&request.pem, &site.name);
-            checked.map_err(failed)?;
+            let checked = KeyFiles { cert_file, key_file }.check_for_browsers(&request.pem, &location.name);
+            checked.map_err(to_message)?;
         }
-        Page::load().map_err(failed)?;
-        let (_, ctx) = member_with_logins(running)?;
+        Page::load().map_err(to_message)?;
+        let (_, ctx) = require_member_with_auth(running)?;
         let state = ctx.member.state();
 
         // If the console has this port itself, only the IP address can be tried, with any free port.
         let holds_port =
-            (self.open.as_ref()).is_some_and(|open| open.site.listen.port() == site.listen.port());
+            (self.open.as_ref()).is_some_and(|open| open.location.listen.port() == location.listen.port());
         let trial_address = if holds_port {
-            (site.listen.ip(), 0).into()
+            (location.listen.ip(), 0).into()
         } else {
-            site.listen
+            location.listen
         };
         bind(trial_address).await?;
 
-        let people = || {
+        let password_users = || {
             state
                 .auth()
                 .users()
                 .filter(|(_, user)| user.password_hash.is_some())
         };
-        let administrators: Vec<String> = people()
+        let administrators: Vec<String> = password_users()
             .filter(|(_, user)| user.has_role(ROOT))
             .map(|(name, _)| name.into())
             .collect();
         // Administrators repeat `cfgctl ui enable` to renew a certificate. If the console is already in use, that must
         // not ask for a new administrator, because the team may have deleted that user on purpose.
-        let is_in_use = folder.exists() && people().count() > 0;
+        let is_in_use = folder.exists() && password_users().count() > 0;
         Ok(Enabled {
-            listen: site.listen,
+            listen: location.listen,
             needs_administrator: administrators.is_empty() && !host.flags.oidc.is_set() && !is_in_use,
             administrators,
             warning: None,
@@ -356,22 +361,22 @@ impl Serving {
 }
 
 /// Refreshes the console periodically, so that it also opens when a port or a file becomes usable later.
-pub(super) async fn maintain(host: &Host, running: &Running) -> Infallible {
-    let Running::Member(server) = running else {
+pub(super) async fn refresh_periodically(host: &Host, running: &RunningServer) -> Infallible {
+    let RunningServer::Member(server) = running else {
         return std::future::pending().await;
     };
     // Until the log is applied, authentication may seem to be off.
-    let _ = tokio::time::timeout(CHECK_PERIOD, server.ready()).await;
+    let _ = tokio::time::timeout(REFRESH_INTERVAL, server.ready()).await;
     let mut refreshes = host.supervisor.console.subscribe();
     loop {
-        let is_well = host.console.lock().await.refresh(host, running).await.is_ok();
+        let is_healthy = host.console.lock().await.refresh(host, running).await.is_ok();
         // Every refresh signals this channel. Ignore the signal of the one above.
         refreshes.mark_unchanged();
         // A console that is off needs no checks until a command has refreshed it.
-        if is_well && host.console.lock().await.open.is_none() {
+        if is_healthy && host.console.lock().await.open.is_none() {
             let _ = refreshes.changed().await;
         }
-        tokio::time::sleep(CHECK_PERIOD).await;
+        tokio::time::sleep(REFRESH_INTERVAL).await;
     }
 }
 
@@ -382,31 +387,36 @@ pub(super) async fn close(host: &Host) {
 
 /// Enables the console as requested, or disables it if `request` is `None`. The answer to disabling names any console
 /// that `--listen-console-urls` keeps open.
-pub(super) async fn change(
+pub(super) async fn set_enabled(
     host: &Host,
-    running: &Running,
+    running: &RunningServer,
     request: Option<Enable>,
 ) -> cfgstore_client::Result<Value> {
-    let mut serving = host.console.lock().await;
-    let url_of_flags = running.listening("console").first();
-    let mut answer = json!({ "enabled": url_of_flags.is_some(), "url": url_of_flags });
+    let mut console = host.console.lock().await;
+    let url_from_flags = running.listener_urls("console").first();
+    let mut response = json!({ "enabled": url_from_flags.is_some(), "url": url_from_flags });
     if let Some(request) = &request {
-        answer = json!(serving.check(host, running, request).await.map_err(invalid)?);
+        response = json!(
+            console
+                .check_enable_request(host, running, request)
+                .await
+                .map_err(request_error_with_hint)?
+        );
         if request.dry_run {
-            return Ok(answer);
+            return Ok(response);
         }
     }
 
     let folder = host.data_dir.join(CONSOLE);
     let enables = request.is_some();
-    let saved = async { spawn_blocking(move || save(&folder, request)).await? }.await;
-    saved.map_err(|error| invalid(cause!("cannot save the console's settings: {error}")))?;
+    let saved = async { spawn_blocking(move || save_settings(&folder, request)).await? }.await;
+    saved.map_err(|error| request_error_with_hint(cause!("cannot save the console's settings: {error}")))?;
 
     // A problem fails the command only if the console should be open and is not.
-    match serving.refresh(host, running).await {
-        Err(problem) if enables && serving.open.is_none() => return Err(invalid(problem)),
-        Err(problem) if enables => answer["warning"] = problem.to_string().into(),
+    match console.refresh(host, running).await {
+        Err(problem) if enables && console.open.is_none() => return Err(request_error_with_hint(problem)),
+        Err(problem) if enables => response["warning"] = problem.to_string().into(),
         _ => {}
     }
-    Ok(answer)
+    Ok(response)
 }

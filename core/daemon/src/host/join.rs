@@ -1,16 +1,15 @@
 //! Makes this machine match a join token: its cluster, the members' addresses, its role and its rights.
 //!
-//! The token comes from `cfgctl join`, or from the server's environment, in which case the machine *joins by itself*.
+//! The token comes from `cfgctl join`, or from the server's environment, in which case the join is *automatic*.
 //! The role is that of a member, which replicates the store, or of an application host, which only runs an agent. A
 //! [`Node`] is the machine's own record of its identity in a cluster.
 //!
 //! A machine that the token's cluster does not know *enrolls* with a new identity, and one that it knows *updates* its
-//! identity. Both are prepared while the old server still runs, and return the [`Commit`] that switches to the new
+//! identity. Both are prepared while the old server still runs, and return the [`CommitFn`] that switches to the new
 //! files.
 //!
-//! A join token fixes the role and the rights. To *set aside* a store is to move its files to a folder `set-aside/`. An
-//! *ephemeral* identity is one that the cluster may forget when its machine is gone. A *site* is a directory of PHP
-//! scripts that is *linked* to an environment, from which it gets its variables.
+//! To *set aside* a store is to move its files to a folder `set-aside/`. An *ephemeral* identity is one that the
+//! cluster may forget when its machine is gone.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,17 +24,17 @@ use cfgstore_os::data_dir::{self, Replace, Stage};
 use cfgstore_server::{Context, host_name, needs_of_programs};
 use cfgstore_store::{Range, Record, State};
 
-use super::automatic::id_of_environment_token;
-use super::commands::{Commit, check_other_protocols};
+use super::automatic::environment_token_id;
+use super::commands::{CommitFn, check_other_protocols};
 use super::settings::Settings;
-use super::wording::{JoinRefusal, JoinWarning, invalid, refused};
-use super::{Host, Running};
+use super::wording::{JoinError, JoinWarning, request_error, request_error_with_hint};
+use super::{Host, RunningServer};
 
 /// Names the kinds of data in a host's own store that joining would set aside, or returns `None` if it has none.
 ///
 /// Registered services do not count, because the host registers them again. Roles do not count either: the roles that
 /// the host's `--local-access` rules need come with the token.
-pub(super) fn own_content(state: &State) -> Option<String> {
+pub(super) fn describe_store_content(state: &State) -> Option<String> {
     // As in etcd, a range from and to a zero byte covers all keys.
     let all_keys = Range {
         key: "\0".into(),
@@ -88,7 +87,7 @@ impl ClusterRelation {
 }
 
 /// Asks the token's cluster whether it has issued this machine's certificate and still knows the machine.
-pub(super) async fn relation(
+pub(super) async fn query_cluster_relation(
     folder: &IdentityFolder,
     node: &Node,
     cluster: &Cluster,
@@ -96,7 +95,7 @@ pub(super) async fn relation(
     if !cluster.has_issued(folder).await? {
         return Ok(ClusterRelation {
             is_foreign: true,
-            record: Err(refused("it has another CA")),
+            record: Err(request_error("it has another CA")),
         });
     }
     let record = match enroll::check(folder, cluster.endpoints()).await {
@@ -115,10 +114,10 @@ pub(super) async fn relation(
 }
 
 /// One attempt to follow a token.
-struct Joining<'a> {
+struct JoinAttempt<'a> {
     host: &'a Host,
-    /// The server that got the command, or `None` if the host joins by itself.
-    running: Option<&'a Running>,
+    /// The server that got the command, or `None` if the host joins automatically.
+    running: Option<&'a RunningServer>,
     request: Join,
     token: Token,
     /// The token's cluster.
@@ -129,18 +128,18 @@ struct Joining<'a> {
 }
 
 /// Carries out a join up to the switch of files. Returns the step that completes it, or `None` if the server need not
-/// restart. `running` is `None` if the host joins by itself. `changed` collects the warnings and the changed roles.
-pub(super) async fn prepare(
+/// restart. `running` is `None` if the host joins automatically. `changed` collects the warnings and the changed roles.
+pub(super) async fn prepare_join(
     host: &Host,
     request: Join,
-    running: Option<&Running>,
+    running: Option<&RunningServer>,
     changed: &mut Changed,
-) -> Result<Option<Commit>> {
+) -> Result<Option<CommitFn>> {
     let token = request.checked_token()?;
-    host.flags.check_for_joining().map_err(refused)?;
-    let joining = Joining {
+    host.flags.check_for_joining().map_err(request_error)?;
+    let attempt = JoinAttempt {
         cluster: enroll::discover(&token).await?,
-        environment_token: id_of_environment_token().unwrap_or_default(),
+        environment_token: environment_token_id().unwrap_or_default(),
         host,
         running,
         request,
@@ -148,25 +147,25 @@ pub(super) async fn prepare(
     };
     match host.node()? {
         // A machine without an identity has no previous name or address to inherit.
-        None => joining.enroll_with_keys(None).await.map(Some),
-        Some(node) => joining.join_again(node, changed).await,
+        None => attempt.enroll_keeping_data_keys(None).await.map(Some),
+        Some(node) => attempt.join_again(node, changed).await,
     }
 }
 
-impl Joining<'_> {
-    fn joins_by_itself(&self) -> bool {
+impl JoinAttempt<'_> {
+    fn is_automatic(&self) -> bool {
         self.running.is_none()
     }
 
     /// Returns the member that runs on this machine, if there is one.
     fn running_member(&self) -> Option<&Arc<Context>> {
-        self.running.and_then(Running::context)
+        self.running.and_then(RunningServer::context)
     }
 
     /// Follows the token on a machine that has an identity already. It updates that identity if the cluster knows it
     /// and the name stays, and otherwise enrolls with a new one.
-    async fn join_again(&self, node: Node, changed: &mut Changed) -> Result<Option<Commit>> {
-        let relation = self.relation(&node).await?;
+    async fn join_again(&self, node: Node, changed: &mut Changed) -> Result<Option<CommitFn>> {
+        let relation = self.query_cluster_relation(&node).await?;
         let is_related = relation.is_related();
         let ClusterRelation { is_foreign, record } = relation;
         let working_member = self.running_member().filter(|ctx| ctx.member.is_current());
@@ -176,7 +175,7 @@ impl Joining<'_> {
         let must_leave = !is_related && working_member.is_some_and(|ctx| ctx.member.members().len() > 1);
         if is_foreign && (must_leave || !self.request.set_aside) {
             let endpoints = self.cluster.endpoints();
-            return Err(JoinRefusal::OtherCluster {
+            return Err(JoinError::OtherCluster {
                 endpoints,
                 node: &node,
                 must_leave,
@@ -203,7 +202,7 @@ impl Joining<'_> {
         match record {
             Ok(record) if !is_renamed => return self.update_or_enroll(&node, record, changed).await,
             // Without a command, a machine that the cluster has removed must not come back under a new identity.
-            Err(error) if self.joins_by_itself() && !self.host.may_return(&node, error.kind) => {
+            Err(error) if self.is_automatic() && !self.host.may_rejoin(&node, error.kind) => {
                 return Err(error);
             }
             _ => {}
@@ -211,10 +210,13 @@ impl Joining<'_> {
 
         // The machine needs a new identity.
         if self.request.keep_rights {
-            return Err(JoinRefusal::NoRightsToKeep.into());
+            return Err(JoinError::NoRightsToKeep.into());
         }
         if is_related {
-            return self.enroll_with_keys(if_permanent(&node)).await.map(Some);
+            return self
+                .enroll_keeping_data_keys(unless_ephemeral(&node))
+                .await
+                .map(Some);
         }
         // In an unrelated cluster, the machine keeps neither its name nor the console that the old administrator
         // enabled.
@@ -229,8 +231,8 @@ impl Joining<'_> {
         node: &Node,
         record: pb::Enrolled,
         changed: &mut Changed,
-    ) -> Result<Option<Commit>> {
-        let error = match self.update(node.clone(), record, changed).await {
+    ) -> Result<Option<CommitFn>> {
+        let error = match self.update_identity(node.clone(), record, changed).await {
             Ok(commit) => return Ok(commit),
             Err(error) => error,
         };
@@ -238,26 +240,26 @@ impl Joining<'_> {
         // The cluster answers `Conflict` if a token would change a known machine without a command. This disk may be a
         // clone of another machine's, and must not change that machine's identity. So it enrolls with a new identity.
         // If the old one is no longer used, the cluster forgets it.
-        if self.joins_by_itself() && error.kind == ErrorKind::Conflict {
+        if self.is_automatic() && error.kind == ErrorKind::Conflict {
             return self.enroll(None).await.map(Some);
         }
-        // A removed member's record is deleted shortly after the removal, possibly between `relation` and `update`. If
-        // a second look confirms that the record is gone, enroll anew.
-        if !self.joins_by_itself() && enroll::is_unregistered(&error) {
-            let record = enroll::check(&self.host.folder(), self.cluster.endpoints()).await;
+        // A removed member's record is deleted shortly after the removal, possibly between `query_cluster_relation` and
+        // `update_identity`. If a second look confirms that the record is gone, enroll anew.
+        if !self.is_automatic() && enroll::is_unregistered(&error) {
+            let record = enroll::check(&self.host.identity_folder(), self.cluster.endpoints()).await;
             if record.as_ref().is_err_and(enroll::is_unregistered) {
-                return self.enroll(if_permanent(node)).await.map(Some);
+                return self.enroll(unless_ephemeral(node)).await.map(Some);
             }
         }
         Err(error)
     }
 
-    /// Calls [`relation`], and corrects one wrong diagnosis. If members have swapped or changed their addresses, they
-    /// fail each other's TLS checks, and the member's own cluster looks foreign. For a member whose token is from its
-    /// own CA, this reports the real problem: the cluster has no majority.
-    async fn relation(&self, node: &Node) -> Result<ClusterRelation> {
-        let folder = self.host.folder();
-        let found = relation(&folder, node, &self.cluster).await;
+    /// Calls [`query_cluster_relation`], and corrects one wrong diagnosis. If members have swapped or changed their
+    /// addresses, they fail each other's TLS checks, and the member's own cluster looks foreign. For a member whose
+    /// token is from its own CA, this reports the real problem: the cluster has no majority.
+    async fn query_cluster_relation(&self, node: &Node) -> Result<ClusterRelation> {
+        let folder = self.host.identity_folder();
+        let found = query_cluster_relation(&folder, node, &self.cluster).await;
         let is_cut_off = self.running_member().is_some_and(|ctx| !ctx.member.is_current());
         if node.kind != Kind::Member || self.request.set_aside || !folder.trusts(&self.token) {
             return found;
@@ -266,7 +268,7 @@ impl Joining<'_> {
         // From here on, this is a member with a token from its own CA.
         let endpoints = self.cluster.endpoints();
         if found.as_ref().is_err_and(|error| error.kind == ErrorKind::Tls) {
-            return Err(JoinRefusal::NoMajority { endpoints }.into());
+            return Err(JoinError::NoMajority { endpoints }.into());
         }
         // A member at a new address can still win an election, although the others cannot reach it. So check its
         // address too, even if it does not seem cut off.
@@ -276,14 +278,14 @@ impl Joining<'_> {
         }
         let relation = found.map_err(|error| error.with_hint(enroll::MAJORITY_HAS_MOVED))?;
         if relation.is_foreign && !relation.is_related() {
-            return Err(JoinRefusal::NoMajority { endpoints }.into());
+            return Err(JoinError::NoMajority { endpoints }.into());
         }
         Ok(relation)
     }
 
     /// Returns where a member is to listen, or `None` if the token is not for a member. If the request names no address
     /// or no host, that comes from the `present` address, or else from this machine's connection to the cluster.
-    fn address(&self, present: Option<&Address>) -> Result<Option<Address>> {
+    fn member_address(&self, present: Option<&Address>) -> Result<Option<Address>> {
         let chosen = self.request.address.as_ref().or(present);
         let mut address = chosen.cloned().unwrap_or_default();
         if address.host.is_empty() {
@@ -300,7 +302,7 @@ impl Joining<'_> {
     /// before they admit it, which they cannot while the running member occupies those ports.
     async fn check_startable(&self, desired: &Node) -> Result<bool> {
         if let (Kind::Host, Some(flag)) = (desired.kind, self.host.flags.listener_of_members()) {
-            return Err(JoinRefusal::FlagOfMembers { flag }.into());
+            return Err(JoinError::MemberOnlyFlag { flag }.into());
         }
         if let Some(running) = self.running {
             check_other_protocols(running)?;
@@ -309,7 +311,7 @@ impl Joining<'_> {
         // The cluster changes first. With a full disk here, it would keep a role or rights that this machine cannot
         // record.
         data_dir::check_room(&self.host.data_dir)?;
-        self.host.settings(Some(desired)).map_err(refused)?;
+        self.host.build_settings(Some(desired)).map_err(request_error)?;
 
         // The running member may itself hold the wanted ports.
         let present_address = self.host.node()?.and_then(|node| node.address);
@@ -321,30 +323,30 @@ impl Joining<'_> {
         }
         // The ports cannot be probed, so at least make sure that a new address leads to this machine.
         if present_address != *wanted && !wanted.is_local() && !wanted.is_forwarded_here().await {
-            return Err(JoinRefusal::ForeignAddress { host: &wanted.host }.into());
+            return Err(JoinError::ForeignAddress { host: &wanted.host }.into());
         }
         Ok(false)
     }
 
     /// Registers a new identity, by default with the name and address of the `previous` one.
-    async fn enroll(&self, previous: Option<&Node>) -> Result<Commit> {
+    async fn enroll(&self, previous: Option<&Node>) -> Result<CommitFn> {
         // A single host has a store of its own, but no identity. Its content is lost unless it is empty or set aside.
         let single_host = self.running_member().filter(|ctx| ctx.config.node.is_none());
-        let guarded_store = match single_host {
-            Some(ctx) if !self.request.set_aside => Some(GuardedStore::of(ctx)),
+        let store_to_check = match single_host {
+            Some(ctx) if !self.request.set_aside => Some(SingleHostStore::of(ctx)),
             _ => None,
         };
-        if let Some(store) = &guarded_store {
+        if let Some(store) = &store_to_check {
             store.check_empty()?;
         }
 
         let desired = self.new_identity(previous)?;
         let can_probe_ports = self.check_startable(&desired).await?;
         // The cluster is told which rights the local programs need, so that working sites keep them. That is skipped
-        // for a new machine, which has no such sites, and for one that joins by itself, which must follow its token in
-        // any case.
-        let program_needs = match self.host.node()? {
-            Some(node) if !self.joins_by_itself() => self.describe_programs(&node)?,
+        // for a new machine, which has no such sites, and for one that joins automatically, which must follow its token
+        // in any case.
+        let required_rights = match self.host.node()? {
+            Some(node) if !self.is_automatic() => self.required_rights(&node)?,
             _ => pb::JoinRequest::default(),
         };
         let staged = data_dir::stage(&self.host.data_dir, Stage::Join)?;
@@ -353,14 +355,14 @@ impl Joining<'_> {
                 &IdentityFolder::of_host(&staged),
                 desired,
                 can_probe_ports,
-                &program_needs,
+                &required_rights,
             )
             .await?;
 
         let paths_of_single_host = single_host.map(|ctx| ctx.config.paths());
         Ok(Box::new(move || {
             // The store may have been written to until the server stopped.
-            if let Some(store) = &guarded_store {
+            if let Some(store) = &store_to_check {
                 store.check_empty()?;
             }
             // The sites of a single host keep their saved values until the cluster has their environments.
@@ -369,11 +371,11 @@ impl Joining<'_> {
                 .flat_map(cfgstore_link_fallback::SavedFolder::all)
             {
                 folder.bring_along().map_err(|error| {
-                    refused(format!("cannot keep the values of the linked sites: {error}"))
+                    request_error(format!("cannot keep the values of the linked sites: {error}"))
                 })?;
             }
             data_dir::commit(&staged, Replace::Store)?;
-            if let Some(store) = &guarded_store {
+            if let Some(store) = &store_to_check {
                 store.discard_if_unused();
             }
             Ok(())
@@ -388,25 +390,25 @@ impl Joining<'_> {
         Ok(Node {
             kind: self.token.kind,
             name,
-            address: self.address(previous_address.filter(|address| address.is_local()))?,
+            address: self.member_address(previous_address.filter(|address| address.is_local()))?,
             // This is a placeholder, because an agent's settings need some member. The response has the real ones.
             members: vec![Address {
                 host: self.cluster.own_ip.to_string(),
                 ..Address::default()
             }],
-            is_ephemeral: self.joins_by_itself() && self.token.kind == Kind::Host,
+            is_ephemeral: self.is_automatic() && self.token.kind == Kind::Host,
             environment_token: self.environment_token.clone(),
             ..Node::default()
         })
     }
 
-    /// Like [`Joining::enroll`], but an application host that joins by itself keeps the keys that decrypt its secrets,
-    /// because a restored cluster may lack them. The agent drops them once a member reports that it has no permission
-    /// for them.
-    async fn enroll_with_keys(&self, previous: Option<&Node>) -> Result<Commit> {
+    /// Like [`JoinAttempt::enroll`], but an application host that joins automatically keeps the keys that decrypt its
+    /// secrets, because a restored cluster may lack them. The agent drops them once a member reports that it has no
+    /// permission for them.
+    async fn enroll_keeping_data_keys(&self, previous: Option<&Node>) -> Result<CommitFn> {
         let commit = self.enroll(previous).await?;
         let dir = &self.host.data_dir;
-        if self.joins_by_itself()
+        if self.is_automatic()
             && self.token.kind == Kind::Host
             && let Ok(keys) = std::fs::read(dir.join(data_dir::LAST_KEYS))
         {
@@ -418,14 +420,14 @@ impl Joining<'_> {
     }
 
     /// Returns the part of a request that describes what runs on this machine, and so which rights it needs.
-    fn describe_programs(&self, node: &Node) -> Result<pb::JoinRequest> {
-        let needs = match self.host.settings(Some(node)).map_err(refused)? {
+    fn required_rights(&self, node: &Node) -> Result<pb::JoinRequest> {
+        let needs = match self.host.build_settings(Some(node)).map_err(request_error)? {
             Settings::Member(config, _) => needs_of_programs(&config.host),
             Settings::Agent(config, _) => needs_of_programs(&config.host),
         };
-        let (rule_roles, linked_environments) = needs.map_err(refused)?;
+        let (rule_roles, linked_environments) = needs.map_err(request_error)?;
         Ok(pb::JoinRequest {
-            member_id: self.running.map_or(0, Running::member_id),
+            member_id: self.running.map_or(0, RunningServer::member_id),
             rule_roles,
             linked_environments,
             ..Default::default()
@@ -434,21 +436,21 @@ impl Joining<'_> {
 
     /// Changes an identity that the cluster knows. `record` is the cluster's present record of it. Returns `None` if
     /// the server need not restart.
-    async fn update(
+    async fn update_identity(
         &self,
         node: Node,
         record: pb::Enrolled,
         changed: &mut Changed,
-    ) -> Result<Option<Commit>> {
-        let folder = self.host.folder();
-        let is_following = self.running.is_some_and(Running::is_following);
+    ) -> Result<Option<CommitFn>> {
+        let folder = self.host.identity_folder();
+        let is_following = self.running.is_some_and(RunningServer::is_following);
         let desired = self.updated_identity(&node, &record)?;
         self.check_lost_address(&node, &desired).await?;
         // Demoting one of three members leaves a cluster that tolerates no failure. It needs confirmation, because it
         // is easy to paste the wrong token, or to run one command on every machine.
         let is_demoted = node.kind == Kind::Member && desired.kind == Kind::Host;
         if is_demoted && record.members.len() == 3 && !self.request.set_aside {
-            return Err(JoinRefusal::MemberStillNeeded { name: &node.name }.into());
+            return Err(JoinError::MemberStillNeeded { name: &node.name }.into());
         }
 
         // Only a member has an address, so equal addresses also mean equal roles (member or application host). A member
@@ -462,8 +464,8 @@ impl Joining<'_> {
         {
             enrolled = new_record;
         }
-        changed.granted = roles_only_in(&enrolled, &record);
-        changed.revoked = roles_only_in(&record, &enrolled);
+        changed.granted = role_difference(&enrolled, &record);
+        changed.revoked = role_difference(&record, &enrolled);
 
         // A new role needs a new store. So does a member that the cluster adds anew, which shows in the response: only
         // a joining member gets the keychain with the cluster's CA.
@@ -503,7 +505,7 @@ impl Joining<'_> {
         };
         if !self.request.keep_rights {
             desired.kind = self.token.kind;
-            desired.address = self.address(node.address.as_ref())?;
+            desired.address = self.member_address(node.address.as_ref())?;
             desired.is_ephemeral &= desired.kind == Kind::Host;
         }
         Ok(desired)
@@ -518,41 +520,43 @@ impl Joining<'_> {
         changed: &mut Changed,
     ) -> Result<Option<pb::Enrolled>> {
         let can_probe_ports = self.check_startable(desired).await?;
-        let program_needs = self.describe_programs(node)?;
+        let required_rights = self.required_rights(node)?;
         // The request goes to the other members first, and to this member's old address last.
         let at_old_address = Node {
             address: node.address.clone(),
             ..desired.clone()
         };
         let members = at_old_address.others_first();
-        // In this request, `is_ephemeral` has another meaning: the machine joins by itself, without a command. The
+        // In this request, `is_ephemeral` has another meaning: the machine joins automatically, without a command. The
         // cluster then refuses any change to the identity.
-        let asked = Node {
-            is_ephemeral: self.joins_by_itself(),
+        let requested_node = Node {
+            is_ephemeral: self.is_automatic(),
             ..desired.clone()
         };
-        let folder = self.host.folder();
+        let folder = self.host.identity_folder();
         let is_registered = true;
-        let answer = (self.cluster)
+        let response = (self.cluster)
             .use_token(
                 &folder,
-                &asked,
+                &requested_node,
                 members,
                 can_probe_ports,
-                (&program_needs, is_registered),
+                (&required_rights, is_registered),
             )
             .await;
 
         let keeps_role = desired.address == node.address;
-        let warning = match answer {
+        let warning = match response {
             Ok(enrolled) => return Ok(Some(enrolled)),
             Err(error) if error.kind == ErrorKind::Unsupported => {
-                if !keeps_role || self.joins_by_itself() {
-                    return Err(JoinRefusal::MembersTooOld.into());
+                if !keeps_role || self.is_automatic() {
+                    return Err(JoinError::MembersTooOld.into());
                 }
                 JoinWarning::MembersTooOld
             }
-            Err(error) if error.kind == ErrorKind::NotFound && keeps_role => JoinWarning::TokenHasEnded,
+            Err(error) if error.kind == ErrorKind::NotFound && keeps_role => {
+                JoinWarning::TokenExpiredOrRevoked
+            }
             Err(error) => return Err(error),
         };
         changed.warnings.push(warning.to_string());
@@ -561,12 +565,12 @@ impl Joining<'_> {
 
     /// Fails if a member has lost its address, and the request gives it no other.
     async fn check_lost_address(&self, node: &Node, desired: &Node) -> Result<()> {
-        if let Some(lost) = lost_address(node, self.running).await?
+        if let Some(lost) = find_lost_address(node, self.running).await?
             && self.request.address.is_none()
             && desired.address == node.address
         {
             let own_ip = self.cluster.own_ip;
-            return Err(JoinRefusal::LostAddress {
+            return Err(JoinError::LostAddress {
                 host: &lost.host,
                 own_ip,
             }
@@ -577,26 +581,26 @@ impl Joining<'_> {
 }
 
 /// The store of a single host that joins without `--set-aside`. The join fails if this store has any content to lose.
-struct GuardedStore {
+struct SingleHostStore {
     ctx: Arc<Context>,
     /// The list of its environments, for the refusal.
     environments: String,
 }
 
-impl GuardedStore {
-    fn of(ctx: &Arc<Context>) -> GuardedStore {
+impl SingleHostStore {
+    fn of(ctx: &Arc<Context>) -> SingleHostStore {
         let environments = listed(ctx.member.state().environments().map(ToString::to_string));
-        GuardedStore {
+        SingleHostStore {
             ctx: ctx.clone(),
             environments,
         }
     }
 
     fn check_empty(&self) -> Result<()> {
-        let Some(content) = own_content(&self.ctx.member.state()) else {
+        let Some(content) = describe_store_content(&self.ctx.member.state()) else {
             return Ok(());
         };
-        Err(JoinRefusal::OwnContent {
+        Err(JoinError::StoreNotEmpty {
             content: &content,
             environments: &self.environments,
         }
@@ -613,12 +617,12 @@ impl GuardedStore {
 }
 
 /// Returns `node` as the identity whose name and address a new one inherits, or `None` if it is ephemeral.
-fn if_permanent(node: &Node) -> Option<&Node> {
+fn unless_ephemeral(node: &Node) -> Option<&Node> {
     if node.is_ephemeral { None } else { Some(node) }
 }
 
 /// Returns the roles that `record` has and `other` lacks.
-fn roles_only_in(record: &pb::Enrolled, other: &pb::Enrolled) -> Vec<String> {
+fn role_difference(record: &pb::Enrolled, other: &pb::Enrolled) -> Vec<String> {
     record
         .roles
         .iter()
@@ -636,12 +640,12 @@ pub(super) fn erase_master_keys(dir: &Path) {
 /// Returns the address of a member that is cut off from its cluster, if its machine does not have that address.
 ///
 /// The member has then either moved, or is the copy of one that still runs there. The latter is an error.
-pub(super) async fn lost_address<'a>(
+pub(super) async fn find_lost_address<'a>(
     node: &'a Node,
-    running: Option<&Running>,
+    running: Option<&RunningServer>,
 ) -> Result<Option<&'a Address>> {
     let is_cut_off = running
-        .and_then(Running::context)
+        .and_then(RunningServer::context)
         .is_some_and(|ctx| !ctx.member.has_leader());
     let Some(address) = &node.address else {
         return Ok(None);
@@ -650,7 +654,7 @@ pub(super) async fn lost_address<'a>(
         return Ok(None);
     }
     if dial(&address.with_port(address.peer_port)).await.is_ok() {
-        return Err(invalid(enroll::shared_identity(&node.name)));
+        return Err(request_error_with_hint(enroll::shared_identity(&node.name)));
     }
     Ok(Some(address))
 }

@@ -16,24 +16,24 @@ use cfgstore_join::{IdentityFolder, Node, enroll};
 use cfgstore_os::data_dir::KNOWN_CLUSTERS;
 
 use super::Host;
-use super::automatic::{MAX_RETRY_DELAY, id_of_environment_token};
+use super::automatic::{MAX_RETRY_DELAY, environment_token_id};
 
 const MAX_LINES: usize = 100;
 
-/// Adds the id of the token that the server has just accepted at its start. Creating the file is left to [`maintain`],
-/// which gets all of the cluster's CAs. Here only the CAs that the host trusts now are known, and a file with just
-/// those would refuse older tokens.
-pub(super) fn update_at_start(host: &Host, node: &Node) {
+/// Adds the id of the token that the server has just accepted at its start. Creating the file is left to
+/// [`keep_file_updated`], which gets all of the cluster's CAs. Here only the CAs that the host trusts now are known,
+/// and a file with just those would refuse older tokens.
+pub(super) fn record_accepted_token(host: &Host, node: &Node) {
     if host.data_dir.join(KNOWN_CLUSTERS).exists() {
-        let accepted_token = id_of_environment_token();
-        add_lines(host, node, &host.folder().trusted(), accepted_token);
+        let accepted_token = environment_token_id();
+        add_lines(host, node, &host.identity_folder().trusted(), accepted_token);
     }
 }
 
 /// Creates the file, and updates it whenever the members' addresses or the trusted CAs change.
-pub(super) async fn maintain(host: &Host) -> Infallible {
-    let folder = host.folder();
-    let accepted_token = id_of_environment_token();
+pub(super) async fn keep_file_updated(host: &Host) -> Infallible {
+    let folder = host.identity_folder();
+    let accepted_token = environment_token_id();
     // The addresses and CAs as of the last successful update.
     let mut last_written = None;
     loop {

@@ -4,38 +4,38 @@ use cfgstore_client::{ErrorKind, Result};
 use cfgstore_join::local::{Changed, Leave, commit_leave};
 use cfgstore_join::{Node, enroll};
 
-use super::automatic::token_of_environment;
-use super::commands::Commit;
-use super::join::{erase_master_keys, lost_address};
-use super::wording::{LeaveRefusal, refused};
-use super::{Host, Running};
+use super::automatic::parse_environment_token;
+use super::commands::CommitFn;
+use super::join::{erase_master_keys, find_lost_address};
+use super::wording::{LeaveError, request_error};
+use super::{Host, RunningServer};
 
 /// Asks the cluster to remove this machine, unless the request has `--force`. Returns the step that replaces the store
 /// once the server has stopped, or `None` if the machine is in no cluster.
-pub(super) async fn prepare(
+pub(super) async fn prepare_leave(
     host: &Host,
     request: Leave,
-    running: &Running,
+    running: &RunningServer,
     changed: &mut Changed,
-) -> Result<Option<Commit>> {
+) -> Result<Option<CommitFn>> {
     let Some(node) = host.node()? else {
         // A single host has nothing to leave. Any other host without a record of a join is in a cluster by its flags.
         if running.has_no_peers() {
             return Ok(None);
         }
-        return Err(LeaveRefusal::ClusterOfFlags.into());
+        return Err(LeaveError::ManualCluster.into());
     };
 
     // The server must be able to start as a single host, which it would not with an unusable token in its environment.
-    host.settings(None).map_err(refused)?;
-    let token = token_of_environment()?;
+    host.build_settings(None).map_err(request_error)?;
+    let token = parse_environment_token()?;
 
     let mut cluster_has_agreed = false;
     if !request.force {
         if token.is_some() {
-            return Err(LeaveRefusal::TokenInEnvironment.into());
+            return Err(LeaveError::TokenInEnvironment.into());
         }
-        cluster_has_agreed = ask_cluster(host, running, &node, changed).await?;
+        cluster_has_agreed = request_removal(host, running, &node, changed).await?;
     }
 
     let data_dir = host.data_dir.clone();
@@ -51,17 +51,22 @@ pub(super) async fn prepare(
 }
 
 /// Asks the cluster to remove this machine. Returns `false` if the cluster does not know it any more.
-async fn ask_cluster(host: &Host, running: &Running, node: &Node, changed: &mut Changed) -> Result<bool> {
+async fn request_removal(
+    host: &Host,
+    running: &RunningServer,
+    node: &Node,
+    changed: &mut Changed,
+) -> Result<bool> {
     if running
         .context()
         .is_some_and(|ctx| ctx.member.members().len() == 1)
     {
-        return Err(LeaveRefusal::OnlyMember.into());
+        return Err(LeaveError::OnlyMember.into());
     }
     // Only the error matters here. It occurs on a copy of a member's machine, which must not remove the original.
-    lost_address(node, Some(running)).await?;
+    find_lost_address(node, Some(running)).await?;
 
-    match enroll::leave(&host.folder(), running.member_id()).await {
+    match enroll::leave(&host.identity_folder(), running.member_id()).await {
         Ok(removed) => {
             changed.environments = removed.environments;
             Ok(true)
@@ -69,7 +74,7 @@ async fn ask_cluster(host: &Host, running: &Running, node: &Node, changed: &mut 
         Err(error) if enroll::is_unregistered(&error) => Ok(false),
         // The cluster's own refusal is passed on unchanged.
         Err(error) if error.kind == ErrorKind::InvalidArgument => Err(error),
-        Err(error) if error.kind == ErrorKind::Unsupported => Err(LeaveRefusal::MembersTooOld.into()),
-        Err(error) => Err(LeaveRefusal::NotLetGo(error).into()),
+        Err(error) if error.kind == ErrorKind::Unsupported => Err(LeaveError::MembersTooOld.into()),
+        Err(error) => Err(LeaveError::RequestFailed(error).into()),
     }
 }

@@ -35,12 +35,12 @@ use crate::backups::Backups;
 use crate::hooks::temporary;
 use crate::rejection::{Rejected, is_unknown_member};
 use crate::{Flags, Hooks, readiness};
-use running::Running;
-use wording::StartRefusal;
+use running::RunningServer;
+use wording::StartupError;
 
 /// The target of these log lines.
 const LOG: &str = "cfgstored";
-const MAX_WAITING_CALLS: usize = 16;
+const MAX_QUEUED_CALLS: usize = 16;
 
 /// An error ends the process.
 type ServeResult<T> = Result<T, Box<dyn Error>>;
@@ -68,7 +68,7 @@ enum StopReason {
     Exit,
     Restart,
     /// The server restarts in another role after this step, which sees the last state of the store.
-    Switch(commands::Commit),
+    Switch(commands::CommitFn),
 }
 
 /// Serves until a signal arrives or the server must give up.
@@ -78,7 +78,7 @@ pub fn serve(flags: Flags) -> futures_util::future::LocalBoxFuture<'static, Serv
 }
 
 async fn run(flags: Flags) -> ServeResult<()> {
-    let (sender, mut calls) = mpsc::channel(MAX_WAITING_CALLS);
+    let (sender, mut calls) = mpsc::channel(MAX_QUEUED_CALLS);
     let (on_bound, mut bound) = mpsc::unbounded_channel();
     let mut supervisor = Supervisor::new(sender);
     supervisor.bound = Some(on_bound);
@@ -86,12 +86,12 @@ async fn run(flags: Flags) -> ServeResult<()> {
         data_dir: flags.data_dir(),
         flags,
         join_lock: Default::default(),
-        is_new_container: settings::has_entrypoint().into(),
+        is_new_container: settings::is_started_by_entrypoint().into(),
         switch_failure: Default::default(),
         supervisor,
         console: Default::default(),
     };
-    temporary::choose_directory(&host.data_dir);
+    temporary::choose_temp_dir(&host.data_dir);
     let mut signals = TerminationSignals::new()?;
     LazyLock::force(&automatic::PIPED_TOKEN);
 
@@ -100,34 +100,33 @@ async fn run(flags: Flags) -> ServeResult<()> {
         let hooks = host.flags.hooks()?;
         let running = tokio::select! {
             running = host.start() => running?,
-            never = readiness::report_slow_start(&mut bound) => match never {},
+            never = readiness::notify_after_slow_start(&mut bound) => match never {},
             Termination { name, .. } = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
         };
         running.write_marker_files();
         let _hooks = Hooks::start(hooks, running.socket(), running.data_dir(), running.registry())?;
-        let backups = host.backups(&running);
-        readiness::report();
+        let backups = host.create_backups(&running);
+        readiness::notify_started();
 
         // Serve until one of these gives a reason to stop. The others only run alongside.
         let stop_reason = tokio::select! {
             // An agent that has already been refused must not report that it is ready.
             biased;
             reason = host.supervise(&running) => reason,
-            // `announce` prints the line on stdout that says that the server is ready.
-            never = running.announce(host.folder().has_node()) => match never {},
+            never = running.announce_ready(host.identity_folder().has_node()) => match never {},
             Termination { name, .. } = signals.next() => {
                 tracing::info!(target: LOG, signal = name, "shutting down");
                 Ok(StopReason::Exit)
             }
             never = Backups::run(backups.as_deref()) => match never {},
-            never = console::maintain(&host, &running) => match never {},
-            never = known_clusters::maintain(&host) => match never {},
+            never = console::refresh_periodically(&host, &running) => match never {},
+            never = known_clusters::keep_file_updated(&host) => match never {},
             reason = commands::serve(&host, &running, backups.as_deref(), &mut calls) => Ok(reason),
         };
 
         tokio::select! {
             () = running.shutdown() => {}
-            () = refuse_calls(&mut calls) => {}
+            () = drop_incoming_calls(&mut calls) => {}
             Termination { name, .. } = signals.next() => return Err(format!("shutdown aborted by a second signal, {name}").into()),
         }
         console::close(&host).await;
@@ -148,12 +147,12 @@ async fn run(flags: Flags) -> ServeResult<()> {
 }
 
 /// Drops the calls that arrive during a shutdown, which would otherwise wait for their answers.
-async fn refuse_calls(calls: &mut mpsc::Receiver<LocalCall>) {
+async fn drop_incoming_calls(calls: &mut mpsc::Receiver<LocalCall>) {
     while calls.recv().await.is_some() {}
 }
 
 /// Fails if the host's private key is lost. Nothing else proves who a host is, so no member can replace that file.
-fn check_key(folder: &IdentityFolder, node: &Node) -> ServeResult<()> {
+fn check_private_key(folder: &IdentityFolder, node: &Node) -> ServeResult<()> {
     let Err(error) = folder.key() else {
         return Ok(());
     };
@@ -166,7 +165,7 @@ fn check_key(folder: &IdentityFolder, node: &Node) -> ServeResult<()> {
         return Ok(());
     }
     let is_only_member = node.kind == Kind::Member && node.members.len() == 1;
-    Err(StartRefusal::LostKey {
+    Err(StartupError::LostKey {
         error,
         name: &node.name,
         is_only_member,
@@ -176,13 +175,13 @@ fn check_key(folder: &IdentityFolder, node: &Node) -> ServeResult<()> {
 
 impl Host {
     /// Returns the folder with the host's key, certificate and role.
-    fn folder(&self) -> IdentityFolder {
+    fn identity_folder(&self) -> IdentityFolder {
         IdentityFolder::of_host(&self.data_dir)
     }
 
     /// Returns the host's identity in its cluster. It has none as a single host, and if flags choose the cluster.
     fn node(&self) -> cfgstore_client::Result<Option<Node>> {
-        let folder = self.folder();
+        let folder = self.identity_folder();
         // A key without its record also counts, so that a damaged identity is an error. The host would otherwise start
         // as a single host with an empty store.
         let has_joined = folder.has_node() || folder.identity().key_file.exists();
@@ -198,19 +197,19 @@ impl Host {
     /// - `NotFound`: the cluster has forgotten the host, so it may join again.
     /// - `Denied`: the host was removed, so it may not. The exception is a new container, which has only found the
     ///   removed identity in its volume.
-    fn may_return(&self, node: &Node, refusal: ErrorKind) -> bool {
+    fn may_rejoin(&self, node: &Node, refusal: ErrorKind) -> bool {
         let was_forgotten = refusal == ErrorKind::NotFound;
-        let is_of_earlier_container = refusal == ErrorKind::Denied && self.is_new_container.get();
-        node.is_ephemeral && (was_forgotten || is_of_earlier_container)
+        let is_earlier_containers_identity = refusal == ErrorKind::Denied && self.is_new_container.get();
+        node.is_ephemeral && (was_forgotten || is_earlier_containers_identity)
     }
 
     /// Takes the lock of the data directory.
-    fn lock(&self) -> ServeResult<()> {
+    fn lock_data_dir(&self) -> ServeResult<()> {
         Ok(self.supervisor.lock(&HostPaths::new(&self.data_dir))?)
     }
 
     /// Completes any pending switch or automatic join, and starts the server of the resulting role.
-    async fn start(&self) -> ServeResult<Running> {
+    async fn start(&self) -> ServeResult<RunningServer> {
         // With `--endpoints`, the server is an agent that is set up by hand, and join tokens do not apply.
         if !self.flags.has_endpoints() {
             self.finish_switch()?;
@@ -225,18 +224,18 @@ impl Host {
                 }
                 self.finish_switch()?;
             }
-            automatic::check_at_start(self).await?;
+            automatic::check_token_at_start(self).await?;
         }
 
         match self.node()? {
             Some(node) => self.start_joined(node).await,
-            None => self.start_by_flags().await,
+            None => self.start_from_flags().await,
         }
     }
 
     /// Starts a single host, or a member or an agent of a cluster that is set up by hand.
-    async fn start_by_flags(&self) -> ServeResult<Running> {
-        let settings = self.settings(None)?;
+    async fn start_from_flags(&self) -> ServeResult<RunningServer> {
+        let settings = self.build_settings(None)?;
         if matches!(settings, settings::Settings::Member(..)) {
             self.refuse_to_replace_agent()?;
         }
@@ -244,23 +243,23 @@ impl Host {
     }
 
     /// Starts a member or an agent of a cluster with join tokens.
-    async fn start_joined(&self, mut node: Node) -> ServeResult<Running> {
-        let folder = self.folder();
+    async fn start_joined(&self, mut node: Node) -> ServeResult<RunningServer> {
+        let folder = self.identity_folder();
         // The founder is the member that has just created or restored the cluster.
         if node.is_founding {
             node.founded = cfgstore_join::now();
         }
-        check_key(&folder, &node)?;
+        check_private_key(&folder, &node)?;
         if node.kind == Kind::Host {
-            self.lock()?;
+            self.lock_data_dir()?;
             cfgstore_join::enroll::repair_certificate(&folder)
                 .await
-                .map_err(|error| StartRefusal::DamagedCertificate { error })?;
+                .map_err(|error| StartupError::DamagedCertificate { error })?;
         }
 
-        let settings = self.settings(Some(&node))?;
-        self.lock()?;
-        known_clusters::update_at_start(self, &node);
+        let settings = self.build_settings(Some(&node))?;
+        self.lock_data_dir()?;
+        known_clusters::record_accepted_token(self, &node);
         if node.kind == Kind::Host {
             let is_application_host = true;
             data_dir::guard_against_older_versions(&self.data_dir, is_application_host);
@@ -292,13 +291,13 @@ impl Host {
     fn become_agent(&self, node: Node) -> ServeResult<()> {
         tracing::warn!(target: LOG, "this member was removed, or has lost its data; `cfgctl join` adds it again");
         let staged = data_dir::stage(&self.data_dir, Stage::New)?;
-        self.folder()
+        self.identity_folder()
             .copy_as_agent(node, &IdentityFolder::of_host(&staged))?;
         Ok(data_dir::commit(&staged, Replace::Store)?)
     }
 
     /// Sets up the automatic backups of a member. An agent has none.
-    fn backups(&self, running: &Running) -> Option<Arc<Backups>> {
+    fn create_backups(&self, running: &RunningServer) -> Option<Arc<Backups>> {
         let state = self.supervisor.backups.clone();
         state.send_replace(Default::default());
         let backups = Backups::new(&self.flags.backups, running.context()?.clone(), state).into();
@@ -309,7 +308,7 @@ impl Host {
     /// Moves the files of a committed switch into their places, if one is pending.
     fn finish_switch(&self) -> ServeResult<()> {
         if data_dir::is_pending(&self.data_dir) {
-            self.lock()?;
+            self.lock_data_dir()?;
             if let Some(aside) = data_dir::finish(&self.data_dir)? {
                 tracing::info!(target: LOG, directory = %aside.display(), "set the previous store aside; delete it when you no longer need it");
             }
@@ -318,16 +317,16 @@ impl Host {
     }
 
     /// Waits until the server must stop or change its role, and returns why.
-    async fn supervise(&self, running: &Running) -> ServeResult<StopReason> {
+    async fn supervise(&self, running: &RunningServer) -> ServeResult<StopReason> {
         let node = self.node()?;
         let may_retry = true;
         let server = match running {
-            Running::Member(server) => server,
-            Running::Agent(agent) => tokio::select! {
+            RunningServer::Member(server) => server,
+            RunningServer::Agent(agent) => tokio::select! {
                 reason = agent.gave_up() => return Err(Rejected(reason).into()),
                 // An agent that has joined renews its certificate. One that serves a seed still has to join.
-                renewed = automatic::renew(self, agent), if node.is_some() => return renewed.map(|()| StopReason::Restart),
-                joined = automatic::keep_joining(self, may_retry), if node.is_none() && !self.flags.has_endpoints() => {
+                renewed = automatic::renew_registration(self, agent), if node.is_some() => return renewed.map(|()| StopReason::Restart),
+                joined = automatic::join_with_retries(self, may_retry), if node.is_none() && !self.flags.has_endpoints() => {
                     return joined.map(|()| StopReason::Restart);
                 }
             },

@@ -13,48 +13,48 @@ use cfgstore_server::{Agent, Context, Registry, Server};
 
 use super::LOG;
 
-pub(super) enum Running {
+pub(super) enum RunningServer {
     Member(Box<Server>),
     Agent(Box<Agent>),
 }
 
 /// Calls a method that both kinds of server have.
-macro_rules! either {
+macro_rules! delegate {
     ($running:expr, $($call:tt)+) => {
         match $running {
-            Running::Member(server) => server.$($call)+,
-            Running::Agent(agent) => agent.$($call)+,
+            RunningServer::Member(server) => server.$($call)+,
+            RunningServer::Agent(agent) => agent.$($call)+,
         }
     };
 }
 
-impl Running {
+impl RunningServer {
     pub fn socket(&self) -> &Path {
-        either!(self, socket())
+        delegate!(self, socket())
     }
 
     pub fn data_dir(&self) -> &Path {
-        either!(self, data_dir())
+        delegate!(self, data_dir())
     }
 
     pub fn registry(&self) -> &Registry {
-        either!(self, registry())
+        delegate!(self, registry())
     }
 
     /// Returns the URLs at which the server offers one of its optional protocols, such as `dns`.
-    pub fn listening(&self, protocol: &str) -> &[String] {
-        either!(self, listening().of(protocol))
+    pub fn listener_urls(&self, protocol: &str) -> &[String] {
+        delegate!(self, listening().of(protocol))
     }
 
     pub async fn shutdown(self) {
-        either!(self, shutdown().await);
+        delegate!(self, shutdown().await);
     }
 
     /// Returns whether the server is up to date with a cluster that has a leader.
     pub fn is_following(&self) -> bool {
         match self {
-            Running::Member(_) => self.context().is_some_and(|ctx| ctx.member.is_current()),
-            Running::Agent(agent) => agent.is_following(),
+            RunningServer::Member(_) => self.context().is_some_and(|ctx| ctx.member.is_current()),
+            RunningServer::Agent(agent) => agent.is_following(),
         }
     }
 
@@ -68,7 +68,7 @@ impl Running {
     /// - `NETWORKED` exists unless the store is private to this host.
     /// - `AWAITS_CLUSTER` exists if the server has `--require-membership`, but is in no cluster.
     pub fn write_marker_files(&self) {
-        let is_private = matches!(self, Running::Member(server) if server.urls().is_empty());
+        let is_private = matches!(self, RunningServer::Member(server) if server.urls().is_empty());
         data_dir::set_mark(&self.data_dir().join(data_dir::NETWORKED), !is_private);
         let awaits_cluster = self
             .context()
@@ -84,18 +84,18 @@ impl Running {
     /// Returns the member's store and configuration, or `None` for an agent.
     pub fn context(&self) -> Option<&Arc<Context>> {
         match self {
-            Running::Member(server) => server.context(),
-            Running::Agent(_) => None,
+            RunningServer::Member(server) => server.context(),
+            RunningServer::Agent(_) => None,
         }
     }
 
     /// Waits until the server is ready, and prints the line on stdout that tells the parent process so. It then waits
     /// forever, so that it can run in a `select!`. `has_joined` says whether the host is in a cluster with join tokens.
-    pub async fn announce(&self, has_joined: bool) -> Infallible {
+    pub async fn announce_ready(&self, has_joined: bool) -> Infallible {
         let mut addresses =
-            Vec::from(["console", "consul", "dns", "zookeeper"].map(|name| (name, self.listening(name))));
+            Vec::from(["console", "consul", "dns", "zookeeper"].map(|name| (name, self.listener_urls(name))));
         match self {
-            Running::Member(server) => {
+            RunningServer::Member(server) => {
                 // A member waits for its cluster, unless a client has started it and waits for this line. That client
                 // must be able to read even while the other members are down.
                 let client_is_waiting = has_joined && super::settings::is_autostarted();
@@ -109,7 +109,7 @@ impl Running {
                 }
                 addresses.push(("urls", server.urls()));
             }
-            Running::Agent(agent) => addresses.push(("endpoints", agent.endpoints())),
+            RunningServer::Agent(agent) => addresses.push(("endpoints", agent.endpoints())),
         }
 
         let data_dir = self.data_dir().display();

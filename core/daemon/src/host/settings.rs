@@ -10,7 +10,7 @@ use cfgstore_replica::{Bootstrap, InitialMember};
 use cfgstore_server::{Agent, AgentConfig, Config, ListenAddress, Listener, Server, StartError};
 use cfgstore_tls::AllowedNames;
 
-use super::{Host, Running};
+use super::{Host, RunningServer};
 
 /// The configuration of a server, with the listeners of its further protocols, such as DNS.
 pub(super) enum Settings {
@@ -24,18 +24,18 @@ pub(super) fn is_autostarted() -> bool {
 }
 
 /// Returns whether this server runs in a container, as a child of `cfgctl entrypoint`.
-pub(super) fn has_entrypoint() -> bool {
+pub(super) fn is_started_by_entrypoint() -> bool {
     std::env::var_os(cfgstore_client::container::STARTED_BY_ENTRYPOINT).is_some()
 }
 
 impl Settings {
-    pub async fn start(self) -> Result<Running, StartError> {
+    pub async fn start(self) -> Result<RunningServer, StartError> {
         Ok(match self {
             Settings::Member(config, listeners) => {
-                Running::Member(Server::start_with(*config, listeners).await?.into())
+                RunningServer::Member(Server::start_with(*config, listeners).await?.into())
             }
             Settings::Agent(config, listeners) => {
-                Running::Agent(Agent::start_with(*config, listeners).await?.into())
+                RunningServer::Agent(Agent::start_with(*config, listeners).await?.into())
             }
         })
     }
@@ -70,7 +70,7 @@ impl Host {
         let was_agent = has_file(NETWORKED) && has_file(LAST_COPY) && !has_file(IDENTITY) && !has_file(LEFT);
 
         // The check does not apply to a server that an administrator or a container's entrypoint has started.
-        let client_replaces_agent = was_agent && is_autostarted() && !has_entrypoint();
+        let client_replaces_agent = was_agent && is_autostarted() && !is_started_by_entrypoint();
         if !client_replaces_agent {
             return Ok(());
         }
@@ -100,7 +100,7 @@ impl Host {
 
     /// Returns the settings for the role in `node`, or fails if the flags do not allow that role. Without a `node`, the
     /// flags choose the role. It changes nothing, so callers also use it to check a future role.
-    pub(super) fn settings(&self, node: Option<&Node>) -> Result<Settings, StartError> {
+    pub(super) fn build_settings(&self, node: Option<&Node>) -> Result<Settings, StartError> {
         let flags = &self.flags;
         let supervisor = Some(self.supervisor.clone());
         if node.is_some() {
@@ -112,8 +112,10 @@ impl Host {
         let agent_config = match node {
             Some(node) if node.address.is_none() => {
                 let members = AgentConfig::parse_members(&node.urls())?;
-                let mut config =
-                    flags.complete_agent(AgentConfig::new(&self.data_dir, members), self.folder().tls())?;
+                let mut config = flags.complete_agent(
+                    AgentConfig::new(&self.data_dir, members),
+                    self.identity_folder().tls(),
+                )?;
                 config.node = Some(node.clone());
                 ignore_metrics_prefixes(&mut config);
                 Some(config)
@@ -133,7 +135,7 @@ impl Host {
         if let Some(node) = node
             && let Some(address) = &node.address
         {
-            configure_joined_member(&mut config, node, address, &self.folder());
+            configure_joined_member(&mut config, node, address, &self.identity_folder());
             config.require_tls(&flags.consul_addresses()?)?;
         }
         config.validate()?;

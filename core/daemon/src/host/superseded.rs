@@ -12,10 +12,10 @@ use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use super::Host;
-use super::automatic::{MAX_RETRY_DELAY, TICK, is_denied};
+use super::automatic::{MAX_RETRY_DELAY, POLL_INTERVAL, is_denied};
 
 /// Returns when the write-ahead log was last written, in Unix seconds, or 0 if there is none or it is unreadable.
-fn last_write(host: &Host) -> u64 {
+fn last_wal_write_secs(host: &Host) -> u64 {
     let entries = host.data_dir.join(WAL).read_dir().into_iter().flatten();
     let files = entries.filter_map(Result::ok);
     let segments = files.filter(|file| {
@@ -30,22 +30,26 @@ fn last_write(host: &Host) -> u64 {
 /// Returns whether this member was removed while it was down, or a restore has replaced it. A restore replaces no
 /// member that has written since, or whose cluster still has a majority, because acknowledged writes would be lost.
 pub(super) async fn was_removed(host: &Host, node: &Node) -> bool {
-    let folder = &host.folder();
+    let folder = &host.identity_folder();
     // The others compare this time with that of their restore. A member that a restore is already known to have stopped
     // reports no write.
-    let last_write = if node.is_superseded { 0 } else { last_write(host) };
+    let last_write = if node.is_superseded {
+        0
+    } else {
+        last_wal_write_secs(host)
+    };
     let others = node
         .members
         .iter()
         .filter(|member| Some(*member) != node.address.as_ref());
-    let ask = |endpoint| async move {
+    let ask_member = |endpoint| async move {
         timeout(
-            TICK,
+            POLL_INTERVAL,
             enroll::check_as_of(folder, &[endpoint], node.cluster_id, last_write),
         )
         .await
     };
-    let replies = join_all(others.map(|other| ask(other.endpoint()))).await;
+    let replies = join_all(others.map(|other| ask_member(other.endpoint()))).await;
 
     // Of the members that answer in time, none may accept this one, and at least one must deny it.
     let answers = || replies.iter().filter_map(|reply| reply.as_ref().ok());

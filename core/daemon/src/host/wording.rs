@@ -1,15 +1,15 @@
-//! Puts the refusals and warnings about joining and leaving a cluster into sentences. Nothing here decides anything.
+//! The errors and warnings of `cfgctl`'s commands for this host and of the server's start, with their messages.
 //!
-//! A *member* replicates the cluster's store, and an *application host* only uses it. A [`Node`] is a machine's own
-//! record of its identity in a cluster. To *set aside* a store is to move its files to a subfolder. An *environment* is
-//! a named set of variables, and a *linked site* is a directory of PHP scripts that gets its variables from one.
+//! A [`Node`] is a machine's own record of its identity in a cluster.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
 
 use cfgstore_client::join_token::VARIABLE as TOKEN_VARIABLE;
 use cfgstore_client::{Error, ErrorKind, Message, cause};
 use cfgstore_join::{Node, Token, enroll};
+use cfgstore_server::Context;
 
 use crate::rejection::Rejected;
 
@@ -17,17 +17,17 @@ const MEMBERS_TOO_OLD: &str =
     "the members are too old to change a host's role or rights; upgrade them, and repeat the command";
 
 /// Returns the error for a request that this host does not carry out.
-pub(super) fn refused(message: impl ToString) -> Error {
+pub(super) fn request_error(message: impl ToString) -> Error {
     Error::new(ErrorKind::InvalidArgument, message.to_string())
 }
 
-/// Like [`refused`], for a message with a separate hint.
-pub(super) fn invalid(message: Message) -> Error {
+/// Like [`request_error`], for a message with a separate hint.
+pub(super) fn request_error_with_hint(message: Message) -> Error {
     Error::new(ErrorKind::InvalidArgument, message)
 }
 
 /// Why a machine does not follow a join token.
-pub(super) enum JoinRefusal<'a> {
+pub(super) enum JoinError<'a> {
     /// The token is for the cluster at `endpoints`, and `node` belongs to another. `must_leave` is set for a working
     /// member, which has to leave its cluster first.
     OtherCluster {
@@ -40,11 +40,11 @@ pub(super) enum JoinRefusal<'a> {
     /// The token is for the member's own cluster, which has no majority at `endpoints`.
     NoMajority { endpoints: &'a [String] },
     /// The server has a flag that only a member can serve.
-    FlagOfMembers { flag: &'a str },
+    MemberOnlyFlag { flag: &'a str },
     /// The requested address does not lead to this machine.
     ForeignAddress { host: &'a str },
     /// The host's own store has `content`. `environments` lists its environments, and may be empty.
-    OwnContent { content: &'a str, environments: &'a str },
+    StoreNotEmpty { content: &'a str, environments: &'a str },
     /// One of three members would become an application host.
     MemberStillNeeded { name: &'a str },
     /// The members run a release that cannot change a host's role or rights.
@@ -53,10 +53,10 @@ pub(super) enum JoinRefusal<'a> {
     LostAddress { host: &'a str, own_ip: IpAddr },
 }
 
-impl From<JoinRefusal<'_>> for Error {
-    fn from(refusal: JoinRefusal<'_>) -> Error {
+impl From<JoinError<'_>> for Error {
+    fn from(refusal: JoinError<'_>) -> Error {
         match refusal {
-            JoinRefusal::OtherCluster {
+            JoinError::OtherCluster {
                 endpoints,
                 node,
                 must_leave,
@@ -71,43 +71,43 @@ impl From<JoinRefusal<'_>> for Error {
                 } else {
                     "add --set-aside"
                 };
-                invalid(message.hint(format!("to move this host there, {step}")))
+                request_error_with_hint(message.hint(format!("to move this host there, {step}")))
             }
-            JoinRefusal::NoRightsToKeep => invalid(
+            JoinError::NoRightsToKeep => request_error_with_hint(
                 cause!("the cluster does not know this host, so it has no rights to keep")
                     .hint("omit --keep-rights, and use a token with the --prefix and --env that it needs"),
             ),
-            JoinRefusal::NoMajority { endpoints } => {
+            JoinError::NoMajority { endpoints } => {
                 let message = cause!(
                     "the token is for this cluster, but no majority answers at {}",
                     endpoints.join(", ")
                 );
                 Error::new(ErrorKind::Unavailable, message.hint(enroll::MAJORITY_HAS_MOVED))
             }
-            JoinRefusal::FlagOfMembers { flag } => refused(format!(
+            JoinError::MemberOnlyFlag { flag } => request_error(format!(
                 "an application host cannot serve {flag}; start cfgstored without it, or use a token from `cfgctl token create member`"
             )),
-            JoinRefusal::ForeignAddress { host } => {
-                invalid(cause!("{host} does not lead to this host").hint("correct --address"))
+            JoinError::ForeignAddress { host } => {
+                request_error_with_hint(cause!("{host} does not lead to this host").hint("correct --address"))
             }
-            JoinRefusal::OwnContent {
+            JoinError::StoreNotEmpty {
                 content,
                 environments,
             } => {
-                let moving = how_to_move(environments);
-                refused(format!(
+                let migration_advice = environment_migration_advice(environments);
+                request_error(format!(
                     "this host's store has {content} of its own. To join without them, run `cfgctl join` with --set-aside. To copy \
-                     keys into the cluster, also run `cfgctl snapshot save own.db` before and `cfgctl migrate --from own.db --force` after{moving}"
+                     keys into the cluster, also run `cfgctl snapshot save own.db` before and `cfgctl migrate --from own.db --force` after{migration_advice}"
                 ))
             }
-            JoinRefusal::MemberStillNeeded { name } => {
+            JoinError::MemberStillNeeded { name } => {
                 let message = cause!(
                     "this token is for an application host, and without the member {name} the cluster tolerates no failure"
                 );
-                invalid(message.hint("let another member join first, or add --set-aside"))
+                request_error_with_hint(message.hint("let another member join first, or add --set-aside"))
             }
-            JoinRefusal::MembersTooOld => refused(MEMBERS_TOO_OLD),
-            JoinRefusal::LostAddress { host, own_ip } => invalid(
+            JoinError::MembersTooOld => request_error(MEMBERS_TOO_OLD),
+            JoinError::LostAddress { host, own_ip } => request_error_with_hint(
                 cause!("this member is cut off, and does not have its address {host}")
                     .hint(format!("if it has moved, add --address {own_ip}")),
             ),
@@ -116,7 +116,7 @@ impl From<JoinRefusal<'_>> for Error {
 }
 
 /// Returns the end of the advice for a store with environments, or an empty string if it has none.
-fn how_to_move(environments: &str) -> String {
+fn environment_migration_advice(environments: &str) -> String {
     if environments.is_empty() {
         return String::new();
     }
@@ -135,7 +135,7 @@ pub(super) enum JoinWarning<'a> {
     /// The members run a release that cannot change a host's rights.
     MembersTooOld,
     /// The token was revoked or has expired, so the host keeps its present rights.
-    TokenHasEnded,
+    TokenExpiredOrRevoked,
     /// A token in the environment does not change the rights that an administrator has chosen.
     KeepsChosenRights,
 }
@@ -153,7 +153,7 @@ impl fmt::Display for JoinWarning<'_> {
                 node.name
             ),
             JoinWarning::MembersTooOld => f.write_str(MEMBERS_TOO_OLD),
-            JoinWarning::TokenHasEnded => {
+            JoinWarning::TokenExpiredOrRevoked => {
                 f.write_str("the token was revoked or has expired, so this host keeps its rights")
             }
             JoinWarning::KeepsChosenRights => {
@@ -164,9 +164,9 @@ impl fmt::Display for JoinWarning<'_> {
 }
 
 /// Why a machine stays in its cluster.
-pub(super) enum LeaveRefusal {
+pub(super) enum LeaveError {
     /// The cluster was set up with flags, and not with join tokens.
-    ClusterOfFlags,
+    ManualCluster,
     /// The server's join token would make it join again at once.
     TokenInEnvironment,
     /// The machine is the cluster's last member.
@@ -174,27 +174,27 @@ pub(super) enum LeaveRefusal {
     /// The members run a release that cannot let a host leave.
     MembersTooOld,
     /// The call to the cluster has failed.
-    NotLetGo(Error),
+    RequestFailed(Error),
 }
 
-impl From<LeaveRefusal> for Error {
-    fn from(refusal: LeaveRefusal) -> Error {
+impl From<LeaveError> for Error {
+    fn from(refusal: LeaveError) -> Error {
         match refusal {
-            LeaveRefusal::ClusterOfFlags => {
-                refused("flags choose this host's cluster; remove them, and restart cfgstored")
+            LeaveError::ManualCluster => {
+                request_error("flags choose this host's cluster; remove them, and restart cfgstored")
             }
-            LeaveRefusal::TokenInEnvironment => invalid(
+            LeaveError::TokenInEnvironment => request_error_with_hint(
                 cause!("cfgstored has {TOKEN_VARIABLE}, and would join again at once")
                     .hint("remove that variable, restart cfgstored, and repeat the command"),
             ),
-            LeaveRefusal::OnlyMember => invalid(
+            LeaveError::OnlyMember => request_error_with_hint(
                 cause!("this is the only member, so leaving would end the cluster")
                     .hint("let another member join first, or run `cfgctl backup create` and add --force"),
             ),
-            LeaveRefusal::MembersTooOld => {
-                refused("the members are too old to let a host leave; upgrade them, or add --force")
+            LeaveError::MembersTooOld => {
+                request_error("the members are too old to let a host leave; upgrade them, or add --force")
             }
-            LeaveRefusal::NotLetGo(error) => {
+            LeaveError::RequestFailed(error) => {
                 let message =
                     cause!("the cluster has not let this host go").because(error.without_call().cause);
                 Error::new(
@@ -207,11 +207,11 @@ impl From<LeaveRefusal> for Error {
 }
 
 /// Why a server does not start.
-pub(super) enum StartRefusal<'a> {
+pub(super) enum StartupError<'a> {
     /// The token in the environment is for another cluster than that of `node`.
     ForeignToken { token: &'a Token, node: &'a Node },
     /// Joining with the token in the environment would set this content aside.
-    OwnContent { content: String },
+    StoreNotEmpty { content: String },
     /// The host's private key is gone. `is_only_member` says that no other member could admit the host again.
     LostKey {
         error: Error,
@@ -222,21 +222,21 @@ pub(super) enum StartRefusal<'a> {
     DamagedCertificate { error: Error },
 }
 
-impl From<StartRefusal<'_>> for Box<dyn std::error::Error> {
-    fn from(refusal: StartRefusal<'_>) -> Self {
+impl From<StartupError<'_>> for Box<dyn std::error::Error> {
+    fn from(refusal: StartupError<'_>) -> Self {
         let text = match refusal {
-            StartRefusal::ForeignToken { token, node } => format!(
+            StartupError::ForeignToken { token, node } => format!(
                 "{TOKEN_VARIABLE} is for the cluster at {}, but this host belongs to another cluster, at {}, as {}; correct or remove the \
                  token, or run `cfgctl leave --force` and start cfgstored again to join the token's cluster",
                 token.endpoints.join(", "),
                 node.endpoints().join(", "),
                 node.name
             ),
-            StartRefusal::OwnContent { content } => {
+            StartupError::StoreNotEmpty { content } => {
                 let advice = "start cfgstored without it, and run `cfgctl join`";
                 format!("{TOKEN_VARIABLE} is set, but this host has {content} of its own; {advice}")
             }
-            StartRefusal::LostKey {
+            StartupError::LostKey {
                 error,
                 name,
                 is_only_member,
@@ -253,7 +253,7 @@ impl From<StartRefusal<'_>> for Box<dyn std::error::Error> {
                     error.message
                 )
             }
-            StartRefusal::DamagedCertificate { error } => format!(
+            StartupError::DamagedCertificate { error } => format!(
                 "this host's certificate is damaged, and no member has replaced it: {}; if the members work, run `cfgctl join TOKEN`",
                 error.message
             ),
@@ -263,6 +263,108 @@ impl From<StartRefusal<'_>> for Box<dyn std::error::Error> {
 }
 
 /// Returns the error with which a server ends if the cluster refuses the token in its environment.
-pub(super) fn token_rejected(error: &Error) -> Rejected {
+pub(super) fn token_rejected_error(error: &Error) -> Rejected {
     Rejected(format!("cannot join with {TOKEN_VARIABLE}: {}", error.message))
+}
+
+/// Why this host does not carry out a call of `cfgctl`. Joining, leaving and the console have errors of their own.
+pub(super) enum CommandError<'a> {
+    MalformedRequest,
+    UnknownCall,
+    /// The call needs a store, but the server is an agent.
+    NoStore,
+    AlreadyInCluster,
+    CertificateTtlOutOfRange,
+    /// The host's cluster was set up with flags, and not with join tokens.
+    RestoreInManualCluster,
+    CreateInManualCluster,
+    StoreHasAlarm,
+    /// The clients of the listener at `url` cannot log in, and would need the role or user that `flag` gives them.
+    WouldLockOutClients {
+        url: &'a str,
+        flag: &'a str,
+    },
+}
+
+impl From<CommandError<'_>> for Error {
+    fn from(error: CommandError<'_>) -> Error {
+        match error {
+            CommandError::MalformedRequest => {
+                request_error("the request is malformed; use a cfgctl of the server's version")
+            }
+            CommandError::UnknownCall => {
+                request_error("the server does not know this call; restart it after an upgrade")
+            }
+            CommandError::NoStore => request_error("this host has no store; run this on a member"),
+            CommandError::AlreadyInCluster => request_error(
+                "this host already belongs to a cluster; add others to it with `cfgctl token create`. To change the \
+                 address of its only member, run `cfgctl backup create` and `cfgctl backup restore --address ADDRESS --name NAME`",
+            ),
+            CommandError::CertificateTtlOutOfRange => {
+                request_error("--certificate-ttl must be between 10s and 3650d")
+            }
+            CommandError::RestoreInManualCluster => {
+                request_error("flags choose this host's cluster; use `cfgctl snapshot restore`")
+            }
+            CommandError::CreateInManualCluster => {
+                request_error("this store belongs to a cluster that was set up with flags")
+            }
+            CommandError::StoreHasAlarm => {
+                request_error("the store accepts no writes; see `cfgctl alarm list`")
+            }
+            CommandError::WouldLockOutClients { url, flag } => request_error(format!(
+                "a cluster requires authentication, which would lock out the clients of {url}; start cfgstored with {flag} first"
+            )),
+        }
+    }
+}
+
+/// Why the console of `cfgctl ui enable` is not served.
+pub(super) enum ConsoleError<'a> {
+    /// The URL has a path, or the port to listen on is 0.
+    UnusableUrl,
+    PlainTextPasswords {
+        listen: SocketAddr,
+    },
+    Bind {
+        address: SocketAddr,
+        error: io::Error,
+    },
+    NotMember,
+    /// `--auth-token` is empty, so a login could return no token.
+    TokensDisabled,
+    AuthDisabledOnSingleHost {
+        ctx: &'a Context,
+    },
+    AuthDisabledInCluster,
+    /// The flags of single sign-on are set, but no console is enabled.
+    SsoWithoutConsole,
+}
+
+impl From<ConsoleError<'_>> for Message {
+    fn from(error: ConsoleError<'_>) -> Message {
+        let no_login = |hint: &str| cause!("nobody can log in, because authentication is off").hint(hint);
+        match error {
+            ConsoleError::UnusableUrl => cause!("the console needs a fixed port, and a URL without a path")
+                .hint("give it a host name or a port of its own"),
+            ConsoleError::PlainTextPasswords { listen } => cause!("{listen} would receive passwords in plain text")
+                .hint("use 127.0.0.1, or add --allow-plain-text if that network is private"),
+            ConsoleError::Bind { address, error } => {
+                let hint = match error.kind() {
+                    io::ErrorKind::PermissionDenied => "use a port above 1023 in the URL, such as :2390, or use --behind-proxy",
+                    io::ErrorKind::AddrInUse => "stop the program that has the port, or give `cfgctl ui enable` another one",
+                    _ => "give `cfgctl ui enable` an address of this host with --listen",
+                };
+                cause!("cannot listen on {address}: {error}").hint(hint)
+            }
+            ConsoleError::NotMember => cause!("an application host cannot serve the console").hint("enable it on a member"),
+            ConsoleError::TokensDisabled => no_login("remove the empty --auth-token"),
+            // Unlike `auth enable`, this command does not lock out a single host's programs.
+            ConsoleError::AuthDisabledOnSingleHost { ctx } => no_login(ctx.unless_data_is_lost(
+                "run `sudo cfgctl cluster create --address 127.0.0.1`, with this host's own address if others will join",
+            )),
+            ConsoleError::AuthDisabledInCluster => no_login("run `sudo cfgctl auth init`"),
+            ConsoleError::SsoWithoutConsole => cause!("single sign-on is set up, but the console is off"),
+        }
+    }
 }

@@ -20,7 +20,7 @@ use super::sign_on::SingleSignOn;
 
 pub(crate) const FLAG: &str = "--listen-console-urls";
 
-const NO_USERS: &str = "a member serves the console only while authentication is enabled: run `cfgctl auth init` \
+const AUTH_DISABLED_MESSAGE: &str = "a member serves the console only while authentication is enabled: run `cfgctl auth init` \
      on its host, or `cfgctl auth enable` if the user root exists, or use `cfgctl ui`";
 
 pub(crate) struct ConsoleListener {
@@ -76,7 +76,7 @@ impl Listener for ConsoleListener {
 
     fn serve(self: Box<Self>, sockets: Vec<Socket>, host: Host) -> BoxFuture<'static, ()> {
         if !host.is_auth_enabled() {
-            tracing::warn!(target: "cfgstore_server::listeners::console", "{NO_USERS}");
+            tracing::warn!(target: "cfgstore_server::listeners::console", "{AUTH_DISABLED_MESSAGE}");
         }
         let serve_port = |mut socket: Socket| {
             // An https:// port gets the console's own TLS settings, in place of those for other clients.
@@ -172,7 +172,7 @@ impl Entrance for Connection {
     ) -> BoxFuture<'a, Result<Response<Body>, Status>> {
         Box::pin(async move {
             if !self.port.host.is_auth_enabled() {
-                return Err(Status::failed_precondition(NO_USERS));
+                return Err(Status::failed_precondition(AUTH_DISABLED_MESSAGE));
             }
 
             // The two calls of single sign-on are the login itself, so they need none. Every other call must first pass

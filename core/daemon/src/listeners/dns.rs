@@ -14,7 +14,7 @@ pub(crate) const FLAG: &str = "--listen-dns-urls";
 
 /// The number of attempts to bind port 0. The system then chooses a free UDP port, but the same number may be in use
 /// for TCP.
-const ATTEMPTS_WITH_PORT_0: usize = 16;
+const EPHEMERAL_PORT_ATTEMPTS: usize = 16;
 
 pub(crate) struct DnsListener {
     addresses: Vec<SocketAddr>,
@@ -27,16 +27,16 @@ impl DnsListener {
     pub fn new(urls: &[String], domains: Vec<String>) -> Result<DnsListener, StartError> {
         let mut addresses = Vec::new();
         for url in urls {
-            let refusal = || {
+            let invalid_url = || {
                 StartError::config(
                     FLAG,
                     format!("{url:?} is not valid: use udp://IP:PORT, which also serves TCP"),
                 )
             };
-            let address = url.strip_prefix("udp://").ok_or_else(refusal)?;
+            let address = url.strip_prefix("udp://").ok_or_else(invalid_url)?;
             // `ListenAddress` cannot parse `udp://`, so parse `udp://127.0.0.1:8600` as `http://127.0.0.1:8600`.
             // `Listener::url` below restores the scheme for display.
-            let parsed = ListenAddress::parse(&format!("http://{address}")).map_err(|_| refusal())?;
+            let parsed = ListenAddress::parse(&format!("http://{address}")).map_err(|_| invalid_url())?;
             addresses.extend(parsed.iter().filter_map(|address| address.tcp().copied()));
         }
         Ok(DnsListener {
@@ -48,16 +48,16 @@ impl DnsListener {
 }
 
 /// Binds the same port for UDP and for TCP.
-async fn bind_both(address: SocketAddr) -> Result<(UdpSocket, Vec<Port>), StartError> {
-    let failed = |source: std::io::Error| {
+async fn bind_udp_and_tcp(address: SocketAddr) -> Result<(UdpSocket, Vec<Port>), StartError> {
+    let to_start_error = |source: std::io::Error| {
         let address = format!("udp://{address}");
         match source.kind() {
             ErrorKind::AddrInUse => StartError::AddressInUse { address },
             _ => StartError::Listen { address, source },
         }
     };
-    let udp = UdpSocket::bind(address).await.map_err(failed)?;
-    let bound = udp.local_addr().map_err(failed)?;
+    let udp = UdpSocket::bind(address).await.map_err(to_start_error)?;
+    let bound = udp.local_addr().map_err(to_start_error)?;
     Ok((udp, Port::bind_all(&mut vec![ListenAddress::Tcp(bound)]).await?))
 }
 
@@ -74,10 +74,10 @@ impl Listener for DnsListener {
         Box::pin(async move {
             let mut ports = Vec::new();
             for address in &self.addresses {
-                let mut bound = bind_both(*address).await;
-                for _ in 1..ATTEMPTS_WITH_PORT_0 {
+                let mut bound = bind_udp_and_tcp(*address).await;
+                for _ in 1..EPHEMERAL_PORT_ATTEMPTS {
                     if bound.is_err() && address.port() == 0 {
-                        bound = bind_both(*address).await;
+                        bound = bind_udp_and_tcp(*address).await;
                     }
                 }
                 let (udp, tcp) = bound.map_err(|error| error.caused_by(FLAG))?;

@@ -33,7 +33,7 @@ impl SingleSignOn {
 
     /// Returns the data with which the browser begins a login at the provider.
     pub async fn start(&self) -> Result<Value, Status> {
-        Ok(json!(self.provider.start().await.map_err(status)?))
+        Ok(json!(self.provider.start().await.map_err(to_status)?))
     }
 
     /// Exchanges the provider's code for the token of a session.
@@ -43,15 +43,15 @@ impl SingleSignOn {
         let code = callback.code.clone();
         // This future calls the provider only when `log_in` awaits it.
         let identify = async {
-            let identity = self.provider.finish(callback).await.map_err(status)?;
-            Ok(self.person(identity))
+            let identity = self.provider.finish(callback).await.map_err(to_status)?;
+            Ok(self.map_groups_to_roles(identity))
         };
         let session = self.logins.log_in(ctx, channel, &code, identify).await?;
         Ok(json!({ "token": session.token, "author": session.author }))
     }
 
     /// Maps the groups of a verified identity to roles, and prepares the refusal that is shown if there are none.
-    fn person(&self, identity: Identity) -> Person {
+    fn map_groups_to_roles(&self, identity: Identity) -> Person {
         let groups = identity.groups.as_deref();
         let is_in = |group: &String| groups.is_some_and(|groups| groups.contains(group));
         let roles = self.roles.iter().filter(|(group, _)| is_in(group));
@@ -77,7 +77,7 @@ impl SingleSignOn {
     }
 }
 
-fn status(error: Error) -> Status {
+fn to_status(error: Error) -> Status {
     match error {
         Error::Unavailable(_) => Status::unavailable(error.to_string()),
         Error::GroupOverage => Status::permission_denied(error.to_string()),
