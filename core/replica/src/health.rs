@@ -1,10 +1,10 @@
 //! Decides whether this member makes progress. Heartbeats cannot show that, because they are small and need no disk.
 //!
-//! Everything that depends on a member's health asks this module: the age of mirrors, the refusals that send clients
-//! to another member, the leader's resignation, and the status.
+//! Everything that depends on a member's health asks this module: the age of the mirrors (the local copies of the
+//! store), the errors that send clients to another member, the leader's resignation, and the status.
 //!
 //! A task samples Raft's log indexes at regular intervals. Work that was pending in the oldest sample and is still not
-//! done is a [`Stall`]. A *mirror* is a copy of the store from which local programs read.
+//! done is a [`Stall`].
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -21,9 +21,9 @@ use crate::membership::lead::Coordinator;
 use crate::repair::Repair;
 use crate::space::LogSpace;
 
-/// The number of sampling intervals in [`Health::limit`]. The history thus has one sample more, and its oldest is as
-/// old as the limit. Counting samples instead of time keeps a pause of the process from looking like a stall.
-const SAMPLES: usize = 10;
+/// The number of sampling intervals in [`Health::stall_timeout`]. The history thus has one sample more, and its oldest
+/// is as old as the limit. Counting samples instead of time keeps a pause of the process from looking like a stall.
+const SAMPLE_INTERVALS: usize = 10;
 
 /// Work that has been waiting for five election timeouts, and at least 5 s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -64,7 +64,7 @@ pub(crate) struct Health {
     /// The index of the last log entry that the store has applied.
     applied: watch::Receiver<u64>,
     /// Work that waits for this long is a stall.
-    limit: Duration,
+    stall_timeout: Duration,
     /// Oldest first. It is empty while there is no leader.
     samples: Mutex<VecDeque<Sample>>,
     /// Whether the last sample showed a stall. While it is false, [`Health::is_stalled_by`] takes no lock.
@@ -86,14 +86,14 @@ impl Health {
             space,
             repair,
             applied,
-            limit: Duration::from_millis(5 * config.election_timeout_min_ms.max(1_000)),
+            stall_timeout: Duration::from_millis(5 * config.election_timeout_min_ms.max(1_000)),
             samples: Mutex::default(),
             was_stalled: AtomicBool::new(false),
             wants_probe: AtomicBool::new(false),
         })
     }
 
-    fn sample(&self) -> Sample {
+    fn take_sample(&self) -> Sample {
         let receiver = self.leadership.raft().metrics();
         let metrics = receiver.borrow_watched();
         let leads = metrics.current_leader == Some(metrics.id);
@@ -108,9 +108,9 @@ impl Health {
     }
 
     /// Returns the sample that is as old as the limit, or `None` if the member has not had a leader for that long.
-    fn overdue_sample(&self) -> Option<Sample> {
+    fn oldest_sample_if_full(&self) -> Option<Sample> {
         let samples = self.samples.lock().ignore_poison();
-        if samples.len() <= SAMPLES {
+        if samples.len() <= SAMPLE_INTERVALS {
             return None;
         }
         samples.front().copied()
@@ -126,9 +126,9 @@ impl Health {
         // `present` returns the id of the present leader, or `None` if there is none.
         match self.leadership.present() {
             None => false,
-            Some(id) if id == self.leadership.own_id() => !self.has(Stall::Lag),
+            Some(id) if id == self.leadership.own_id() => !self.has_stall(Stall::Lag),
             Some(_) => {
-                let now = self.sample();
+                let now = self.take_sample();
                 let mut samples = self.samples.lock().ignore_poison();
                 // A follower is current once it has applied the entries that were committed at the oldest sample. Under
                 // constant writes, it would never reach the newest sample.
@@ -140,19 +140,21 @@ impl Health {
         }
     }
 
-    fn has(&self, stall: Stall) -> bool {
+    fn has_stall(&self, stall: Stall) -> bool {
         match stall {
             // A full disk has its own alarm.
-            Stall::Disk => self.space.log.writer().busy_for() >= self.limit && !self.space.is_full(),
+            Stall::Disk => self.space.log.writer().busy_for() >= self.stall_timeout && !self.space.is_full(),
             Stall::Link => self.leadership.blocked().is_some(),
-            // `allows(None)` asks whether the member may vote for a candidate with an empty log. That is false only
+            // `None` stands for a candidate with an empty log, which is refused only
             // while a repair restricts its vote.
             Stall::Repair => !self.repair.allows(None),
-            Stall::Lag => self.overdue_sample().is_some_and(|then| !self.has_applied(then)),
+            Stall::Lag => self
+                .oldest_sample_if_full()
+                .is_some_and(|then| !self.has_applied(then)),
             // The entries that this member had proposed at the old sample are still uncommitted. `proposed` is 0 for a
             // follower, so the minimum makes this false unless the member led then and leads now.
-            Stall::Replication => self.overdue_sample().is_some_and(|then| {
-                let now = self.sample();
+            Stall::Replication => self.oldest_sample_if_full().is_some_and(|then| {
+                let now = self.take_sample();
                 now.committed < then.proposed.min(now.proposed)
             }),
         }
@@ -160,50 +162,50 @@ impl Health {
 
     /// Returns whether the member has this stall. It is cheap enough for every request.
     pub(crate) fn is_stalled_by(&self, stall: Stall) -> bool {
-        self.was_stalled.load(Relaxed) && self.has(stall)
+        self.was_stalled.load(Relaxed) && self.has_stall(stall)
     }
 
     /// Returns the present stall. Of several, it returns the one that may cause the others.
-    fn stall(&self) -> Option<Stall> {
-        let causes_first = [
+    fn current_stall(&self) -> Option<Stall> {
+        let by_priority = [
             Stall::Disk,
             Stall::Lag,
             Stall::Replication,
             Stall::Repair,
             Stall::Link,
         ];
-        causes_first.into_iter().find(|stall| self.has(*stall))
+        by_priority.into_iter().find(|stall| self.has_stall(*stall))
     }
 
     /// See [`Member::check_progress`](crate::Member::check_progress).
     pub(crate) fn check(&self) -> Option<Stall> {
         self.wants_probe.store(true, Relaxed);
-        self.stall()
+        self.current_stall()
     }
 
     /// Appends a sample, and drops the oldest if the history is full. Without a leader, it clears the history instead.
     fn record_sample(&self) {
-        let sample = self.leadership.present().map(|_| self.sample());
+        let sample = self.leadership.present().map(|_| self.take_sample());
         let mut samples = self.samples.lock().ignore_poison();
         if sample.is_none() {
             samples.clear();
-        } else if samples.len() > SAMPLES {
+        } else if samples.len() > SAMPLE_INTERVALS {
             samples.pop_front();
         }
         samples.extend(sample);
     }
 
     /// Takes the samples, and ends this member's leadership if the others would do better. Runs as a task.
-    pub(crate) async fn run(self: Arc<Self>, lead: Coordinator) {
+    pub(crate) async fn run(self: Arc<Self>, coordinator: Coordinator) {
         let mut previous_stall = None;
         let mut rounds_unchanged = 0;
         loop {
-            tokio::time::sleep(self.limit / SAMPLES as u32).await;
+            tokio::time::sleep(self.stall_timeout / SAMPLE_INTERVALS as u32).await;
             if self.wants_probe.swap(false, Relaxed) {
                 self.space.log.writer().probe();
             }
             self.record_sample();
-            let stall = self.stall();
+            let stall = self.current_stall();
             self.was_stalled.store(stall.is_some(), Relaxed);
 
             if stall != previous_stall {
@@ -215,19 +217,19 @@ impl Health {
                 }
             }
 
-            lead.hand_over_if_unreachable().await;
+            coordinator.hand_over_if_unreachable().await;
             rounds_unchanged += 1;
             // A leader gives up only if the same stall has lasted for another half of the limit.
-            if rounds_unchanged < SAMPLES / 2 {
+            if rounds_unchanged < SAMPLE_INTERVALS / 2 {
                 continue;
             }
             match stall {
                 // Hand over only if an entry was committed that this member has not stored, which proves that the
                 // others' disks work.
-                Some(Stall::Disk) if !self.space.log.is_durable(self.sample().committed) => {
-                    lead.hand_over().await
+                Some(Stall::Disk) if !self.space.log.is_durable(self.take_sample().committed) => {
+                    coordinator.hand_over().await
                 }
-                Some(Stall::Replication) => lead.step_down_if_links_fail(2 * self.limit).await,
+                Some(Stall::Replication) => coordinator.step_down_if_links_fail(2 * self.stall_timeout).await,
                 _ => {}
             }
         }

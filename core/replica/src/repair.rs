@@ -107,11 +107,11 @@ impl Repair {
         );
 
         loop {
-            let view = raft.with_raft_state(|state| {
+            let raft_state = raft.with_raft_state(|state| {
                 let membership = state.membership_state.effective().membership();
                 (state.log_ids.last().copied(), membership.clone())
             });
-            let Ok((last, membership)) = view.await else {
+            let Ok((last, membership)) = raft_state.await else {
                 return;
             };
             if self.allows(last) {
@@ -120,20 +120,20 @@ impl Repair {
 
             // Ask the other voters where their logs end. A pre-vote changes nothing, and its response names that end.
             let request = VoteRequest::new(Vote::new(0, peers.own_id()), None);
-            let mut ends = Vec::new();
+            let mut last_log_ids = Vec::new();
             for id in membership.voter_ids().filter(|id| *id != peers.own_id()) {
                 let peer = peers.peer(id, membership.get_node(&id));
                 let response = failover::pre_vote(&peers, &peer, &request, interval).await;
-                ends.push(response.map(|response| response.last_log_id));
+                last_log_ids.push(response.map(|response| response.last_log_id));
             }
 
             // Once all have responded, the second rule of the header applies: lower the requirement to their newest
             // log.
-            if ends.iter().all(Option::is_some) {
+            if last_log_ids.iter().all(Option::is_some) {
                 // The outer `Option` says whether a voter has responded, and the inner one is `None` for an empty log.
-                let newest_end = ends.into_iter().flatten().max().flatten();
+                let newest_log_id = last_log_ids.into_iter().flatten().max().flatten();
                 let mut required = self.required.lock().ignore_poison();
-                *required = (*required).min(newest_end);
+                *required = (*required).min(newest_log_id);
             }
             tokio::time::sleep(interval).await;
         }

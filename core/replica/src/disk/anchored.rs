@@ -28,7 +28,7 @@ pub(crate) struct AnchoredDisk {
     displaced: OnceLock<PathBuf>,
 }
 
-fn id_of(path: &Path) -> Result<FileId, Errno> {
+fn file_id(path: &Path) -> Result<FileId, Errno> {
     // Ask only for the inode. Asking for timestamps would make the next write update the inode, and would make NFS
     // contact its server.
     let found = statx(CWD, path, AtFlags::STATX_DONT_SYNC, StatxFlags::INO)?;
@@ -39,7 +39,7 @@ impl Disk for AnchoredDisk {
     /// Makes the file at `path` the anchor. If that file is already missing, the directory counts as displaced.
     fn anchor(&self, path: &Path) {
         let mut anchor = self.anchor.lock().ignore_poison();
-        *anchor = match id_of(path) {
+        *anchor = match file_id(path) {
             Ok(id) => Some((path.to_owned(), id)),
             Err(Errno::NOENT | Errno::NOTDIR) => return self.displace(path),
             // Other errors say nothing about the file, so the check is off until the next anchor.
@@ -55,7 +55,7 @@ impl Disk for AnchoredDisk {
     /// Checks the anchor now, and returns its path if it is or ever was displaced.
     fn displaced(&self) -> Option<&Path> {
         if let Some((path, id)) = &*self.anchor.lock().ignore_poison() {
-            match id_of(path) {
+            match file_id(path) {
                 Ok(found) if found != *id => self.displace(path),
                 Err(Errno::NOENT | Errno::NOTDIR) => self.displace(path),
                 // Other errors say nothing about the file.
@@ -66,7 +66,7 @@ impl Disk for AnchoredDisk {
     }
 
     fn is_missing(&self, path: &Path) -> bool {
-        id_of(path) == Err(Errno::NOENT)
+        file_id(path) == Err(Errno::NOENT)
     }
 
     // `check_in_place`, which the trait provides, fails if `displaced` returns a path.

@@ -31,9 +31,9 @@ const RECORD_BYTES: usize = 16;
 /// The magic, and the format version 1.
 const HEADER: &[u8; RECORD_BYTES] = b"CFGSEND\x1a\x01\0\0\0\0\0\0\0";
 /// The most leases in one request to the leader. It bounds how long the renewals of locks wait behind such a request.
-const ASKED_AT_ONCE: usize = 1_024;
+const MAX_LEASES_PER_REQUEST: usize = 1_024;
 /// The pause between two rounds is one second, and grows by another second for each multiple of this many leases.
-const COPIED_PER_SECOND: usize = 10_000;
+const LEASES_PER_EXTRA_SECOND: usize = 10_000;
 
 /// The remaining seconds of a lease, and when the leader has reported them.
 #[derive(Clone, Copy)]
@@ -62,26 +62,26 @@ pub(crate) async fn run(
     let mut previous_count = 0;
     loop {
         tokio::time::sleep(Duration::from_secs(
-            1 + (previous_count / COPIED_PER_SECOND) as u64,
+            1 + (previous_count / LEASES_PER_EXTRA_SECOND) as u64,
         ))
         .await;
-        let Some(answers) = ask_leader(&published, &requests).await else {
+        let Some(remaining_times) = fetch_remaining_times(&published, &requests).await else {
             continue;
         };
         // A store without expiring keys does not touch the disk.
-        if previous_count == 0 && answers.is_empty() {
+        if previous_count == 0 && remaining_times.is_empty() {
             continue;
         }
-        previous_count = answers.len();
+        previous_count = remaining_times.len();
 
         let lessor = lessor.clone();
         let files = files.clone();
         let data_dir = data_dir.clone();
-        let keep = move || {
-            lessor.keep_copies(answers.iter().copied().map(TimeLeft::deadline).collect());
-            write(files.disk(), &data_dir, &answers)
+        let save = move || {
+            lessor.keep_copies(remaining_times.iter().copied().map(TimeLeft::deadline).collect());
+            write_deadlines(files.disk(), &data_dir, &remaining_times)
         };
-        if let Ok(Err(error)) = platform::blocking(keep).await {
+        if let Ok(Err(error)) = platform::blocking(save).await {
             tracing::debug!(%error, "the deadlines of expiring keys were not saved");
         }
     }
@@ -89,41 +89,45 @@ pub(crate) async fn run(
 
 /// Asks the leader for the remaining time of all leases of expiring keys, in batches. It waits while there is no
 /// leader, and returns `None` if a request fails.
-async fn ask_leader(published: &Published, requests: &LeaseRequests) -> Option<Vec<TimeLeft>> {
-    let mut answers = Vec::new();
+async fn fetch_remaining_times(published: &Published, requests: &LeaseRequests) -> Option<Vec<TimeLeft>> {
+    let mut remaining_times = Vec::new();
     // The id of the last lease of the previous batch.
     let mut after = 0;
     loop {
         // Hold no state across an `await`, because a state keeps the records alive that a compaction has discarded.
-        let ids: Vec<i64> = published.state().key_leases(after).take(ASKED_AT_ONCE).collect();
+        let ids: Vec<i64> = published
+            .state()
+            .key_leases(after)
+            .take(MAX_LEASES_PER_REQUEST)
+            .collect();
         let Some(&last) = ids.last() else {
-            return Some(answers);
+            return Some(remaining_times);
         };
         after = last;
-        let asked = requests.request(LeaseOperation::Times, ids.clone()).ok()?;
-        let response = asked.await.ok()?;
+        let pending = requests.request(LeaseOperation::Times, ids.clone()).ok()?;
+        let response = pending.await.ok()?;
         let times = response.ok()?;
         let now = Instant::now();
         // The leader reports -1 for a lease that has ended. The conversion to `u32` fails then, which drops the lease.
-        let answer = |(lease, secs)| {
+        let to_time_left = |(lease, secs)| {
             Some(TimeLeft {
                 lease,
                 secs: u32::try_from(secs).ok()?,
                 reported: now,
             })
         };
-        answers.extend(ids.into_iter().zip(times).filter_map(answer));
+        remaining_times.extend(ids.into_iter().zip(times).filter_map(to_time_left));
     }
 }
 
 /// Overwrites the file without truncating it, or removes it if there are no deadlines.
-fn write(disk: &dyn Disk, data_dir: &Path, answers: &[TimeLeft]) -> io::Result<()> {
+fn write_deadlines(disk: &dyn Disk, data_dir: &Path, remaining_times: &[TimeLeft]) -> io::Result<()> {
     let path = data_dir.join(DEADLINES);
-    if answers.is_empty() {
+    if remaining_times.is_empty() {
         return disk.remove_if_exists(&path);
     }
     let mut out = HEADER.to_vec();
-    for &TimeLeft { lease, secs, .. } in answers {
+    for &TimeLeft { lease, secs, .. } in remaining_times {
         let start = out.len();
         out.put_i64_le(lease);
         out.put_u32_le(secs);
@@ -184,8 +188,8 @@ mod tests {
             reported,
         };
         assert_eq!(remaining(dir), []);
-        write(&RealDisk, dir, &[left(1, 10), left(2, 20), left(3, 30)]).unwrap();
-        write(&RealDisk, dir, &[left(2, 15), left(3, 25)]).unwrap();
+        write_deadlines(&RealDisk, dir, &[left(1, 10), left(2, 20), left(3, 30)]).unwrap();
+        write_deadlines(&RealDisk, dir, &[left(2, 15), left(3, 25)]).unwrap();
         assert_eq!(remaining(dir), [(2, 15), (3, 25)]);
 
         let mut bytes = std::fs::read(dir.join(DEADLINES)).unwrap();
@@ -194,7 +198,7 @@ mod tests {
         std::fs::write(dir.join(DEADLINES), bytes).unwrap();
         assert_eq!(remaining(dir), [(3, 25)]);
 
-        write(&RealDisk, dir, &[]).unwrap();
+        write_deadlines(&RealDisk, dir, &[]).unwrap();
         assert!(!dir.join(DEADLINES).exists());
     }
 

@@ -91,10 +91,10 @@ impl Maintenance {
         }
 
         // Make the log continue in a new segment, because the active one cannot be removed.
-        wait_briefly(|| writer.leave_segment(scrub.segment)).await?;
+        poll_with_timeout(|| writer.leave_segment(scrub.segment)).await?;
         // A segment is removed only if the snapshot covers all its entries, so wait until the store has applied them.
         let next_index = writer.index().lock().next();
-        wait_briefly(|| shared.published.position().index() + 1 >= next_index).await?;
+        poll_with_timeout(|| shared.published.position().index() + 1 >= next_index).await?;
 
         // Have the worker write the new snapshot, and delete the older ones.
         let position = shared.published.position();
@@ -113,7 +113,7 @@ impl Maintenance {
         let keeps_only_new_snapshot = true;
         self.purge(raft, keeps_only_new_snapshot).await;
         let segment = shared.data_dir.join(WAL).join(segment_name(scrub.segment));
-        wait_briefly(|| self.disk().is_missing(&segment)).await?;
+        poll_with_timeout(|| self.disk().is_missing(&segment)).await?;
 
         let shared = shared.clone();
         let bytes = scrub.revision.to_le_bytes();
@@ -124,7 +124,7 @@ impl Maintenance {
 }
 
 /// Waits for a condition, but only briefly, because all other maintenance waits too. Returns `None` if it is not met.
-async fn wait_briefly(condition: impl Fn() -> bool) -> Option<()> {
+async fn poll_with_timeout(condition: impl Fn() -> bool) -> Option<()> {
     let met = async {
         while !condition() {
             sleep(Duration::from_millis(10)).await;
