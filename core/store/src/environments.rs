@@ -165,9 +165,9 @@ impl State {
             return Ok(());
         }
         let intent = match command {
-            Command::Put(put) => return self.check_variables(self.written_by(put)?, Intent::Ordinary),
+            Command::Put(put) => return self.check_variables(self.put_to_write(put)?, Intent::Ordinary),
             Command::DeleteRange(delete) => {
-                return self.check_variables(self.deleted_by(delete)?, Intent::Ordinary);
+                return self.check_variables(self.delete_to_write(delete)?, Intent::Ordinary);
             }
             // Root's commands that create or delete an environment must write its declaration, which the checks would
             // refuse.
@@ -180,8 +180,8 @@ impl State {
         let mut writes = Vec::new();
         for op in ops() {
             writes.extend(match op {
-                TxnOp::Put(put) => self.written_by(put)?,
-                TxnOp::DeleteRange(delete) => self.deleted_by(delete)?,
+                TxnOp::Put(put) => self.put_to_write(put)?,
+                TxnOp::DeleteRange(delete) => self.delete_to_write(delete)?,
                 // `ops` already includes the operations of nested transactions.
                 TxnOp::Range(_) | TxnOp::Txn(_) => None,
             });
@@ -190,7 +190,7 @@ impl State {
     }
 
     /// Returns the write that a put makes, if it has a value. Fails if it gives a variable a lease.
-    fn written_by<'a>(&self, put: &'a Put) -> Result<Option<Write<'a>>, Error> {
+    fn put_to_write<'a>(&self, put: &'a Put) -> Result<Option<Write<'a>>, Error> {
         if put.lease != 0 && self.environment_of(KeyRange::Single(&put.key)).is_some() {
             return Err(Problem::Lease.of(&String::from_utf8_lossy(&put.key)));
         }
@@ -202,7 +202,7 @@ impl State {
 
     /// Returns the write that deletes a single key. The deletion of a range is refused if it overlaps an environment's
     /// folder, and otherwise gives `None`.
-    fn deleted_by<'a>(&self, delete: &'a DeleteRange) -> Result<Option<Write<'a>>, Error> {
+    fn delete_to_write<'a>(&self, delete: &'a DeleteRange) -> Result<Option<Write<'a>>, Error> {
         match KeyRange::new(&delete.key, &delete.range_end) {
             KeyRange::Single(key) => Ok(Some((key, None))),
             keys => match self.environment_of(keys) {

@@ -4,18 +4,18 @@
 //! filter reads one word for each distinct length of the prefixes.
 
 /// The size of the filter. With 2,000 prefixes, about one test in a hundred is a false match.
-const WORDS: usize = 512;
+const FILTER_WORDS: usize = 512;
 
 pub(crate) struct PrefixFilter {
     /// The distinct lengths of the prefixes, in ascending order.
     lengths: Vec<usize>,
-    words: [u64; WORDS],
+    words: [u64; FILTER_WORDS],
 }
 
 impl PrefixFilter {
     pub fn new<'a>(prefixes: impl Iterator<Item = &'a [u8]>) -> PrefixFilter {
         let mut lengths = Vec::new();
-        let mut words = [0; WORDS];
+        let mut words = [0; FILTER_WORDS];
         for prefix in prefixes {
             lengths.push(prefix.len());
             let (index, bits) = word_and_bits(extend_hash(0, prefix));
@@ -50,7 +50,7 @@ fn extend_hash(hash: u64, bytes: &[u8]) -> u64 {
 /// Chooses a word and three of its bits by the high bits of the hash, which are mixed best.
 fn word_and_bits(hash: u64) -> (usize, u64) {
     let bit = |shift: u32| 1 << (hash >> shift & 63);
-    ((hash >> 55) as usize % WORDS, bit(49) | bit(43) | bit(37))
+    ((hash >> 55) as usize % FILTER_WORDS, bit(49) | bit(43) | bit(37))
 }
 
 #[cfg(test)]

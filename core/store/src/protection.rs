@@ -196,14 +196,14 @@ impl Protections {
             parents: Vec::new(),
         };
         for index in 0..all.rules.len() {
-            let parent = all.covering(index, &all.rules[index].prefix).next();
+            let parent = all.covering_indexes(index, &all.rules[index].prefix).next();
             all.parents.push(parent);
         }
         all
     }
 
     /// Returns the index of the first rule whose prefix sorts after `key`.
-    fn after(&self, key: &[u8]) -> usize {
+    fn first_index_after(&self, key: &[u8]) -> usize {
         self.rules.partition_point(|rule| rule.prefix.as_ref() <= key)
     }
 
@@ -212,13 +212,13 @@ impl Protections {
     ///
     /// Only the rule just before `after` and its parents can match. For example, with rules for `/a/` and `/a/b/`, the
     /// key `/a/c` sorts after `/a/b/`. That rule does not match, but its parent `/a/` does.
-    fn covering(&self, after: usize, key: &[u8]) -> impl Iterator<Item = usize> {
+    fn covering_indexes(&self, after: usize, key: &[u8]) -> impl Iterator<Item = usize> {
         successors(after.checked_sub(1), |index| self.parents[*index])
             .filter(|index| key.starts_with(&self.rules[*index].prefix))
     }
 
     /// Returns a rule that covers the start of a range, or else the first one within the range.
-    fn overlapping(&self, keys: KeyRange<'_>) -> Option<&Protection> {
+    fn find_overlapping(&self, keys: KeyRange<'_>) -> Option<&Protection> {
         if matches!(keys, KeyRange::Single(key) if !self.filter.may_match(key)) {
             return None;
         }
@@ -230,8 +230,11 @@ impl Protections {
             return None;
         }
 
-        let after = self.after(start);
-        let covering = self.covering(after, start).next().map(|index| &self.rules[index]);
+        let after = self.first_index_after(start);
+        let covering = self
+            .covering_indexes(after, start)
+            .next()
+            .map(|index| &self.rules[index]);
         covering.or_else(|| self.rules.get(after).filter(|next| keys.contains(&next.prefix)))
     }
 }
@@ -261,9 +264,10 @@ impl State {
             Some(all) if !is_reserved(key) => Some(all),
             _ => None,
         };
-        applicable
-            .into_iter()
-            .flat_map(|all| all.covering(all.after(key), key).map(|index| &all.rules[index]))
+        applicable.into_iter().flat_map(|all| {
+            all.covering_indexes(all.first_index_after(key), key)
+                .map(|index| &all.rules[index])
+        })
     }
 
     /// Returns whether a rule of `key` gives the caller a kill switch, and no other one blocks it.
@@ -281,7 +285,11 @@ impl State {
     #[inline]
     pub fn check_unprotected(&self, keys: KeyRange<'_>) -> Result<(), ProtectionError> {
         self.check_not_frozen(keys)?;
-        match self.protections.as_ref().and_then(|all| all.overlapping(keys)) {
+        match self
+            .protections
+            .as_ref()
+            .and_then(|all| all.find_overlapping(keys))
+        {
             Some(rule) => Err(ProtectionError::NotPublished(rule.prefix.clone())),
             None => Ok(()),
         }

@@ -61,7 +61,7 @@ impl State {
         let logged_in_range = logged.filter(|record| keys.contains(record.key()));
         let records = logged_in_range.chain(self.retained_puts(keys));
         records
-            .filter(|record| self.loses_value(record, values))
+            .filter(|record| self.should_redact(record, values))
             .map(|record| (record.key(), record.mod_revision()))
             .collect()
     }
@@ -90,7 +90,7 @@ impl State {
     }
 
     /// Returns whether a redaction removes this record's value. A deletion has none, and a present value stays.
-    fn loses_value(&self, record: &Record, values: Redacting) -> bool {
+    fn should_redact(&self, record: &Record, values: Redacting) -> bool {
         !record.is_tombstone()
             && self.is_old_version(record)
             && self.is_redactable(record.key(), record.value(), values)
@@ -115,9 +115,9 @@ impl State {
         let versions = |key: &&[u8]| successors(before.newest(key), |record| before.predecessor(record));
         for successor in keys.iter().flat_map(versions) {
             if let Some(old) = before.previous(successor)
-                && before.loses_value(old, redaction.values)
+                && before.should_redact(old, redaction.values)
             {
-                let new = without_value(old);
+                let new = with_placeholder(old);
                 self.size_bytes = self.size_bytes + record_cost_bytes(&new) - record_cost_bytes(old);
                 self.expiring_bytes =
                     self.expiring_bytes + expiring_cost_bytes(&new) - expiring_cost_bytes(old);
@@ -128,15 +128,15 @@ impl State {
         // Then do the same in the change log.
         let logged = before.all_logged_changes().map(|change| &change.record);
         let old = logged
-            .filter(|record| keys.contains(record.key()) && before.loses_value(record, redaction.values));
+            .filter(|record| keys.contains(record.key()) && before.should_redact(record, redaction.values));
         self.change_log
-            .replace_values(old.map(without_value), self.feature_level);
+            .replace_values(old.map(with_placeholder), self.feature_level);
         Ok(())
     }
 }
 
 /// Returns the same record with a placeholder for its value.
-fn without_value(old: &Record) -> Record {
+fn with_placeholder(old: &Record) -> Record {
     Record::new(
         old.key(),
         &placeholder(old.mod_revision()),

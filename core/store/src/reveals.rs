@@ -18,9 +18,9 @@ const MAX_TOTAL_BYTES: usize = 8 << 20;
 const MAX_ACCOUNTS: usize = 2_000;
 const MAX_GAPS: usize = 100;
 /// The fixed size that each reveal is charged, in addition to the lengths of its texts.
-const ENTRY_BYTES: usize = 192;
+const ENTRY_OVERHEAD_BYTES: usize = 192;
 /// An identical reveal within this time of the first one only raises that one's count.
-const MERGE_MS: i64 = 24 * 3_600_000;
+const MERGE_WINDOW_MS: i64 = 24 * 3_600_000;
 
 /// A member's command that adds to the record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,22 +130,28 @@ impl RevealAccount {
     fn shrink_to(&mut self, max_bytes: usize) {
         let mut bytes = self.size_bytes();
         while bytes > max_bytes
-            && let Some((reveal, when)) = self.reveals.pop_front()
+            && let Some((reveal, occurrences)) = self.reveals.pop_front()
         {
             bytes -= cost_bytes(&reveal);
-            self.dropped.add(when);
+            self.dropped.add(occurrences);
         }
     }
 
     fn total(&self) -> Occurrences {
         let mut total = self.dropped;
-        self.reveals.iter().for_each(|(_, when)| total.add(*when));
+        self.reveals
+            .iter()
+            .for_each(|(_, occurrences)| total.add(*occurrences));
         total
     }
 }
 
 fn cost_bytes(reveal: &Reveal) -> usize {
-    ENTRY_BYTES + reveal.person.len() + reveal.place.len() + reveal.environment.len() + reveal.names.len()
+    ENTRY_OVERHEAD_BYTES
+        + reveal.person.len()
+        + reveal.place.len()
+        + reveal.environment.len()
+        + reveal.names.len()
 }
 
 /// An account with the figures that the limits compare.
@@ -228,20 +234,24 @@ impl Reveals {
             first_unix_ms: time_unix_ms,
             last_unix_ms: time_unix_ms,
         };
-        let mut account = self.take(name);
+        let mut account = self.take_account(name);
         let repeated = account
             .reveals
             .iter_mut()
             .rev()
             .find(|(earlier, _)| **earlier == *reveal);
         match repeated {
-            Some((_, when)) if time_unix_ms.saturating_sub(when.first_unix_ms) < MERGE_MS => when.add(now),
+            Some((_, occurrences))
+                if time_unix_ms.saturating_sub(occurrences.first_unix_ms) < MERGE_WINDOW_MS =>
+            {
+                occurrences.add(now)
+            }
             _ => account.reveals.push_back((Arc::new(reveal.clone()), now)),
         }
 
         account.shrink_to(MAX_ACCOUNT_BYTES);
         if self.accounts.len() >= MAX_ACCOUNTS {
-            self.drop_idlest();
+            self.evict_least_recent_account();
         }
         self.insert(name, account);
         self.enforce_total_limit();
@@ -257,7 +267,7 @@ impl Reveals {
         {
             let name = name.clone();
             let size_bytes = largest.size_bytes;
-            let mut account = self.take(&name);
+            let mut account = self.take_account(&name);
             // Shrink by an eighth, and not by one reveal, so that the search for the largest account runs rarely.
             account.shrink_to(size_bytes * 7 / 8);
             self.insert(&name, account);
@@ -265,7 +275,7 @@ impl Reveals {
     }
 
     /// Removes the account whose last reveal is the oldest, and leaves a gap for it.
-    fn drop_idlest(&mut self) {
+    fn evict_least_recent_account(&mut self) {
         let Some((name, _)) = self
             .accounts
             .iter()
@@ -273,7 +283,7 @@ impl Reveals {
         else {
             return;
         };
-        let total = self.take(&name.clone()).total();
+        let total = self.take_account(&name.clone()).total();
         self.widen_full_gap(total.first_unix_ms, total.last_unix_ms);
     }
 
@@ -313,7 +323,7 @@ impl Reveals {
     }
 
     /// Removes an account for editing, or returns an empty one. [`Reveals::insert`] puts it back and measures it anew.
-    fn take(&mut self, name: &str) -> RevealAccount {
+    fn take_account(&mut self, name: &str) -> RevealAccount {
         let Some(removed) = self.accounts.remove(name) else {
             return RevealAccount::default();
         };
@@ -352,13 +362,17 @@ mod tests {
     #[test]
     fn repeats_merge_for_a_day_unless_the_value_is_new() {
         let mut record = Reveals::default();
-        for (time, revision) in [(1, 5), (2, 6), (MERGE_MS, 5), (MERGE_MS + 1, 5)] {
+        for (time, revision) in [(1, 5), (2, 6), (MERGE_WINDOW_MS, 5), (MERGE_WINDOW_MS + 1, 5)] {
             record.add_reveal(time, "ci", &reveal(revision, 1));
         }
         let found = account(&record, "ci").reveals.iter();
-        let found =
-            Vec::from_iter(found.map(|(reveal, when)| (reveal.revision, when.count, when.last_unix_ms)));
-        assert_eq!(found, [(5, 2, MERGE_MS), (6, 1, 2), (5, 1, MERGE_MS + 1)]);
+        let found = Vec::from_iter(
+            found.map(|(reveal, occurrences)| (reveal.revision, occurrences.count, occurrences.last_unix_ms)),
+        );
+        assert_eq!(
+            found,
+            [(5, 2, MERGE_WINDOW_MS), (6, 1, 2), (5, 1, MERGE_WINDOW_MS + 1)]
+        );
     }
 
     #[test]

@@ -72,7 +72,7 @@ impl State {
     /// nobody mistakes them for the server's. Call this before raising the level. The history then still treats these
     /// keys as ordinary ones, and keeps their values.
     pub(crate) fn clear_server_keys(&mut self, level: FeatureLevel, time_unix_ms: i64) {
-        let mut of_clients = Vec::new();
+        let mut client_records = Vec::new();
         for &Namespace { prefix, .. } in NAMESPACES
             .iter()
             .filter(|namespace| namespace.writers == Writers::Server)
@@ -80,7 +80,7 @@ impl State {
             let is_taken_over = self.feature_level < level_of(prefix) && level_of(prefix) <= level;
             if is_taken_over {
                 let end = prefix_range_end(prefix);
-                of_clients.extend(self.live.records(KeyRange::new(prefix, &end)).cloned());
+                client_records.extend(self.live.records(KeyRange::new(prefix, &end)).cloned());
             }
         }
 
@@ -88,6 +88,6 @@ impl State {
             comment: Some("from this revision on, only the server writes these keys".to_owned()),
             ..Caller::internal()
         };
-        Writer::new(self, Origin { time_unix_ms, caller }).delete(of_clients);
+        Writer::new(self, Origin { time_unix_ms, caller }).delete(client_records);
     }
 }

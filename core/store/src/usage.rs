@@ -11,7 +11,7 @@ use crate::key::KeyRange;
 use crate::state::State;
 use crate::write::record_cost_bytes;
 
-const LISTED_KEYS: usize = 3;
+const MAX_LISTED_KEYS: usize = 3;
 /// Only the newest records are counted, up to this number and this total length of their keys.
 const MAX_RECORDS: usize = 500_000;
 const MAX_HASHED_BYTES: usize = 64 << 20;
@@ -20,7 +20,7 @@ impl State {
     /// Returns the readable keys with the most bytes in the change log, largest first. It visits the whole log.
     pub fn largest_in_change_log(&self, access: &Access<'_>) -> Vec<(&[u8], u64)> {
         let changes = self.all_logged_changes();
-        largest(
+        largest_keys(
             changes.map(|change| (change.record.key(), change.cost_bytes())),
             access,
         )
@@ -33,7 +33,7 @@ impl State {
         let old = newest
             .take(MAX_RECORDS)
             .filter_map(|seq| self.log.replaced_by(seq));
-        largest(
+        largest_keys(
             old.map(|record| (record.key(), record_cost_bytes(record))),
             access,
         )
@@ -41,7 +41,10 @@ impl State {
 }
 
 /// Adds up the bytes of each key, and returns the largest sums among the keys that the caller may read.
-fn largest<'a>(records: impl Iterator<Item = (&'a [u8], u64)>, access: &Access<'_>) -> Vec<(&'a [u8], u64)> {
+fn largest_keys<'a>(
+    records: impl Iterator<Item = (&'a [u8], u64)>,
+    access: &Access<'_>,
+) -> Vec<(&'a [u8], u64)> {
     let mut sums = HashMap::new();
     let mut hashed_bytes = 0;
     for (key, bytes) in records {
@@ -53,15 +56,15 @@ fn largest<'a>(records: impl Iterator<Item = (&'a [u8], u64)>, access: &Access<'
     }
 
     // Among many small keys, the largest is not the cause. So a key needs a thousandth of the total to be listed.
-    let least_bytes = sums.values().sum::<u64>() / 1_000;
+    let min_bytes = sums.values().sum::<u64>() / 1_000;
     let mut largest = Vec::new();
-    for (key, bytes) in sums.into_iter().filter(|&(_, bytes)| bytes >= least_bytes) {
+    for (key, bytes) in sums.into_iter().filter(|&(_, bytes)| bytes >= min_bytes) {
         // Keep the list sorted by falling size, and then by key. Permissions are checked only for a key that would
         // enter it.
         let at = largest.partition_point(|&(other, size)| (Reverse(size), other) < (Reverse(bytes), key));
-        if at < LISTED_KEYS && access.may_read(KeyRange::Single(key)) {
+        if at < MAX_LISTED_KEYS && access.may_read(KeyRange::Single(key)) {
             largest.insert(at, (key, bytes));
-            largest.truncate(LISTED_KEYS);
+            largest.truncate(MAX_LISTED_KEYS);
         }
     }
     largest

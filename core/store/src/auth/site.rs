@@ -37,10 +37,10 @@ pub struct SiteRole<'a> {
 impl SiteRole<'_> {
     /// Returns `None` for the name of any other role.
     pub fn parse(role: &str) -> Option<SiteRole<'_>> {
-        let of_writer = role.strip_prefix(WRITER_PREFIX);
+        let writer_environment = role.strip_prefix(WRITER_PREFIX);
         Some(SiteRole {
-            environment: of_writer.or_else(|| role.strip_prefix(READER_PREFIX))?,
-            writes_variables: of_writer.is_some(),
+            environment: writer_environment.or_else(|| role.strip_prefix(READER_PREFIX))?,
+            writes_variables: writer_environment.is_some(),
         })
     }
 
@@ -94,7 +94,7 @@ impl Sites {
 
     fn permissions(&self, environment: &Name, writes_variables: bool) -> Vec<Permission> {
         let mut permissions = Vec::new();
-        for prefix in prefixes_of(environment) {
+        for prefix in site_prefixes(environment) {
             // An environment may itself be named `shop/prod.state`. That prefix then belongs to it, and not to
             // `shop/prod`.
             let is_other_environment =
@@ -125,7 +125,7 @@ impl Sites {
         self.0
             .range::<str, _>((Bound::Included(start), Bound::Unbounded))
             .take_while(|(name, _)| name.starts_with(start))
-            .flat_map(|(_, site)| prefixes_of(&site.environment))
+            .flat_map(|(_, site)| site_prefixes(&site.environment))
             .collect()
     }
 }
@@ -165,7 +165,7 @@ pub fn application_permissions(own: &[Name], prefixes: &[String], all: &[Name]) 
 
 /// Returns a site's two prefixes. cfgstore's PHP package keeps locks, cached values and the flag for maintenance mode
 /// under the second.
-fn prefixes_of(environment: &Name) -> [String; 2] {
+fn site_prefixes(environment: &Name) -> [String; 2] {
     [environment.prefix(), format!("/{environment}.state/")]
 }
 

@@ -5,7 +5,8 @@
 //! has three steps:
 //!
 //! 1. It evicts the old changes of keys with very large histories. If that frees enough, it stops.
-//! 2. It divides half of the log's limit fairly among key prefixes. A prefix that fits into its share is *spared*.
+//! 2. It divides half of the log's limit fairly among key prefixes. A prefix that fits into its share is *exempt* from
+//!    the next step.
 //! 3. It shortens the longest of the other histories, but keeps the log's newest changes.
 //!
 //! The selection depends only on the retained changes, so a put needs no extra bookkeeping. It visits the whole log,
@@ -26,32 +27,32 @@ use crate::record::Record;
 /// The size of the log after a selection is at most this.
 pub(super) const REMAINING_BYTES: u64 = MAX_CHANGE_LOG_BYTES / 8 * 7;
 /// The changes of one key beyond this size are evicted first.
-const KEY_BYTES: u64 = MAX_CHANGE_LOG_BYTES / 8;
+const MAX_BYTES_PER_KEY: u64 = MAX_CHANGE_LOG_BYTES / 8;
 /// The newest changes always stay, because followers and notifications may not have read them yet.
 const RECENT_BYTES: u64 = MAX_CHANGE_LOG_BYTES / 8;
 /// The room that is shared among prefixes, so that a flood of keys below one does not displace the others.
 const RESERVED_BYTES: u64 = MAX_CHANGE_LOG_BYTES / 2;
 /// This many of a key's newest changes are evicted last. It is two, because undoing the last change needs the value of
 /// the one before it.
-const LAST_CHANGES: u32 = 2;
+const KEPT_CHANGES_PER_KEY: u32 = 2;
 
 /// A prefix's share of the reserved room is divided among longer prefixes if it has at least this size. A smaller share
 /// is divided only to separate a large change or a folder from its neighbours. This and the following limits bound the
 /// work, whatever the keys are.
-const MIN_DIVIDED_BYTES: u64 = 256 << 10;
+const MIN_SPLIT_SHARE_BYTES: u64 = 256 << 10;
 /// The smallest share that is divided to separate a folder.
-const MIN_FOLDER_BYTES: u64 = 8 << 10;
+const MIN_FOLDER_SPLIT_BYTES: u64 = 8 << 10;
 /// A change above this size is *large*, and is separated from its neighbours even within a small share.
 pub(super) const LARGE_CHANGE_BYTES: u32 = 8 << 10;
 /// The most nested splits.
-const MAX_DEPTH: usize = 32;
+const MAX_SPLIT_DEPTH: usize = 32;
 /// The most common bytes that one split skips.
 const MAX_SKIPPED_BYTES: usize = 64;
 
 /// No split looks further into a key.
-const MAX_COMPARED_BYTES: usize = (MAX_DEPTH + 1) * (MAX_SKIPPED_BYTES + 1);
+const MAX_COMPARED_BYTES: usize = (MAX_SPLIT_DEPTH + 1) * (MAX_SKIPPED_BYTES + 1);
 
-const EVICTED_AT_ONCE: usize = 256;
+const EVICTION_BATCH_SIZE: usize = 256;
 
 /// The selected changes. They are evicted in small batches as room is needed, so that no write waits for all of them.
 #[derive(Clone, Default)]
@@ -65,7 +66,7 @@ impl Selected {
     /// Selects at least one change of a log that exceeds its limit.
     pub(super) fn of(changes: &Map<Position, LoggedChange>, size_bytes: u64) -> Selected {
         let mut positions = Vec::new();
-        for ((position, _), is_evicted) in changes.iter().zip(select(changes, size_bytes)) {
+        for ((position, _), is_evicted) in changes.iter().zip(select_evictions(changes, size_bytes)) {
             if is_evicted {
                 positions.push(*position);
             }
@@ -87,7 +88,7 @@ impl Selected {
     }
 
     pub(super) fn take_oldest(&mut self) -> Vec<Position> {
-        let oldest = Vec::from_iter(self.positions().iter().copied().take(EVICTED_AT_ONCE));
+        let oldest = Vec::from_iter(self.positions().iter().copied().take(EVICTION_BATCH_SIZE));
         self.taken += oldest.len();
         oldest
     }
@@ -96,81 +97,82 @@ impl Selected {
 /// One change that might be evicted. It is small and has no pointer, because writes wait for the selection, and most of
 /// its time goes to cache misses.
 struct Candidate {
-    /// The index of its [`Chain`].
-    chain: u32,
+    /// The index of its [`KeyHistory`].
+    history: u32,
     bytes: u32,
     /// How much newer history its key has, by which a key's changes are ordered. It is 0 for the newest change, and 1
-    /// for the second newest ([`LAST_CHANGES`]). For any older change, it is the total size of the newer ones in bytes,
-    /// which is always larger.
-    newer: u32,
+    /// for the second newest ([`KEPT_CHANGES_PER_KEY`]). For any older change, it is the total size of the newer ones
+    /// in bytes, which is always larger.
+    newer_history: u32,
 }
 
 impl Candidate {
-    /// A lower rank is evicted earlier. The rank falls by one each time that `newer` doubles.
+    /// A lower rank is evicted earlier. The rank falls by one each time that `newer_history` doubles.
     fn rank(&self) -> usize {
-        self.newer.leading_zeros() as usize
+        self.newer_history.leading_zeros() as usize
     }
 }
 
-/// The totals of one key's *chain*, which is the sequence of its changes.
-struct Chain<'a> {
+/// The totals of one key's changes.
+struct KeyHistory<'a> {
     record: &'a Record,
     bytes: u32,
     count: u32,
     /// The number of changes above [`LARGE_CHANGE_BYTES`].
-    large: u32,
+    large_changes: u32,
     /// Whether its prefix fits into its share of the reserved room.
-    is_spared: bool,
+    is_exempt: bool,
 }
 
 /// Returns for each change whether to evict it. No change is evicted without the older ones of its key.
-fn select(changes: &Map<Position, LoggedChange>, mut size_bytes: u64) -> Vec<bool> {
-    let (all, mut chains) = candidates(changes);
+fn select_evictions(changes: &Map<Position, LoggedChange>, mut size_bytes: u64) -> Vec<bool> {
+    let (all, mut histories) = collect_candidates(changes);
     let mut evicted = vec![false; all.len()];
 
     // First go the oldest changes of the keys whose histories are too large by themselves.
     let is_excess = |change: &Candidate| {
-        u64::from(change.newer + change.bytes) > KEY_BYTES && change.newer >= LAST_CHANGES
+        u64::from(change.newer_history + change.bytes) > MAX_BYTES_PER_KEY
+            && change.newer_history >= KEPT_CHANGES_PER_KEY
     };
     let mut excess = Vec::from_iter((0..all.len()).filter(|&index| is_excess(&all[index])));
-    excess.sort_by_key(|&index| Reverse(all[index].newer));
+    excess.sort_by_key(|&index| Reverse(all[index].newer_history));
     for index in excess {
-        let Candidate { chain, bytes, .. } = all[index];
+        let Candidate { history, bytes, .. } = all[index];
         evicted[index] = true;
-        chains[chain as usize].bytes -= bytes;
-        chains[chain as usize].large -= u32::from(bytes > LARGE_CHANGE_BYTES);
+        histories[history as usize].bytes -= bytes;
+        histories[history as usize].large_changes -= u32::from(bytes > LARGE_CHANGE_BYTES);
         size_bytes -= u64::from(bytes);
         if size_bytes <= REMAINING_BYTES {
             return evicted;
         }
     }
 
-    spare_reserved_room(&mut chains);
-    evict_by_rank(&all, &chains, &mut evicted, size_bytes);
+    exempt_prefixes_within_quota(&mut histories);
+    evict_by_rank(&all, &histories, &mut evicted, size_bytes);
     evicted
 }
 
-/// Divides [`RESERVED_BYTES`] among the prefixes of all keys, and marks the chains that fit.
-fn spare_reserved_room(chains: &mut [Chain<'_>]) {
+/// Divides [`RESERVED_BYTES`] among the prefixes of all keys, and marks the histories that fit.
+fn exempt_prefixes_within_quota(histories: &mut [KeyHistory<'_>]) {
     // Copy all keys into one buffer. Each split reads them again, which is much quicker if they lie side by side.
-    let mut text = Vec::new();
+    let mut key_buffer = Vec::new();
     let mut ends = vec![0];
-    for chunk in chains.chunks(PREFETCH_WIDTH) {
-        chunk.iter().for_each(|chain| chain.record.prefetch());
-        for key in chunk.iter().map(|chain| chain.record.key()) {
-            text.extend_from_slice(&key[..key.len().min(MAX_COMPARED_BYTES)]);
-            ends.push(text.len());
+    for chunk in histories.chunks(PREFETCH_WIDTH) {
+        chunk.iter().for_each(|history| history.record.prefetch());
+        for key in chunk.iter().map(|history| history.record.key()) {
+            key_buffer.extend_from_slice(&key[..key.len().min(MAX_COMPARED_BYTES)]);
+            ends.push(key_buffer.len());
         }
     }
 
-    let keys = Vec::from_iter(ends.windows(2).map(|bounds| &text[bounds[0]..bounds[1]]));
-    let group = Vec::from_iter(0..chains.len());
+    let keys = Vec::from_iter(ends.windows(2).map(|bounds| &key_buffer[bounds[0]..bounds[1]]));
+    let group = Vec::from_iter(0..histories.len());
     let (offset, depth) = (0, 0);
-    spare_small_prefixes(chains, &keys, &group, offset, RESERVED_BYTES, depth);
+    exempt_small_prefixes(histories, &keys, &group, offset, RESERVED_BYTES, depth);
 }
 
-/// Evicts changes that are neither recent nor spared, until a log of `size_bytes` is small enough.
-fn evict_by_rank(all: &[Candidate], chains: &[Chain<'_>], evicted: &mut [bool], mut size_bytes: u64) {
+/// Evicts changes that are neither recent nor exempt, until a log of `size_bytes` is small enough.
+fn evict_by_rank(all: &[Candidate], histories: &[KeyHistory<'_>], evicted: &mut [bool], mut size_bytes: u64) {
     let mut recent_bytes = 0;
     let recent = all.iter().rev().take_while(|change| {
         recent_bytes += u64::from(change.bytes);
@@ -181,12 +183,12 @@ fn evict_by_rank(all: &[Candidate], chains: &[Chain<'_>], evicted: &mut [bool], 
     // Long histories shrink first, and the oldest changes go first within a rank.
     let mut by_rank = vec![Vec::new(); u32::BITS as usize + 1];
     for (at, change) in older.iter().enumerate() {
-        if !evicted[at] && !chains[change.chain as usize].is_spared {
+        if !evicted[at] && !histories[change.history as usize].is_exempt {
             by_rank[change.rank()].push(at as u32);
         }
     }
 
-    // First evict until the log is down to three quarters of its limit. That is always possible, because the spared and
+    // First evict until the log is down to three quarters of its limit. That is always possible, because the exempt and
     // recent changes take less. Then go on, up to one rank beyond the last one needed, and stop at a large change or at
     // one of a key's last changes. These extra changes would be evicted next, so selecting them now saves a pass.
     let mut needed_rank = 0;
@@ -195,7 +197,7 @@ fn evict_by_rank(all: &[Candidate], chains: &[Chain<'_>], evicted: &mut [bool], 
         if size_bytes > MAX_CHANGE_LOG_BYTES / 4 * 3 {
             needed_rank = change.rank();
         } else if change.bytes > LARGE_CHANGE_BYTES
-            || change.newer < LAST_CHANGES
+            || change.newer_history < KEPT_CHANGES_PER_KEY
             || change.rank() > needed_rank + 1
         {
             break;
@@ -205,55 +207,55 @@ fn evict_by_rank(all: &[Candidate], chains: &[Chain<'_>], evicted: &mut [bool], 
     }
 }
 
-/// Returns the changes in their order, and their chains. It reads no record.
-fn candidates(changes: &Map<Position, LoggedChange>) -> (Vec<Candidate>, Vec<Chain<'_>>) {
+/// Returns the changes in their order, and their histories. It reads no record.
+fn collect_candidates(changes: &Map<Position, LoggedChange>) -> (Vec<Candidate>, Vec<KeyHistory<'_>>) {
     let mut all = Vec::with_capacity(changes.len());
-    let mut chains = Vec::new();
+    let mut histories = Vec::new();
     let oldest = changes.iter().next().map(|(position, _)| *position);
 
     // The log is read from the newest change to the oldest, and each change has the position of its key's previous one.
-    // `expected` maps each such position to its chain, so that no keys need to be compared. A change at any other
-    // position starts a new chain. The map is never iterated, so its order cannot differ between members.
+    // `expected` maps each such position to its history, so that no keys need to be compared. A change at any other
+    // position starts a new history. The map is never iterated, so its order cannot differ between members.
     let mut expected = HashMap::<Position, u32, FixedState>::default();
     for (position, change) in changes.iter().rev() {
         let index = expected.remove(position).unwrap_or_else(|| {
-            chains.push(Chain {
+            histories.push(KeyHistory {
                 record: &change.record,
                 bytes: 0,
                 count: 0,
-                large: 0,
-                is_spared: false,
+                large_changes: 0,
+                is_exempt: false,
             });
-            chains.len() as u32 - 1
+            histories.len() as u32 - 1
         });
         if Some(change.previous) >= oldest {
             expected.insert(change.previous, index);
         }
 
-        let chain = &mut chains[index as usize];
+        let history = &mut histories[index as usize];
         let bytes = change.cost_bytes;
         all.push(Candidate {
-            chain: index,
+            history: index,
             bytes,
-            newer: if chain.count < LAST_CHANGES {
-                chain.count
+            newer_history: if history.count < KEPT_CHANGES_PER_KEY {
+                history.count
             } else {
-                chain.bytes
+                history.bytes
             },
         });
-        chain.bytes += bytes;
-        chain.count += 1;
-        chain.large += u32::from(bytes > LARGE_CHANGE_BYTES);
+        history.bytes += bytes;
+        history.count += 1;
+        history.large_changes += u32::from(bytes > LARGE_CHANGE_BYTES);
     }
     all.reverse();
-    (all, chains)
+    (all, histories)
 }
 
 /// Splits `group`, whose keys agree before `offset`, at the first byte in which they differ. The parts share the room
-/// equally, and any room that a part does not need goes to the larger ones. A part that fits into its share is spared,
+/// equally, and any room that a part does not need goes to the larger ones. A part that fits into its share is exempt,
 /// and the others are split again. `group` has indexes into both `all` and `keys`.
-fn spare_small_prefixes(
-    all: &mut [Chain<'_>],
+fn exempt_small_prefixes(
+    all: &mut [KeyHistory<'_>],
     keys: &[&[u8]],
     group: &[usize],
     offset: usize,
@@ -287,18 +289,18 @@ fn spare_small_prefixes(
         let share = room / (parts.len() - done) as u64;
         room -= share.min(*bytes);
         // A part that is too large is split further if its share is large, or if it mixes several keys with a large
-        // change or with a subfolder. Otherwise none of its keys is spared.
-        let has_large = || part.len() > 1 && part.iter().any(|&at| all[at].large > 0);
+        // change or with a subfolder. Otherwise none of its keys is exempt.
+        let has_large = || part.len() > 1 && part.iter().any(|&at| all[at].large_changes > 0);
         let has_folder = || {
-            share >= MIN_FOLDER_BYTES
+            share >= MIN_FOLDER_SPLIT_BYTES
                 && part.len() > 1
                 && part.iter().any(|&at| keys[at][offset..].contains(&b'/'))
         };
-        let is_divisible = depth < MAX_DEPTH && keys[part[0]].len() > offset;
+        let is_divisible = depth < MAX_SPLIT_DEPTH && keys[part[0]].len() > offset;
         if *bytes <= share {
-            part.iter().for_each(|&at| all[at].is_spared = true);
-        } else if is_divisible && (share >= MIN_DIVIDED_BYTES || has_large() || has_folder()) {
-            spare_small_prefixes(all, keys, part, offset + 1, share, depth + 1);
+            part.iter().for_each(|&at| all[at].is_exempt = true);
+        } else if is_divisible && (share >= MIN_SPLIT_SHARE_BYTES || has_large() || has_folder()) {
+            exempt_small_prefixes(all, keys, part, offset + 1, share, depth + 1);
         }
     }
 }

@@ -37,9 +37,9 @@ pub(super) fn put_account(name: &str, account: &RevealAccount, out: &mut Vec<u8>
     put_bytes(out, name.as_bytes());
     put_occurrences(account.dropped, out);
     put_count(out, account.reveals.len());
-    for (reveal, when) in &account.reveals {
+    for (reveal, occurrences) in &account.reveals {
         put_reveal(reveal, out);
-        put_occurrences(*when, out);
+        put_occurrences(*occurrences, out);
     }
 }
 
@@ -57,10 +57,10 @@ fn put_reveal(reveal: &Reveal, out: &mut Vec<u8>) {
     put_i64(out, reveal.revision);
 }
 
-fn put_occurrences(when: Occurrences, out: &mut Vec<u8>) {
-    out.extend_from_slice(&when.count.to_le_bytes());
-    put_i64(out, when.first_unix_ms);
-    put_i64(out, when.last_unix_ms);
+fn put_occurrences(occurrences: Occurrences, out: &mut Vec<u8>) {
+    out.extend_from_slice(&occurrences.count.to_le_bytes());
+    put_i64(out, occurrences.first_unix_ms);
+    put_i64(out, occurrences.last_unix_ms);
 }
 
 impl Input<'_> {
