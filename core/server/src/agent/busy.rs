@@ -16,43 +16,43 @@ use cfgstore_client::Client;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-/// An agent is busy if it gets this many writes and locks within [`WINDOW`].
-const BUSY_WRITES: usize = 16;
-const WINDOW: Duration = Duration::from_secs(1);
+/// An agent is busy if it gets this many writes and locks within [`BUSY_WINDOW`].
+const BUSY_WRITE_COUNT: usize = 16;
+const BUSY_WINDOW: Duration = Duration::from_secs(1);
 /// The time between two attempts to move. The agent learns of a new leader no sooner than this.
-const PAUSE: Duration = Duration::from_secs(3);
+const MOVE_INTERVAL: Duration = Duration::from_secs(3);
 /// This pause is long, because a firewall may keep this host from the leader for good.
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Runs until it is aborted. `writes` signals each write and lock of a local process.
 pub(super) async fn move_to_leader_when_busy(client: Client, writes: Arc<Notify>) {
     loop {
-        until_busy(&writes).await;
+        wait_until_busy(&writes).await;
         match client.move_to_leader().await {
             Ok(has_moved) => {
                 if has_moved {
                     tracing::info!("this agent writes often, so it now uses the cluster's leader");
                 }
-                sleep(PAUSE).await;
+                sleep(MOVE_INTERVAL).await;
             }
             Err(error) => {
                 tracing::debug!(%error, "the agent does not move to the leader");
-                sleep(PAUSE_AFTER_FAILURE).await;
+                sleep(RETRY_DELAY).await;
             }
         }
     }
 }
 
-/// Waits until [`BUSY_WRITES`] writes have arrived within one [`WINDOW`].
-async fn until_busy(writes: &Notify) {
+/// Waits until [`BUSY_WRITE_COUNT`] writes have arrived within one [`BUSY_WINDOW`].
+async fn wait_until_busy(writes: &Notify) {
     loop {
         writes.notified().await;
         let further_writes = async {
-            for _ in 1..BUSY_WRITES {
+            for _ in 1..BUSY_WRITE_COUNT {
                 writes.notified().await;
             }
         };
-        if timeout(WINDOW, further_writes).await.is_ok() {
+        if timeout(BUSY_WINDOW, further_writes).await.is_ok() {
             return;
         }
     }

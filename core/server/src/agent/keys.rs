@@ -26,7 +26,8 @@ pub(super) struct GrantedKeys {
     held: HostKeys,
     /// Whether the file has the `held` keys.
     is_saved: bool,
-    /// Since when changes have been held back for a secret's key, or `None` if none are. See [`Self::must_wait`].
+    /// Since when changes have been held back for a secret's key, or `None` if none are. See
+    /// [`Self::must_wait_for_key`].
     waiting_since: Option<Instant>,
 }
 
@@ -125,15 +126,15 @@ impl GrantedKeys {
     /// Returns whether the unpublished data, a full copy or single changes, has a secret whose key may still arrive.
     /// That is a secret which is newer than the last report of keys, and which none of the held keys decrypts.
     fn has_secret_before_its_key(&self, backlog: &Backlog) -> bool {
-        let is_early = |revision: i64, key: &[u8], value: &[u8]| {
+        let precedes_its_key = |revision: i64, key: &[u8], value: &[u8]| {
             // `None` means that the value needs no key on this host, so only `Some(false)` is a reason to wait.
             revision > self.held.revision && self.has_key_for(key, value) == Some(false)
         };
         let has_releases = true;
         let mut copied = backlog.copy.iter().flat_map(|copy| copy.mirrored(has_releases));
         let mut changes = backlog.changes.iter().flat_map(|batch| &batch.changes);
-        copied.any(|entry| is_early(entry.mod_revision, &entry.key, &entry.value))
-            || changes.any(|change| is_early(change.revision, &change.key, &change.value))
+        copied.any(|entry| precedes_its_key(entry.mod_revision, &entry.key, &entry.value))
+            || changes.any(|change| precedes_its_key(change.revision, &change.key, &change.value))
     }
 
     /// Returns whether the held keys include the one that has encrypted a value. `None` means that the value is no

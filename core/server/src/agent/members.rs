@@ -20,7 +20,7 @@ use super::AgentConfig;
 use super::rights::Standing;
 
 /// The list is read this often, because a new member must be known before the last old one is removed.
-const INTERVAL: Duration = Duration::from_secs(3);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The members that an agent knows besides its endpoints.
 pub(super) struct MemberList {
@@ -69,7 +69,7 @@ impl MemberList {
                 tracing::debug!(%error, "the member list was not updated");
             }
             self.save(self.cluster.members());
-            tokio::time::sleep(INTERVAL).await;
+            tokio::time::sleep(REFRESH_INTERVAL).await;
         }
     }
 
