@@ -9,6 +9,7 @@ pub(crate) mod split;
 mod tree_writes;
 pub(crate) mod validation;
 pub(crate) mod variables;
+mod wording;
 
 use std::sync::Arc;
 

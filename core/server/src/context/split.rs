@@ -10,18 +10,19 @@
 use std::time::{Duration, Instant};
 
 use cfgstore_client::cause;
-use cfgstore_client::health::{Finding, Topic};
+use cfgstore_client::health::Finding;
 use cfgstore_common::IgnorePoison;
 use cfgstore_store::{Caller, Command};
 use serde::{Deserialize, Serialize};
 use tonic::{Code, Status};
 
 use super::Context;
+use super::wording::SplitProblem;
 
 /// Holds the [`Successor`] as JSON.
 pub(crate) const SUCCESSOR_KEY: &[u8] = b"/_cfgstore/join/successor";
 /// A restored member repeats its announcement well within this time.
-const ANNOUNCEMENT_LASTS: Duration = Duration::from_secs(30);
+const ANNOUNCEMENT_TTL: Duration = Duration::from_secs(30);
 
 /// A member of this cluster that was restored, and has gone on as a cluster of its own.
 #[derive(Clone, Serialize, Deserialize)]
@@ -87,35 +88,23 @@ impl Context {
 
     /// Returns the problem for the status of a cluster that has been superseded.
     pub(crate) fn superseded_finding(&self) -> Option<Finding> {
-        let name = self.successor()?.name;
-        let message =
-            format!("this cluster accepts no writes, because a restore on {name} has superseded it");
-        let remedy = format!(
-            "save its data with `cfgctl backup create` here, and copy what you need on {name} with `cfgctl backup restore FILE \
-             --prefix PREFIX`. Then run `cfgctl token create member` on {name} and `cfgctl join TOKEN --set-aside` on \
-             each old member. To keep this cluster instead, run `cfgctl cluster remove {name}` here; see docs/operate/incident.md#recover-a-lost-cluster"
-        );
-        Some(Topic::Restore.problem(message, &remedy))
+        let successor = &self.successor()?.name;
+        Some(SplitProblem::Superseded { successor }.into_finding())
     }
 
     /// Returns a finding for the status if another cluster with the same origin runs, and both accept writes.
     pub(crate) fn split_finding(&self) -> Option<Finding> {
         let split = self.split.lock().ignore_poison();
-        let remedy = "if one is a test copy, stop it or cut it off. Otherwise run `cfgctl backup create` and `cfgctl join \
-                      TOKEN --set-aside` on each member that you give up, with tokens of the cluster that you keep; see \
-                      docs/operate/incident.md#recover-a-lost-cluster";
         if !split.remnants.is_empty() {
-            let at = split.remnants.join(", ");
-            let message = format!("members from before the restore run as another cluster at {at}");
-            return Some(Topic::Restore.problem(message, remedy));
+            let addresses = &split.remnants;
+            return Some(SplitProblem::FormerMembersRun { addresses }.into_finding());
         }
 
-        let (at, announced) = split.copy.as_ref()?;
-        if announced.elapsed() >= ANNOUNCEMENT_LASTS {
+        let (address, announced) = split.copy.as_ref()?;
+        if announced.elapsed() >= ANNOUNCEMENT_TTL {
             return None;
         }
 
-        let message = format!("another cluster, restored from a backup of this one, runs at {at}");
-        Some(Topic::Restore.warning(message, remedy))
+        Some(SplitProblem::RestoredCopyRuns { address }.into_finding())
     }
 }

@@ -1,7 +1,7 @@
 //! Checks writes of environment variables before they are proposed to the cluster.
 //!
 //! An *environment*, such as `shop/prod`, is one application's set of variables. A variable is a key in its folder, and
-//! a *secret* is a variable whose value is encrypted, or *sealed*. To *reveal* a secret is to have it decrypted.
+//! a *secret* is a variable whose value is encrypted. To *reveal* a secret is to have it decrypted.
 //!
 //! The checks here keep a secret from being stored as plaintext by accident, or shown through a reference such as
 //! `${DB_PASSWORD}`.
@@ -30,15 +30,15 @@ use tonic::{Code, Status};
 
 use super::Context;
 use crate::errors;
-use crate::secrets::{LackingKeys, Secrets, locked};
+use crate::secrets::{MissingKeys, Secrets, locked_error};
 
 /// Converts a problem of a variable to the error of a call.
-pub(crate) fn refusal(error: Error) -> Status {
+pub(crate) fn variable_error(error: Error) -> Status {
     errors::of_command(error.into())
 }
 
 /// Returns the error for an `action` that needs the permission to reveal secrets.
-pub(crate) fn may_not_reveal(action: &str, environment: &Name) -> Status {
+pub(crate) fn reveal_denied_error(action: &str, environment: &Name) -> Status {
     cause!("cfgstore: {action} needs the permission to reveal the secrets of {environment}")
         .hint(format!(
             "an administrator gives it with `cfgctl env grant {environment} --reveal USER`; without authentication, use a member's socket"
@@ -47,7 +47,7 @@ pub(crate) fn may_not_reveal(action: &str, environment: &Name) -> Status {
 }
 
 /// Returns the reserved names that an administrator has allowed for the variables of an environment.
-pub(crate) fn allowed_names(state: &State, environment: &Name) -> Vec<String> {
+pub(crate) fn allowed_reserved_names(state: &State, environment: &Name) -> Vec<String> {
     let record = state.get(environment.folder().as_bytes());
     record
         .and_then(|record| Declaration::parse(record.value()))
@@ -63,23 +63,23 @@ pub(crate) struct VariableWriter<'a> {
     /// is returned only on use, so plain variables can still be written.
     pub keyring: Result<Arc<Keyring>, Status>,
     /// Which of the environment's keys are missing from `keyring`.
-    pub lacking: LackingKeys,
+    pub missing_keys: MissingKeys,
     pub may_reveal: bool,
     /// Reserved names that the same request is going to allow. The checks treat them as allowed already.
-    pub to_allow: Vec<String>,
+    pub names_to_allow: Vec<String>,
 }
 
 impl<'a> VariableWriter<'a> {
     fn new(secrets: &Secrets, state: &'a State, caller: &'a Caller, environment: &'a Name) -> Self {
-        let (keyring, lacking) = secrets.data_keys(state, environment);
+        let (keyring, missing_keys) = secrets.data_keys(state, environment);
         VariableWriter {
             state,
             caller,
             environment,
             keyring,
-            lacking,
+            missing_keys,
             may_reveal: secrets.may_reveal(state, caller, environment),
-            to_allow: Vec::new(),
+            names_to_allow: Vec::new(),
         }
     }
 
@@ -88,11 +88,11 @@ impl<'a> VariableWriter<'a> {
         self.check_puts(writes, intent)?;
         self.state
             .check_environment(self.environment, writes, intent)
-            .map_err(refusal)
+            .map_err(variable_error)
     }
 
     /// Returns the text of a value, and decrypts it if it is a secret.
-    pub fn open(&self, name: &str, value: Stored) -> Result<Text, Status> {
+    pub fn decrypt(&self, name: &str, value: Stored) -> Result<Text, Status> {
         let keyring = if value.is_secret() {
             Some(self.keyring.clone()?)
         } else {
@@ -101,22 +101,24 @@ impl<'a> VariableWriter<'a> {
         let opened = value.open(self.environment.key(name).as_bytes(), keyring.as_deref());
         opened.map_err(|problem| match problem {
             // A key that this member lacks may still be recovered (`Locked`). If it lacks none, no key fits.
-            Problem::NoKey if self.lacking != LackingKeys::Nothing => refusal(Problem::Locked.of(name)),
-            Problem::NoKey => refusal(Problem::Undecryptable.of(name)),
-            other => refusal(other.of(name)),
+            Problem::NoKey if self.missing_keys != MissingKeys::None => {
+                variable_error(Problem::Locked.of(name))
+            }
+            Problem::NoKey => variable_error(Problem::Undecryptable.of(name)),
+            other => variable_error(other.of(name)),
         })
     }
 
     /// Returns the keys with which to encrypt. That fails unless this member has the newest one.
-    pub fn sealing_keys(&self) -> Result<Arc<Keyring>, Status> {
-        if self.lacking == LackingKeys::Newest {
-            return Err(locked());
+    pub fn encryption_keys(&self) -> Result<Arc<Keyring>, Status> {
+        if self.missing_keys == MissingKeys::Newest {
+            return Err(locked_error());
         }
         self.keyring.clone()
     }
 
     /// Returns the present value of a variable.
-    pub fn stored(&self, name: &str) -> Option<Stored> {
+    pub fn stored_value(&self, name: &str) -> Option<Stored> {
         let record = self.state.get(self.environment.key(name).as_bytes())?;
         Stored::parse(record.value()).ok()
     }
@@ -149,8 +151,8 @@ impl<'a> VariableWriter<'a> {
     }
 
     /// Returns whether a variable is absent, empty, or Laravel's placeholder `null`.
-    pub fn awaits_value(&self, name: &str) -> bool {
-        self.stored(name).is_none_or(|value| {
+    pub fn lacks_value(&self, name: &str) -> bool {
+        self.stored_value(name).is_none_or(|value| {
             value.is_empty() || matches!(value, Stored::Plain(text) if text.template() == "null")
         })
     }
@@ -164,15 +166,15 @@ impl<'a> VariableWriter<'a> {
             let (Some((_, name)), Some(value)) = (Name::of_key(key), value) else {
                 continue;
             };
-            let name = check_name(name).map_err(refusal)?;
+            let name = check_name(name).map_err(variable_error)?;
             // The value is refused if it is the variable's first real one, is non-empty plaintext, and has the name of
             // a secret. A value from the variable's own history is exempt, so that a rollback works.
-            if self.awaits_value(name)
+            if self.lacks_value(name)
                 && Stored::parse(value).is_ok_and(|new| !new.is_secret() && !new.is_empty())
                 && self.is_known_secret(name)
                 && self.history(name).all(|earlier| earlier != value)
             {
-                return Err(refusal(Problem::LikelySecret.of(name)));
+                return Err(variable_error(Problem::LikelySecret.of(name)));
             }
         }
         Ok(())
@@ -181,10 +183,10 @@ impl<'a> VariableWriter<'a> {
     /// Makes the checks that the store does not repeat. The puts may be in different branches of a transaction.
     pub fn check_puts(&self, writes: &[Write<'_>], intent: Intent) -> Result<(), Status> {
         let folder = self.environment.folder();
-        let allowed = allowed_names(self.state, self.environment);
+        let allowed = allowed_reserved_names(self.state, self.environment);
         // A transaction has a success branch and a failure branch, and each may write every variable.
         if writes.len() > 2 * MAX_VARIABLES {
-            return Err(refusal(Problem::Full.of(self.environment.as_str())));
+            return Err(variable_error(Problem::Full.of(self.environment.as_str())));
         }
 
         let mut written = Vec::new();
@@ -192,10 +194,10 @@ impl<'a> VariableWriter<'a> {
             let (Some(name), Some(value)) = (key.strip_prefix(folder.as_bytes()), value) else {
                 continue;
             };
-            let name = check_name(name).map_err(refusal)?;
+            let name = check_name(name).map_err(variable_error)?;
             // `is_reserved(name, allowed)` is false for a name in `allowed`. So the name passes if either list has it.
-            if is_reserved(name, &allowed) && is_reserved(name, &self.to_allow) {
-                return Err(refusal(Problem::Reserved.of(name)));
+            if is_reserved(name, &allowed) && is_reserved(name, &self.names_to_allow) {
+                return Err(variable_error(Problem::Reserved.of(name)));
             }
             written.push((name, self.check_value(name, value, intent)?));
         }
@@ -204,8 +206,8 @@ impl<'a> VariableWriter<'a> {
 
     /// Parses the new value of a variable. It must be readable, and must not be a secret in plaintext by accident.
     fn check_value(&self, name: &str, value: &[u8], intent: Intent) -> Result<Stored, Status> {
-        let refuse = |problem: Problem| refusal(problem.of(name));
-        let old = self.stored(name);
+        let to_error = |problem: Problem| variable_error(problem.of(name));
+        let old = self.stored_value(name);
         // The value is not encrypted, and the request has not explicitly asked for plaintext.
         let is_implicit_plaintext = intent < Intent::Explicit && !is_envelope(value);
         let replaces_secret = || match &old {
@@ -213,11 +215,11 @@ impl<'a> VariableWriter<'a> {
             None => self.was_secret(name),
         };
         if is_implicit_plaintext && replaces_secret() {
-            return Err(refuse(Problem::Plaintext));
+            return Err(to_error(Problem::Plaintext));
         }
 
-        let new = Stored::parse(value).map_err(refuse)?;
-        let text = self.open(name, new.clone())?;
+        let new = Stored::parse(value).map_err(to_error)?;
+        let text = self.decrypt(name, new.clone())?;
 
         // A rollback may bring back a value that somebody chose not to encrypt.
         let was_stored_before = || {
@@ -225,7 +227,7 @@ impl<'a> VariableWriter<'a> {
                 .is_some_and(|old| *old == new || self.history(name).any(|earlier| earlier == value))
         };
         if is_implicit_plaintext && is_secret_variable(name, &text) && !was_stored_before() {
-            return Err(refuse(Problem::LikelySecret));
+            return Err(to_error(Problem::LikelySecret));
         }
         Ok(new)
     }
@@ -238,12 +240,12 @@ impl<'a> VariableWriter<'a> {
         }
         let mut visited = BTreeSet::new();
         for (name, new) in &written {
-            let old = self.stored(name);
+            let old = self.stored_value(name);
             let old_targets = old.as_ref().map(Stored::uses).unwrap_or_default();
             for target in new.uses() {
                 if !old_targets.contains(&target) && self.reaches_secret(target, &written, &mut visited) {
                     let action = format!("the reference from {name} to {target}");
-                    return Err(may_not_reveal(&action, self.environment));
+                    return Err(reveal_denied_error(&action, self.environment));
                 }
             }
         }
@@ -253,8 +255,8 @@ impl<'a> VariableWriter<'a> {
     /// Returns whether a variable is a secret, or leads to one through its references. `visited` collects the names
     /// already searched, so that several calls visit each only once. The caller must stop at the first `true`.
     fn reaches_secret(&self, name: &str, written: &[(&str, Stored)], visited: &mut BTreeSet<String>) -> bool {
-        let mut waiting = vec![name.to_owned()];
-        while let Some(name) = waiting.pop() {
+        let mut to_visit = vec![name.to_owned()];
+        while let Some(name) = to_visit.pop() {
             let key = self.environment.key(&name).into_bytes();
             if !visited.insert(name.clone()) {
                 continue;
@@ -273,13 +275,13 @@ impl<'a> VariableWriter<'a> {
                 .filter(|(written_name, _)| *written_name == name)
                 .map(|(_, value)| value.clone());
             let values = new_values
-                .chain(self.stored(&name))
+                .chain(self.stored_value(&name))
                 .chain(candidate.and_then(|value| Stored::parse(value).ok()));
             for value in values {
                 if value.is_secret() {
                     return true;
                 }
-                waiting.extend(value.uses().into_iter().map(str::to_owned));
+                to_visit.extend(value.uses().into_iter().map(str::to_owned));
             }
         }
         false
@@ -318,7 +320,9 @@ pub(super) fn puts_of(state: &State, command: &Command) -> Vec<Put> {
 /// to another prefix would create something that looks like an environment, but lacks its checks and encryption keys.
 fn check_no_declaration<'a>(mut writes: impl Iterator<Item = Write<'a>>) -> Result<(), Status> {
     match writes.find(|(key, value)| Declaration::is_entry(key, value.unwrap_or_default())) {
-        Some((key, _)) => Err(refusal(Problem::Declaration.of(&String::from_utf8_lossy(key)))),
+        Some((key, _)) => Err(variable_error(
+            Problem::Declaration.of(&String::from_utf8_lossy(key)),
+        )),
         None => Ok(()),
     }
 }
@@ -349,7 +353,7 @@ impl Context {
         })
     }
 
-    /// Checks the result of [`puts_of`].
+    /// Checks the result of [`collect_variable_puts`].
     pub(super) async fn check_puts(&self, caller: &Caller, puts: Vec<Put>) -> Result<(), Status> {
         self.linearizable().await?;
         let state = self.member.state();

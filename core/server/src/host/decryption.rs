@@ -11,7 +11,7 @@ use cfgstore_links::Link;
 
 /// How long a failure is reported. It must expire by itself, because the host sees a program's failures, but never
 /// learns that its keys were repaired.
-const FAILURE_MEMORY: Duration = Duration::from_secs(60);
+const FAILURE_REPORT_DURATION: Duration = Duration::from_secs(60);
 /// Bounds the list of links in a report.
 const MAX_LINKS_BYTES: usize = 256;
 
@@ -49,6 +49,7 @@ impl Decryption {
     }
 
     pub fn is_failing(&self) -> bool {
-        self.last_failure.is_some_and(|at| at.elapsed() < FAILURE_MEMORY)
+        self.last_failure
+            .is_some_and(|at| at.elapsed() < FAILURE_REPORT_DURATION)
     }
 }

@@ -39,7 +39,7 @@ const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 ///
 /// It also reopens the server's text log, `log_file`, if that is removed or rotated.
 pub(crate) async fn run(paths: HostPaths, lock: Placed, member: Option<Member>, stop: &Stop) {
-    let mut log_file = LogFile::of_stderr(&paths);
+    let mut log_file = LogFile::from_stderr(&paths);
     let mut log_file_checks = tokio::time::interval(CHECK_INTERVAL);
     log_file_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
@@ -80,7 +80,7 @@ struct LogFile {
 
 impl LogFile {
     /// Returns `None` if stderr goes anywhere else than to the data directory's log file.
-    fn of_stderr(paths: &HostPaths) -> Option<LogFile> {
+    fn from_stderr(paths: &HostPaths) -> Option<LogFile> {
         let stderr = File::from(io::stderr().as_fd().try_clone_to_owned().ok()?);
         // Pair the log's path with the file that stderr writes to. If the path names another file, stderr goes
         // elsewhere.

@@ -2,12 +2,12 @@
 //!
 //! A process holds a lock through a stream to its host's server, which renews the lock's lease. The next server, in
 //! whichever role it starts, goes on renewing each lock for as long as its holder runs. It knows that because a holder
-//! *marks* its lock, by locking the byte of the file [`LOCK_HOLDERS`] whose offset is the lease id.
+//! also takes a *byte lock*, on the byte of the file [`LOCK_HOLDERS`] whose offset is the lease id.
 //!
 //! The file [`HELD_LOCKS`] lists the locks as JSON. It counts only while their holders run, so it is not synced. It is
 //! not cleared at the start, in case this server crashes.
 //!
-//! The next server *adopts* the listed locks: it renews those that are still marked, and releases the others.
+//! The next server *adopts* the listed locks: it renews those that still have their byte lock, and releases the others.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -27,7 +27,7 @@ use tokio::sync::watch;
 /// The list is padded to this size and overwritten in place, so that hundreds of locks fit on a full disk.
 const RESERVED_BYTES: usize = 64 << 10;
 /// A lock is listed against a crash only once it has lasted this long. A shorter one is not worth a write.
-const LONG_HOLD: Duration = Duration::from_millis(200);
+const MIN_HOLD_TO_PERSIST: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct HeldLock {
@@ -45,7 +45,7 @@ type HoldersFileId = (String, u64, u64);
 /// The content of [`HELD_LOCKS`].
 #[derive(Default, Serialize, Deserialize)]
 struct SavedLocks {
-    /// The file on which the holders of these locks have made their marks.
+    /// The file on which the holders of these locks have taken their byte locks.
     place: HoldersFileId,
     /// The locks, by lease id.
     locks: BTreeMap<i64, HeldLock>,
@@ -59,13 +59,13 @@ pub(crate) struct Handover {
     /// The locks whose holders have no stream to this server, by lease id. They were either adopted from the previous
     /// server, or are left for the next.
     pub locks: watch::Sender<BTreeMap<i64, HeldLock>>,
-    /// Further locks to list in the file, in case this server crashes. See [`Handover::keep_listed`].
-    crash_listed: Mutex<Vec<Weak<(i64, HeldLock)>>>,
+    /// Further locks to list in the file, in case this server crashes. See [`Handover::persist_while_held`].
+    persisted_for_crash: Mutex<Vec<Weak<(i64, HeldLock)>>>,
     /// Counts the streams that hold a lock, and never sends a value. Each stream keeps a receiver until it has released
-    /// its lock or passed it to [`Handover::leave`]. A stopping server waits until no receiver remains.
+    /// its lock or passed it to [`Handover::pass_to_next_server`]. A stopping server waits until no receiver remains.
     pub streams: watch::Sender<()>,
     /// The identity of `holders`.
-    place: HoldersFileId,
+    holders_file_id: HoldersFileId,
     /// [`LOCK_HOLDERS`], unless it could not be opened.
     holders: Option<File>,
     /// [`HELD_LOCKS`], unless it could not be opened.
@@ -95,24 +95,25 @@ impl Handover {
         let handover = Handover {
             data_dir: std::path::absolute(data_dir)?.display().to_string(),
             locks: Default::default(),
-            crash_listed: Default::default(),
+            persisted_for_crash: Default::default(),
             streams: Default::default(),
-            place: (boot.to_owned(), holders_file.dev(), holders_file.ino()),
+            holders_file_id: (boot.to_owned(), holders_file.dev(), holders_file.ino()),
             holders: Some(holders),
             list_file: Some(options.open(data_dir.join(HELD_LOCKS))?),
         };
 
         let SavedLocks { place, mut locks } =
             serde_json::from_slice(&fs::read(data_dir.join(HELD_LOCKS))?).unwrap_or_default();
-        // A saved lock without a mark is adopted only in order to release it. That is safe in two cases:
-        // - The marks were made on this very file during this boot, so the holder has really ended.
+        // A saved lock without a byte lock is adopted only in order to release it. That is safe in two cases:
+        // - The byte locks were taken on this very file during this boot, so the holder has really ended.
         // - The machine has rebooted, and no other machine shares the store. In a cluster, this could be a copy of the
         //   disk, which looks like a reboot, and which must not release the locks of the original.
         //
-        // Otherwise the unmarked locks are dropped from the list, and end when their leases expire.
+        // Otherwise such locks are dropped from the list, and end when their leases expire.
         let (saved_boot, ..) = &place;
         let has_rebooted = saved_boot != boot;
-        let may_release = !boot.is_empty() && (place == handover.place || (is_standalone && has_rebooted));
+        let may_release =
+            !boot.is_empty() && (place == handover.holders_file_id || (is_standalone && has_rebooted));
         locks.retain(|&lease, _| may_release || handover.is_marked(lease));
         handover.locks.send_replace(locks);
         handover.save();
@@ -125,8 +126,8 @@ impl Handover {
         self.holders.as_ref().is_some_and(is_locked)
     }
 
-    /// Records a lock for the next server. A lock without a mark, as from an older client, is left out, because that
-    /// server could not tell when it ends.
+    /// Records a lock for the next server. A lock without a byte lock, as from an older client, is left out, because
+    /// that server could not tell when it ends.
     pub fn leave(&self, lease: i64, lock: HeldLock) {
         if self.is_marked(lease) {
             self.locks.send_modify(|locks| drop(locks.insert(lease, lock)));
@@ -134,21 +135,21 @@ impl Handover {
     }
 
     /// Keeps a lock in the file for as long as this future lives, so that the lock survives a crash of the server. It
-    /// does so only in a container, whose entrypoint restarts a crashed server at once, and only for a lock that is
-    /// marked and has lasted for [`LONG_HOLD`]. It never returns.
+    /// does so only in a container, whose entrypoint restarts a crashed server at once, and only for a lock that has a
+    /// byte lock and has lasted for [`MIN_HOLD_TO_PERSIST`]. It never returns.
     pub async fn keep_listed(&self, lease: i64, lock: &HeldLock) -> std::convert::Infallible {
         // The list has only a weak reference, so the entry ends with this variable.
-        let listed;
+        let entry;
         if std::env::var_os(RUN_VARIABLE).is_some() {
-            tokio::time::sleep(LONG_HOLD).await;
+            tokio::time::sleep(MIN_HOLD_TO_PERSIST).await;
             while !self.is_marked(lease) {
-                tokio::time::sleep(LONG_HOLD).await;
+                tokio::time::sleep(MIN_HOLD_TO_PERSIST).await;
             }
-            listed = Arc::new((lease, lock.clone()));
-            self.crash_listed
+            entry = Arc::new((lease, lock.clone()));
+            self.persisted_for_crash
                 .lock()
                 .ignore_poison()
-                .push(Arc::downgrade(&listed));
+                .push(Arc::downgrade(&entry));
             self.save();
         }
         std::future::pending().await
@@ -160,7 +161,7 @@ impl Handover {
     }
 
     /// Waits until no adopted lock that conflicts with `name` is about to be released. That is the case for a lock
-    /// whose holder has removed its mark.
+    /// whose holder has released its byte lock.
     pub async fn released(&self, name: &[u8]) {
         let is_ending =
             |(&lease, lock): (&i64, &HeldLock)| locks_contend(&lock.name, name) && !self.is_marked(lease);
@@ -171,12 +172,12 @@ impl Handover {
     /// Writes [`HELD_LOCKS`].
     pub fn save(&self) {
         let Some(list_file) = &self.list_file else { return };
-        let place = self.place.clone();
+        let place = self.holders_file_id.clone();
         let mut locks = self.locks.borrow().clone();
-        let mut crash_listed = self.crash_listed.lock().ignore_poison();
-        crash_listed.retain(|listed| listed.strong_count() > 0);
+        let mut persisted_for_crash = self.persisted_for_crash.lock().ignore_poison();
+        persisted_for_crash.retain(|entry| entry.strong_count() > 0);
         locks.extend(
-            crash_listed
+            persisted_for_crash
                 .iter()
                 .filter_map(Weak::upgrade)
                 .map(Arc::unwrap_or_clone),

@@ -4,7 +4,7 @@
 //! its unix group. Each access [`Rule`] has a further one, with only the keys that its roles may read.
 //!
 //! A *site* is a directory of PHP scripts that is *linked* to an environment, from which it gets its variables. The
-//! unix user of a site gets a rule too. A *release* tries out new values on a part of the requests.
+//! unix user of a site gets a rule too.
 
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
@@ -21,7 +21,7 @@ use tokio::sync::{Notify, watch};
 use super::decryption::Decryption;
 use super::metrics::HostMetrics;
 use super::mirror_writer::{self, MirrorProgress, Reports, dir_mode};
-use super::readers::Accounts;
+use super::readers::AccountCache;
 use super::report::{data_dir_name, host_name};
 use super::rule::Rule;
 use super::rules::Rules;
@@ -38,12 +38,12 @@ pub(super) struct GroupAccess {
     pub socket_dir: PathBuf,
     /// Whether the mode of `--mirror-dir` admitted the group when the server started. It is not read again, because the
     /// server then sets that mode itself.
-    by_mirror_dir: bool,
+    allowed_by_mirror_dir: bool,
 }
 
 impl GroupAccess {
     pub fn is_admitted(&self) -> bool {
-        !self.has_rules && (self.by_mirror_dir || acl::group_may_search(&self.socket_dir))
+        !self.has_rules && (self.allowed_by_mirror_dir || acl::group_may_search(&self.socket_dir))
     }
 }
 
@@ -63,7 +63,7 @@ pub(crate) struct MirrorLayout {
     /// file, if any.
     pub(super) site_status: Mutex<(u64, Option<String>)>,
     /// A cache of the names of unix users and groups.
-    accounts: Accounts,
+    accounts: AccountCache,
     pub metrics: Arc<HostMetrics>,
     /// This host's name and labels, by which a gradual release selects it.
     pub host: Host,
@@ -121,14 +121,14 @@ impl MirrorLayout {
                 admits_all_users: config.admits_all_users,
                 has_rules: !rules.is_empty(),
                 socket_dir: config.socket_path().with_file_name("."),
-                by_mirror_dir: mirror_dir.is_some_and(acl::group_may_search),
+                allowed_by_mirror_dir: mirror_dir.is_some_and(acl::group_may_search),
             },
             main: Reports::default(),
             metrics: Arc::default(),
             rules: rules.clone(),
             filtered: Mutex::default(),
             site_status: Mutex::default(),
-            accounts: Accounts::default(),
+            accounts: AccountCache::default(),
         }
     }
 
@@ -153,7 +153,7 @@ impl MirrorLayout {
         } else {
             Some(ReaderKind::Group)
         };
-        let has_changed = self.accounts.look_up(&self.rules, admitted_without_rule);
+        let has_changed = self.accounts.refresh(&self.rules, admitted_without_rule);
         if has_changed {
             self.news.send_replace(());
         }

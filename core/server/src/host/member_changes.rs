@@ -11,10 +11,10 @@ use cfgstore_store::{Range, Record, State};
 use super::mirror_writer;
 use super::mirrors::Mirrors;
 
-/// The most changes of mirrored keys that [`few_changes`] returns. A larger batch usually means that several clients
-/// are writing, and is left to the mirror thread.
-const FEW_CHANGES: usize = 4;
-/// The most changes that [`few_changes`] looks at. This also counts those of other keys, such as locks.
+/// The most changes of mirrored keys that [`small_change_batch`] returns. A larger batch usually means that several
+/// clients are writing, and is left to the mirror thread.
+const MAX_SMALL_BATCH_CHANGES: usize = 4;
+/// The most changes that [`small_change_batch`] looks at. This also counts those of other keys, such as locks.
 const MAX_SCANNED_CHANGES: usize = 64;
 
 /// Publishes the changes since the last publish. It publishes a full copy instead if:
@@ -99,14 +99,14 @@ fn changed_records(state: &State, revision: i64) -> Option<Vec<Record>> {
 
 /// Like [`changed_records`], but takes a bounded time, so that it can run on the thread that serves clients. It also
 /// returns `None` if there are more than a few changes.
-pub(super) fn few_changes(state: &State, revision: i64) -> Option<Vec<Record>> {
+pub(super) fn small_change_batch(state: &State, revision: i64) -> Option<Vec<Record>> {
     let changes = state.changes(revision + 1).ok()?;
     let mut records = Vec::new();
     for (count, record) in changes.enumerate() {
         if is_mirrored(state, &record) {
             records.push(record);
         }
-        if count >= MAX_SCANNED_CHANGES || records.len() > FEW_CHANGES {
+        if count >= MAX_SCANNED_CHANGES || records.len() > MAX_SMALL_BATCH_CHANGES {
             return None;
         }
     }
@@ -117,7 +117,7 @@ pub(super) fn few_changes(state: &State, revision: i64) -> Option<Vec<Record>> {
 /// cannot be checked quickly.
 pub(super) fn has_same_keys_since(state: &State, revision: i64) -> bool {
     let is_earlier = (1..state.revision()).contains(&revision);
-    is_earlier && few_changes(state, revision).is_some_and(|changes| changes.is_empty())
+    is_earlier && small_change_batch(state, revision).is_some_and(|changes| changes.is_empty())
 }
 
 fn is_mirrored(state: &State, record: &Record) -> bool {

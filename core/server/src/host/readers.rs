@@ -2,9 +2,8 @@
 //!
 //! The host's report carries that list to the members, and `cfgctl env access` shows from it who can read a secret.
 //!
-//! A *mirror* is a read-only copy of the store in shared memory, from which local programs read. An *access rule* gives
-//! roles to a unix user, a group or a PHP pool. The user of a *site*, which is a directory of PHP scripts, gets such a
-//! rule automatically.
+//! An *access rule* gives roles to a unix user, a group or a PHP pool. The user of a *site*, which is a directory of
+//! PHP scripts, gets such a rule automatically.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -19,10 +18,10 @@ use super::rules::Rules;
 
 /// The names of users and groups as of the last look-up. They are cached, because the user database may block.
 #[derive(Default)]
-pub(crate) struct Accounts(Mutex<KnownAccounts>);
+pub(crate) struct AccountCache(Mutex<CachedAccounts>);
 
 #[derive(Default, PartialEq)]
-struct KnownAccounts {
+struct CachedAccounts {
     /// The server's own user. It is empty before the first look-up.
     owner: String,
     /// Who may use the socket without an access rule: the server's group, everybody, or nobody (`None`).
@@ -39,10 +38,10 @@ struct UnixGroup {
     members: Vec<String>,
 }
 
-impl Accounts {
+impl AccountCache {
     /// Asks the user database again, and returns whether anything has changed. `without_rule` says whom the socket's
     /// mode admits.
-    pub fn look_up(&self, rules: &Rules, without_rule: Option<ReaderKind>) -> bool {
+    pub fn refresh(&self, rules: &Rules, without_rule: Option<ReaderKind>) -> bool {
         let groups_of_rules = rules.iter().filter_map(|rule| match rule.subject {
             Subject::Group(gid) => Some(gid),
             Subject::Pool { .. } | Subject::User(_) => None,
@@ -50,7 +49,7 @@ impl Accounts {
         let group_ids = groups_of_rules.chain(rules.sites.socket_group());
         let look_up_group = |gid| UnixGroup {
             name: group_name(gid),
-            members: all_members(gid),
+            members: list_group_members(gid),
         };
 
         let site_rules = rules.sites.rules().into_iter();
@@ -59,22 +58,22 @@ impl Accounts {
             Subject::Pool { .. } | Subject::Group(_) => None,
         });
 
-        let found = KnownAccounts {
+        let found = CachedAccounts {
             site_users: site_users.collect(),
             without_rule,
             owner: User::name_of(effective_user_id()),
             groups: group_ids.map(|gid| (gid, look_up_group(gid))).collect(),
         };
-        let mut known = self.0.lock().ignore_poison();
-        let has_changed = *known != found;
-        *known = found;
+        let mut cached = self.0.lock().ignore_poison();
+        let has_changed = *cached != found;
+        *cached = found;
         has_changed
     }
 
     /// Returns the list for the host's report, or `None` before the first look-up.
     pub fn readers(&self, rules: &Rules) -> Option<LocalReaders> {
-        let known = self.0.lock().ignore_poison();
-        if known.owner.is_empty() {
+        let cached = self.0.lock().ignore_poison();
+        if cached.owner.is_empty() {
             return None;
         }
         let reader = |kind: ReaderKind, name: &str| LocalReader {
@@ -83,7 +82,7 @@ impl Accounts {
             ..LocalReader::default()
         };
         let group_reader = |gid| {
-            let group = known.groups.get(&gid).cloned().unwrap_or_default();
+            let group = cached.groups.get(&gid).cloned().unwrap_or_default();
             LocalReader {
                 users: group.members,
                 ..reader(ReaderKind::Group, &group.name)
@@ -93,12 +92,12 @@ impl Accounts {
         // Root and the server's user, who may be the same, can read all its files.
         let mut readers = vec![
             reader(ReaderKind::Owner, "root"),
-            reader(ReaderKind::Owner, &known.owner),
+            reader(ReaderKind::Owner, &cached.owner),
         ];
         readers.dedup();
 
         // Next come those who need no rule. `Everybody` has no name.
-        match known.without_rule {
+        match cached.without_rule {
             Some(ReaderKind::Group) => readers.extend(rules.sites.socket_group().map(group_reader)),
             Some(kind) => readers.push(reader(kind, "")),
             None => {}
@@ -108,9 +107,10 @@ impl Accounts {
             let subject = match rule.subject {
                 Subject::Group(gid) => group_reader(gid),
                 Subject::Pool { .. } => reader(ReaderKind::Pool, &rule.name),
-                Subject::User(uid) => {
-                    reader(ReaderKind::User, known.site_users.get(&uid).unwrap_or(&rule.name))
-                }
+                Subject::User(uid) => reader(
+                    ReaderKind::User,
+                    cached.site_users.get(&uid).unwrap_or(&rule.name),
+                ),
             };
             readers.push(LocalReader {
                 roles: rule.all_roles(),
@@ -129,7 +129,7 @@ impl Accounts {
 ///
 /// A group's entry omits the users who have it as their primary group. Those are added from `/etc/passwd` only, because
 /// a directory service such as LDAP may be too large to search.
-fn all_members(gid: u32) -> Vec<String> {
+fn list_group_members(gid: u32) -> Vec<String> {
     let mut members = group_members(gid);
     let passwd = std::fs::read("/etc/passwd").unwrap_or_default();
     for line in String::from_utf8_lossy(&passwd).lines() {
@@ -150,6 +150,6 @@ mod tests {
     #[test]
     fn a_primary_group_counts() {
         let daemon = super::User::with_id(1).unwrap();
-        assert!(super::all_members(daemon.gid).contains(&daemon.name));
+        assert!(super::list_group_members(daemon.gid).contains(&daemon.name));
     }
 }

@@ -28,12 +28,12 @@ use tokio::sync::watch;
 
 use super::layout::MirrorLayout;
 
-/// The time between two scans of the pages. Like the pauses below, it adds to the time until a withdrawal.
+/// The time between two scans of the pages. Like the intervals below, it adds to the time until a withdrawal.
 const SCAN_INTERVAL: Duration = Duration::from_millis(100);
-/// The pause between reports with failed or slow requests. It limits the load on the members when many hosts fail.
-const MIN_REPORT_PAUSE: Duration = Duration::from_millis(200);
-/// The pause between other reports.
-const MAX_REPORT_PAUSE: Duration = Duration::from_millis(900);
+/// The time between reports with failed or slow requests. It limits the load on the members when many hosts fail.
+const URGENT_REPORT_INTERVAL: Duration = Duration::from_millis(200);
+/// The time between other reports.
+const REPORT_INTERVAL: Duration = Duration::from_millis(900);
 /// The most subjects with a slow, unfinished request that a report lists for one release. Together with the limit on
 /// the [other subjects](cfgstore_releases::subjects::MAX_LISTED), it makes all releases fit into a report.
 const MAX_OVERDUE_SUBJECTS: usize = 16;
@@ -50,12 +50,12 @@ struct NewCounts {
 #[derive(Default)]
 pub(crate) struct Releases {
     page: Mutex<Option<Page>>,
-    pub(super) shown: watch::Sender<ShownSteps>,
+    pub(super) shown: watch::Sender<RunningSteps>,
 }
 
 /// The running steps that a mirror shows.
 #[derive(Clone, Default, PartialEq)]
-pub(super) struct ShownSteps {
+pub(super) struct RunningSteps {
     cluster_id: u64,
     /// Each step, and whether the mirror has one of its candidates.
     pub steps: Vec<(StepId, bool)>,
@@ -78,20 +78,20 @@ impl Releases {
         let steps = published
             .into_iter()
             .flat_map(|published| published.running_steps());
-        let now_shown = ShownSteps {
+        let running_steps = RunningSteps {
             cluster_id: published.map_or(former_cluster_id, |published| published.cluster_id()),
             steps: Vec::from_iter(steps.map(|(step, has_candidate)| (StepId::from(&step), has_candidate))),
         };
 
         // A restored store can reuse the release ids of the original store, so discard the counts that are in the page.
         // A cluster id of 0 means that the mirror has shown no store before.
-        let is_other_store = former_cluster_id != 0 && former_cluster_id != now_shown.cluster_id;
+        let is_other_store = former_cluster_id != 0 && former_cluster_id != running_steps.cluster_id;
         if is_other_store && let Some(page) = &mut *self.page.lock().ignore_poison() {
             page.skip();
         }
         self.shown.send_if_modified(|shown| {
-            let has_changed = *shown != now_shown;
-            *shown = now_shown;
+            let has_changed = *shown != running_steps;
+            *shown = running_steps;
             has_changed
         });
     }
@@ -168,7 +168,7 @@ struct StepTotals {
 
 impl Totals {
     /// Adds `new_counts`, and returns whether they include a failed or slow request.
-    fn add(&mut self, shown: &ShownSteps, new_counts: NewCounts) -> bool {
+    fn add(&mut self, shown: &RunningSteps, new_counts: NewCounts) -> bool {
         if self.cluster_id != shown.cluster_id {
             self.cluster_id = shown.cluster_id;
             self.steps.clear();
@@ -179,12 +179,12 @@ impl Totals {
                 .retain(|id, _| shown.steps.iter().any(|(running, _)| running == id));
         }
 
-        let is_troubled = |counts: Counts| counts.failed > 0 || counts.slow > 0;
+        let has_failed_or_slow = |counts: Counts| counts.failed > 0 || counts.slow > 0;
         let mut is_urgent = false;
-        for (id, gain) in new_counts.counts {
+        for (id, increase) in new_counts.counts {
             let totals = self.steps.entry(id).or_default();
-            totals.tally = totals.tally + gain;
-            is_urgent |= is_troubled(gain.stable) || is_troubled(gain.canary);
+            totals.tally = totals.tally + increase;
+            is_urgent |= has_failed_or_slow(increase.stable) || has_failed_or_slow(increase.canary);
         }
         // `Marks::add` also says whether the mark should be reported soon.
         for (id, mark) in new_counts.marks {
@@ -196,8 +196,8 @@ impl Totals {
         is_urgent
     }
 
-    fn to_wire(&self, shown: &ShownSteps) -> Vec<ReleaseCounts> {
-        let of_step = |(id, _): &(StepId, bool)| {
+    fn to_wire(&self, shown: &RunningSteps) -> Vec<ReleaseCounts> {
+        let step_counts = |(id, _): &(StepId, bool)| {
             let StepTotals {
                 tally,
                 marks,
@@ -224,7 +224,7 @@ impl Totals {
                 ..ReleaseCounts::default()
             })
         };
-        shown.steps.iter().filter_map(of_step).collect()
+        shown.steps.iter().filter_map(step_counts).collect()
     }
 }
 
@@ -260,12 +260,12 @@ pub(super) async fn count_requests(layout: Arc<MirrorLayout>) {
         add_overdue(&layout, &mut counts);
         layout.release_counts.send_replace(counts);
 
-        let pause = if is_urgent {
-            MIN_REPORT_PAUSE
+        let interval = if is_urgent {
+            URGENT_REPORT_INTERVAL
         } else {
-            MAX_REPORT_PAUSE
+            REPORT_INTERVAL
         };
-        if last_report.elapsed() >= pause {
+        if last_report.elapsed() >= interval {
             last_report = Instant::now();
             is_urgent = false;
             layout.news.send_replace(());
@@ -278,18 +278,18 @@ pub(super) async fn count_requests(layout: Arc<MirrorLayout>) {
 mod tests {
     use super::*;
 
-    fn shown(cluster_id: u64, step: u32) -> ShownSteps {
+    fn shown(cluster_id: u64, step: u32) -> RunningSteps {
         let steps = vec![(StepId { release: 1, step }, true)];
-        ShownSteps { cluster_id, steps }
+        RunningSteps { cluster_id, steps }
     }
 
     /// Adds one canary request, and returns whether it is urgent, and the reported total.
-    fn add(totals: &mut Totals, shown: &ShownSteps, failed: u64, slow: u64) -> (bool, u64) {
-        let mut gain = Tally::default();
-        gain.canary.requests = 1;
-        gain.canary.failed = failed;
-        gain.canary.slow = slow;
-        let counts = vec![(shown.steps[0].0, gain)];
+    fn add(totals: &mut Totals, shown: &RunningSteps, failed: u64, slow: u64) -> (bool, u64) {
+        let mut increase = Tally::default();
+        increase.canary.requests = 1;
+        increase.canary.failed = failed;
+        increase.canary.slow = slow;
+        let counts = vec![(shown.steps[0].0, increase)];
         let is_urgent = totals.add(
             shown,
             NewCounts {

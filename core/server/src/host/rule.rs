@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 const MAX_ROLES_PER_RULE: usize = 16;
 const MAX_SUBJECT_BYTES: usize = 100;
-const SYNTAX: &str = "use user:NAME=ROLES, group:NAME=ROLES or pool:NAME@USER=ROLES";
+const SYNTAX_HINT: &str = "use user:NAME=ROLES, group:NAME=ROLES or pool:NAME@USER=ROLES";
 
 /// An access rule, or the rule of a [site's user](super::site_users).
 pub(crate) struct Rule {
@@ -69,7 +69,7 @@ impl Rule {
 
     /// Parses `SUBJECT=ROLE,…`.
     pub fn parse(text: &str) -> Result<Rule, String> {
-        let (subject, roles) = text.split_once('=').ok_or(SYNTAX)?;
+        let (subject, roles) = text.split_once('=').ok_or(SYNTAX_HINT)?;
         let (subject, name) = parse_subject(subject)?;
         // Refuse root (user id 0) and the server's own user, who can read all files despite any rule.
         if [0, effective_user_id()].map(Subject::User).contains(&subject) {
@@ -108,21 +108,21 @@ fn parse_subject(text: &str) -> Result<(Subject, &str), String> {
     }
 
     let uid_of = |user| User::id_of(user).ok_or("the unix user does not exist");
-    match text.split_once(':').ok_or(SYNTAX)? {
+    match text.split_once(':').ok_or(SYNTAX_HINT)? {
         ("user", user) => Ok((Subject::User(uid_of(user)?), user)),
         ("group", group) => {
             let gid = cfgstore_os::group_id(group).ok_or("the unix group does not exist")?;
             Ok((Subject::Group(gid), text))
         }
         ("pool", pool_at_user) => {
-            let (pool, user) = pool_at_user.split_once('@').ok_or(SYNTAX)?;
+            let (pool, user) = pool_at_user.split_once('@').ok_or(SYNTAX_HINT)?;
             let subject = Subject::Pool {
                 name: pool.to_owned(),
                 uid: uid_of(user)?,
             };
             Ok((subject, pool_at_user))
         }
-        _ => Err(SYNTAX.to_owned()),
+        _ => Err(SYNTAX_HINT.to_owned()),
     }
 }
 

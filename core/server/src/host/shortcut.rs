@@ -24,18 +24,18 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 
 use super::lender::Lender;
-use super::member_changes::{few_changes, publish_records};
+use super::member_changes::{publish_records, small_change_batch};
 use super::mirrors::Mirrors;
 use crate::secrets::SeenKeys;
 
 /// How long the mirror may lack a revision that changes none of its keys.
-const MAX_DELAY: Duration = Duration::from_millis(5);
+const MAX_PUBLISH_DELAY: Duration = Duration::from_millis(5);
 /// With more mirrors, a publish is not quick. Each costs a file, and a host has one for each access rule and each user
 /// of a site.
 const MAX_MIRRORS: usize = 4;
 
 /// The users, roles and keys that the mirror thread has given to the mirrors, or `None` while no value may be
-/// published. The shortcut publishes only under these same rights. Clones share them.
+/// published. The serving thread publishes only under these same rights. Clones share them.
 #[derive(Clone, Default)]
 pub(super) struct SettledRights(Arc<Mutex<Option<Rights>>>);
 
@@ -60,7 +60,7 @@ impl SettledRights {
 
     /// Returns whether the mirrors have the rights and keys of `state`. Any change of users or roles creates a new
     /// `Auth`, so comparing the pointers is enough.
-    fn are_those_of(&self, state: &State) -> bool {
+    fn matches(&self, state: &State) -> bool {
         match &*self.0.lock().ignore_poison() {
             Some(rights) => Arc::ptr_eq(&rights.auth, state.auth()) && rights.keys.matches(state),
             None => false,
@@ -72,13 +72,13 @@ impl SettledRights {
 pub(super) struct Shortcut {
     member: Member,
     applied: watch::Receiver<i64>,
-    settled: SettledRights,
+    applied_rights: SettledRights,
     /// Signals that a reader waits for the newest revision.
-    hurry: Arc<Notify>,
+    reader_waiting: Arc<Notify>,
     /// When the delayed revisions must be published, or `None` if there are none.
-    due: Option<Instant>,
+    deadline: Option<Instant>,
     /// Passes a revision on to the mirror thread.
-    left_over: watch::Sender<i64>,
+    deferred: watch::Sender<i64>,
 }
 
 /// Whether a revision that changes no key of the mirror may wait.
@@ -89,49 +89,50 @@ enum Urgency {
 }
 
 /// The outcome of an attempt to publish the member's newest revision.
-enum Publication {
+enum PublishOutcome {
     /// The mirrors show it.
-    Shown,
+    Published,
     /// It changes no key of the mirror, and waits for further revisions.
     Delayed,
     /// The mirror thread must publish it.
-    LeftOver,
+    NeedsMirrorThread,
 }
 
 impl Shortcut {
-    pub fn new(member: Member, settled: SettledRights, hurry: Arc<Notify>) -> Shortcut {
+    pub fn new(member: Member, applied_rights: SettledRights, reader_waiting: Arc<Notify>) -> Shortcut {
         let applied = member.applied();
         let revision = *applied.borrow();
         Shortcut {
             member,
             applied,
-            settled,
-            hurry,
-            due: None,
-            left_over: watch::Sender::new(revision),
+            applied_rights,
+            reader_waiting,
+            deadline: None,
+            deferred: watch::Sender::new(revision),
         }
     }
 
     /// Subscribes to the revisions that the mirror thread has to publish.
     pub fn left_over(&self) -> watch::Receiver<i64> {
-        self.left_over.subscribe()
+        self.deferred.subscribe()
     }
 
     /// Runs until the mirror thread has ended. `lender` gives access to the mirrors while that thread is idle.
     pub async fn run(mut self, lender: Lender) {
         while let Some(urgency) = self.wait_for_work().await {
             let state = self.member.state();
-            let publication = lender.borrow(|mirrors| self.publish(&state, urgency, mirrors));
+            let outcome = lender.borrow(|mirrors| self.try_publish(&state, urgency, mirrors));
 
             // `None` means that the mirror thread is using the mirrors.
-            match publication.unwrap_or(Publication::LeftOver) {
-                Publication::Shown => self.due = None,
-                Publication::Delayed => {
-                    self.due.get_or_insert_with(|| Instant::now() + MAX_DELAY);
+            match outcome.unwrap_or(PublishOutcome::NeedsMirrorThread) {
+                PublishOutcome::Published => self.deadline = None,
+                PublishOutcome::Delayed => {
+                    self.deadline
+                        .get_or_insert_with(|| Instant::now() + MAX_PUBLISH_DELAY);
                 }
-                Publication::LeftOver => {
-                    self.due = None;
-                    self.left_over.send_replace(state.revision());
+                PublishOutcome::NeedsMirrorThread => {
+                    self.deadline = None;
+                    self.deferred.send_replace(state.revision());
                 }
             }
         }
@@ -141,17 +142,17 @@ impl Shortcut {
     async fn wait_for_work(&mut self) -> Option<Urgency> {
         tokio::select! {
             biased;
-            () = self.left_over.closed() => return None,
+            () = self.deferred.closed() => return None,
             changed = self.applied.changed() => changed.ok()?,
-            () = self.hurry.notified(), if self.due.is_some() => return Some(Urgency::Now),
-            Some(()) = OptionFuture::from(self.due.map(sleep_until)) => return Some(Urgency::Now),
+            () = self.reader_waiting.notified(), if self.deadline.is_some() => return Some(Urgency::Now),
+            Some(()) = OptionFuture::from(self.deadline.map(sleep_until)) => return Some(Urgency::Now),
         }
 
         // Watchers and the holder of a new lock do not wait for the mirror, so their messages go first.
         yield_now().await;
 
-        let is_awaited = self.hurry.notified().now_or_never().is_some();
-        let is_due = self.due.is_some_and(|due| Instant::now() >= due);
+        let is_awaited = self.reader_waiting.notified().now_or_never().is_some();
+        let is_due = self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
         if is_awaited || is_due {
             Some(Urgency::Now)
         } else {
@@ -159,23 +160,23 @@ impl Shortcut {
         }
     }
 
-    fn publish(&self, state: &State, urgency: Urgency, mirrors: &mut Mirrors) -> Publication {
-        let shown = *mirrors.main.progress().borrow();
-        if shown.cluster_id != self.member.cluster_id() || !self.settled.are_those_of(state) {
-            return Publication::LeftOver;
+    fn try_publish(&self, state: &State, urgency: Urgency, mirrors: &mut Mirrors) -> PublishOutcome {
+        let published = *mirrors.main.progress().borrow();
+        if published.cluster_id != self.member.cluster_id() || !self.applied_rights.matches(state) {
+            return PublishOutcome::NeedsMirrorThread;
         }
-        if shown.revision == state.revision() {
-            return Publication::Shown;
+        if published.revision == state.revision() {
+            return PublishOutcome::Published;
         }
 
-        let Some(records) = few_changes(state, shown.revision) else {
-            return Publication::LeftOver;
+        let Some(records) = small_change_batch(state, published.revision) else {
+            return PublishOutcome::NeedsMirrorThread;
         };
         if records.is_empty() && urgency == Urgency::MayWait {
-            return Publication::Delayed;
+            return PublishOutcome::Delayed;
         }
-        if !is_quick(mirrors, &records) {
-            return Publication::LeftOver;
+        if !can_publish_quickly(mirrors, &records) {
+            return PublishOutcome::NeedsMirrorThread;
         }
 
         mirrors
@@ -183,18 +184,18 @@ impl Shortcut {
             .known_revision
             .fetch_max(state.revision(), Relaxed);
         if publish_records(mirrors, state, &records) {
-            Publication::Shown
+            PublishOutcome::Published
         } else {
             // Cancel the pause after the failure, so that the mirror thread retries at once. It may succeed with a full
             // copy.
             mirrors.main.end_backoff();
-            Publication::LeftOver
+            PublishOutcome::NeedsMirrorThread
         }
     }
 }
 
 /// Returns whether all mirrors can take these changes without holding up the clients.
-fn is_quick(mirrors: &Mirrors, records: &[Record]) -> bool {
+fn can_publish_quickly(mirrors: &Mirrors, records: &[Record]) -> bool {
     let size_of = |record: &Record| record.key().len() + record.value().len();
     let bytes = records.iter().map(size_of).sum();
     mirrors.synced_writers().count() <= MAX_MIRRORS

@@ -30,7 +30,7 @@ use super::rule::Rule;
 use crate::config::HostConfig;
 
 /// The permissions that connecting to a unix socket needs.
-const CONNECT: u16 = acl::READ | acl::WRITE;
+const CONNECT_PERMISSIONS: u16 = acl::READ | acl::WRITE;
 
 /// The roles and file permissions of the sites' users on this host.
 #[derive(Debug)]
@@ -82,7 +82,7 @@ impl SiteAccess {
             access_rules,
             paths,
         };
-        sites.read_list();
+        sites.reload_users();
         sites
     }
 
@@ -92,7 +92,7 @@ impl SiteAccess {
 
     /// Follows the file, and returns whether the roles have changed.
     pub fn refresh(&self) -> bool {
-        let has_changed = self.read_list();
+        let has_changed = self.reload_users();
         if has_changed || self.state().acl_error.is_some() {
             self.open_paths(&self.socket);
         }
@@ -101,17 +101,17 @@ impl SiteAccess {
 
     /// Reads the file, gives its users their roles, and returns whether it has changed. An unreadable file changes
     /// nothing.
-    fn read_list(&self) -> bool {
+    fn reload_users(&self) -> bool {
         let file = self.paths.site_users();
         let read = SiteUsers::read(&file).map_err(|error| format!("cannot read {}: {error}", file.display()));
         let mut state = self.state();
-        note_error(&mut state.read_error, read.as_ref().err().cloned());
+        set_error_and_log(&mut state.read_error, read.as_ref().err().cloned());
         let Ok(list) = read else { return false };
         if list == state.list {
             return false;
         }
 
-        self.add_rules(&list, &mut state.rules);
+        self.add_missing_rules(&list, &mut state.rules);
         for rule in self.access_rules.iter().chain(state.rules.values()) {
             rule.set_site_roles(site_roles_of(rule, &list));
         }
@@ -121,7 +121,7 @@ impl SiteAccess {
     }
 
     /// Gives a rule of its own to each listed user that has no access rule.
-    fn add_rules(&self, list: &SiteUsers, rules: &mut BTreeMap<u32, Arc<Rule>>) {
+    fn add_missing_rules(&self, list: &SiteUsers, rules: &mut BTreeMap<u32, Arc<Rule>>) {
         for user in list.iter() {
             let subject = Subject::User(user.uid);
             if self.access_rules.iter().any(|rule| rule.subject == subject) {
@@ -136,8 +136,8 @@ impl SiteAccess {
                 .iter()
                 .any(|listed| listed.uid == user.uid && listed.name == rule.name);
             if !is_same_user {
-                let of_deleted_user = std::mem::replace(rule, new_rule);
-                of_deleted_user.set_site_roles(Vec::new());
+                let deleted_users_rule = std::mem::replace(rule, new_rule);
+                deleted_users_rule.set_site_roles(Vec::new());
             }
         }
     }
@@ -164,7 +164,7 @@ impl SiteAccess {
         let paths = [
             (self.paths.data_dir(), acl::SEARCH),
             (&socket_dir, acl::SEARCH),
-            (socket, CONNECT),
+            (socket, CONNECT_PERMISSIONS),
         ];
         let result = paths.into_iter().try_for_each(|(path, permissions)| {
             update(path, permissions).map_err(|error| {
@@ -182,7 +182,7 @@ impl SiteAccess {
         if let Ok(metadata) = socket.metadata() {
             state.socket_group = Some(metadata.gid());
         }
-        note_error(&mut state.acl_error, result.err());
+        set_error_and_log(&mut state.acl_error, result.err());
     }
 
     /// Returns the rules of the listed users that have no access rule.
@@ -241,7 +241,7 @@ fn site_roles_of(rule: &Rule, list: &SiteUsers) -> Vec<String> {
 }
 
 /// Replaces the known error, and logs a new one once.
-fn note_error(known: &mut Option<String>, new: Option<String>) {
+fn set_error_and_log(known: &mut Option<String>, new: Option<String>) {
     if let Some(reason) = &new
         && *known != new
     {

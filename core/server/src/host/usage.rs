@@ -21,7 +21,7 @@ use prost::Message;
 use crate::metrics::{Samples, catalog};
 
 /// The most bytes that the scan's result may take in a host's report.
-const MAX_BYTES: usize = 3 << 10;
+const MAX_REPORT_BYTES: usize = 3 << 10;
 /// The most laggards that a report names for one environment.
 const MAX_LAGGARDS: usize = 16;
 /// The most warnings that a report has for one environment. The same limit applies to the other remarks.
@@ -33,9 +33,9 @@ pub(crate) struct Usage {
     last_scan: Mutex<Option<LastScan>>,
     /// The environments that PHP pools select with the setting `cfgstore.environment`, instead of through a linked
     /// directory.
-    pub of_settings: Mutex<BTreeSet<Name>>,
+    pub pool_environments: Mutex<BTreeSet<Name>>,
     /// The digests of each environment's saved copies, which are the files from which sites start without the server.
-    pub saved: Mutex<BTreeMap<Name, BTreeSet<u64>>>,
+    pub saved_digests: Mutex<BTreeMap<Name, BTreeSet<u64>>>,
     /// The values that a restore from a backup has replaced, for each environment in which the store still lacks some.
     pub displaced: Mutex<BTreeMap<Name, Arc<Displaced>>>,
 }
@@ -77,7 +77,7 @@ impl Usage {
     }
 
     /// Returns a remark that names the variables whose values a restore has taken from the store, if there are any.
-    pub fn remark_on_restore(&self, name: &Name) -> Option<Remark> {
+    pub fn restore_remark(&self, name: &Name) -> Option<Remark> {
         let displaced = self.displaced.lock().ignore_poison().get(name)?.clone();
         let remaining_ms = displaced.until_unix_ms.saturating_sub(cfgstore_os::now_unix_ms());
         Some(Remark {
@@ -97,8 +97,8 @@ impl Usage {
         }
     }
 
-    /// Stores the result of a scan, and returns whether its [`UsageGist`] differs from that of the previous scan.
-    pub fn replace(&self, began: Instant, scan: ScanResult) -> bool {
+    /// Stores the result of a scan, and returns whether its [`UsageSummary`] differs from that of the previous scan.
+    pub fn store_scan(&self, began: Instant, scan: ScanResult) -> bool {
         let counts = count_processes(&scan.environments);
 
         // The remarks get only the room that everything else leaves.
@@ -108,17 +108,17 @@ impl Usage {
             remarks.push(std::mem::take(&mut usage.remarks));
             environments.push(usage);
         }
-        let mut report = cut_to_size(environments);
+        let mut report = truncate_report(environments);
         add_remarks(&mut report, &remarks);
         report.is_cut |= !scan.is_complete;
 
-        let new_gist = gist(&report);
+        let new_summary = summarize_usage(&report);
         let former = self.last_scan.lock().ignore_poison().replace(LastScan {
             began,
             report,
             counts,
         });
-        former.is_none_or(|former| gist(&former.report) != new_gist)
+        former.is_none_or(|former| summarize_usage(&former.report) != new_summary)
     }
 }
 
@@ -147,10 +147,10 @@ fn count_processes(environments: &[ScannedEnvironment]) -> Vec<ProcessCount> {
 
 /// A summary of a report, for detecting changes that the members should learn of before the next regular report. It
 /// omits the counts of processes, which change all the time.
-pub(crate) type UsageGist = Vec<EnvironmentGist>;
+pub(crate) type UsageSummary = Vec<EnvironmentSummary>;
 
 #[derive(PartialEq)]
-pub(crate) struct EnvironmentGist {
+pub(crate) struct EnvironmentSummary {
     /// The hash of the environment's name.
     tag: u32,
     /// The hash of its values on this host.
@@ -159,24 +159,24 @@ pub(crate) struct EnvironmentGist {
     causes_and_kinds: Vec<i32>,
 }
 
-pub(crate) fn gist(usage: &HostUsage) -> UsageGist {
-    let of_environment = |environment: &EnvironmentUsage| {
+pub(crate) fn summarize_usage(usage: &HostUsage) -> UsageSummary {
+    let summarize_environment = |environment: &EnvironmentUsage| {
         let causes = environment.laggards.iter().map(|laggard| laggard.cause);
         let kinds = environment.remarks.iter().map(|remark| -remark.kind);
-        EnvironmentGist {
+        EnvironmentSummary {
             tag: environment.tag,
             values: environment.values,
             causes_and_kinds: causes.chain(kinds).collect(),
         }
     };
-    usage.environments.iter().map(of_environment).collect()
+    usage.environments.iter().map(summarize_environment).collect()
 }
 
 /// Fills the room that the report has left, with the warnings first. `remarks` has a list for each environment.
 fn add_remarks(report: &mut HostUsage, remarks: &[Vec<Remark>]) {
     // In protobuf, a remark needs a tag and a length, and the length of its environment may need another byte.
     const FRAME_BYTES: usize = 4;
-    let mut room = MAX_BYTES.saturating_sub(report.encoded_len());
+    let mut room = MAX_REPORT_BYTES.saturating_sub(report.encoded_len());
 
     for wants_warnings in [true, false] {
         for (usage, own_remarks) in report.environments.iter_mut().zip(remarks) {
@@ -193,9 +193,9 @@ fn add_remarks(report: &mut HostUsage, remarks: &[Vec<Remark>]) {
     }
 }
 
-/// Cuts a report to [`MAX_BYTES`] without making any environment look current. It first replaces more and more laggards
-/// with their number. If that is not enough, it drops environments, and marks the report as cut.
-fn cut_to_size(environments: Vec<EnvironmentUsage>) -> HostUsage {
+/// Cuts a report to [`MAX_REPORT_BYTES`] without making any environment look current. It first replaces more and more
+/// laggards with their number. If that is not enough, it drops environments, and marks the report as cut.
+fn truncate_report(environments: Vec<EnvironmentUsage>) -> HostUsage {
     let mut usage = HostUsage {
         environments,
         ..HostUsage::default()
@@ -212,13 +212,13 @@ fn cut_to_size(environments: Vec<EnvironmentUsage>) -> HostUsage {
                 ..laggard(Cause::Other, "")
             });
         }
-        if usage.encoded_len() <= MAX_BYTES {
+        if usage.encoded_len() <= MAX_REPORT_BYTES {
             return usage;
         }
     }
 
     usage.is_cut = true;
-    while usage.encoded_len() > MAX_BYTES {
+    while usage.encoded_len() > MAX_REPORT_BYTES {
         usage.environments.pop();
     }
     usage
@@ -240,9 +240,9 @@ mod tests {
         let mut remarks = vec![vec![served]; 100];
         remarks[99].push(left.clone());
 
-        let mut report = cut_to_size(vec![EnvironmentUsage::default(); 100]);
+        let mut report = truncate_report(vec![EnvironmentUsage::default(); 100]);
         add_remarks(&mut report, &remarks);
-        assert!(report.encoded_len() <= MAX_BYTES);
+        assert!(report.encoded_len() <= MAX_REPORT_BYTES);
         assert_eq!(report.environments[0].remarks, remarks[0]);
         assert_eq!(report.environments[99].remarks, [left]);
     }
@@ -261,8 +261,8 @@ mod tests {
             remarks: Vec::new(),
         };
         for (environments, is_cut) in [(1, false), (20, false), (150, false), (256, true)] {
-            let usage = cut_to_size(vec![environment.clone(); environments]);
-            assert!(usage.encoded_len() <= MAX_BYTES);
+            let usage = truncate_report(vec![environment.clone(); environments]);
+            assert!(usage.encoded_len() <= MAX_REPORT_BYTES);
             assert_eq!(
                 (usage.is_cut, usage.environments.len() < environments),
                 (is_cut, is_cut)

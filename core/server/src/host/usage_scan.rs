@@ -41,7 +41,7 @@ const MAX_ENVIRONMENTS: usize = 256;
 #[derive(Default)]
 pub(super) struct Scanner {
     /// The values that the last scan has read, by each environment's tag.
-    on_host: BTreeMap<Tag, HostValues>,
+    last_values: BTreeMap<Tag, HostValues>,
 }
 
 /// The values of one environment that a new process on this host gets.
@@ -71,15 +71,15 @@ pub(super) struct MirrorSnapshots {
 }
 
 /// Starts a scan in the background, unless the last one still runs.
-pub(super) fn start(scanner: Arc<Mutex<Scanner>>, layout: Arc<MirrorLayout>, shown: MirrorSnapshots) {
+pub(super) fn start(scanner: Arc<Mutex<Scanner>>, layout: Arc<MirrorLayout>, mirrors: MirrorSnapshots) {
     let began = Instant::now();
     tokio::task::spawn_blocking(move || {
         let Ok(mut scanner) = scanner.try_lock() else {
             return;
         };
-        let result = scanner.scan(&layout, shown);
-        let has_news = layout.usage.replace(began, result);
-        if has_news {
+        let result = scanner.scan(&layout, mirrors);
+        let has_changed = layout.usage.store_scan(began, result);
+        if has_changed {
             layout.news.send_replace(());
         }
     });
@@ -87,7 +87,7 @@ pub(super) fn start(scanner: Arc<Mutex<Scanner>>, layout: Arc<MirrorLayout>, sho
 
 impl Scanner {
     /// Examines each environment that the host uses. This blocks.
-    fn scan(&mut self, layout: &MirrorLayout, shown: MirrorSnapshots) -> ScanResult {
+    fn scan(&mut self, layout: &MirrorLayout, mirrors: MirrorSnapshots) -> ScanResult {
         let began = Instant::now();
         let links_text = file::read(&layout.links_file);
         let all_links = file::parse(links_text.as_deref().unwrap_or_default());
@@ -101,17 +101,17 @@ impl Scanner {
         let knows_links = links_text.is_ok() || !layout.links_file.exists();
         let is_complete = knows_links && !survey.is_incomplete && used.len() <= MAX_ENVIRONMENTS;
 
-        self.read_values(layout, shown.main.as_deref(), &used);
+        self.read_values(layout, mirrors.main.as_deref(), &used);
         // A worker that exits first writes a note, and only then disappears from the survey. Reading the notes after
         // the survey ensures that it shows in at least one of them.
         let notes = if used.is_empty() {
             Vec::new()
         } else {
-            shown.notes()
+            mirrors.read_notes()
         };
         // The mirrors are released before any site's directory is read, because that may be on a file system that
         // hangs.
-        drop(shown);
+        drop(mirrors);
 
         let observations = Observations {
             layout,
@@ -121,8 +121,8 @@ impl Scanner {
             notes,
         };
         let describe = |(tag, name): (Tag, Option<Name>)| {
-            let mut usage = match (&name, self.on_host.get(&tag)) {
-                (Some(name), Some(values)) => observations.usage_of(tag, name, values),
+            let mut usage = match (&name, self.last_values.get(&tag)) {
+                (Some(name), Some(values)) => observations.environment_usage(tag, name, values),
                 _ => EnvironmentUsage {
                     tag: tag.0,
                     laggards: vec![laggard(Cause::Unreadable, "")],
@@ -131,7 +131,7 @@ impl Scanner {
             };
             // Put the remark about a restore first, because a report has room for only the first few.
             if let Some(name) = &name
-                && let Some(remark) = layout.usage.remark_on_restore(name)
+                && let Some(remark) = layout.usage.restore_remark(name)
             {
                 usage.remarks.insert(0, remark);
             }
@@ -151,10 +151,10 @@ impl Scanner {
         used: &BTreeMap<Tag, Option<Name>>,
     ) {
         let read = |(tag, name): (&Tag, &Option<Name>)| {
-            let values = HostValues::read(layout, mirror?, name.as_ref()?, self.on_host.get(tag))?;
+            let values = HostValues::read(layout, mirror?, name.as_ref()?, self.last_values.get(tag))?;
             Some((*tag, values))
         };
-        self.on_host = used.iter().take(MAX_ENVIRONMENTS).filter_map(read).collect();
+        self.last_values = used.iter().take(MAX_ENVIRONMENTS).filter_map(read).collect();
     }
 }
 
@@ -172,7 +172,7 @@ struct Observations<'a> {
 
 impl Observations<'_> {
     /// Compares the processes that use an environment with the values that a new one would get.
-    fn usage_of(&self, tag: Tag, name: &Name, values: &HostValues) -> EnvironmentUsage {
+    fn environment_usage(&self, tag: Tag, name: &Name, values: &HostValues) -> EnvironmentUsage {
         let survey = &self.survey;
         let wanted = ValuesId {
             tag,
@@ -184,7 +184,7 @@ impl Observations<'_> {
             .collect();
         let current = survey.count_current(wanted);
 
-        let mut laggards = values.laggards(self.layout, name, !own_links.is_empty(), self.began);
+        let mut laggards = values.host_laggards(self.layout, name, !own_links.is_empty(), self.began);
         laggards.extend(survey.laggards(wanted, own_links.iter().copied()));
         // `OwnVariables` means that a process's own environment outranks stored values. Kubernetes may be why.
         for laggard in &mut laggards {
@@ -216,7 +216,7 @@ impl Observations<'_> {
 }
 
 impl MirrorSnapshots {
-    fn notes(&self) -> Vec<Note> {
+    fn read_notes(&self) -> Vec<Note> {
         let mut notes = Vec::new();
         for (dir, snapshot) in &self.all {
             notes.extend(Note::read_all(dir, snapshot).unwrap_or_default());
@@ -248,10 +248,10 @@ fn used_environments<'a>(
     survey: &Survey,
 ) -> BTreeMap<Tag, Option<Name>> {
     let tagged = |name: &Name| (Tag::of(name), Some(name.clone()));
-    let mut of_settings = layout.usage.of_settings.lock().ignore_poison();
+    let mut pool_environments = layout.usage.pool_environments.lock().ignore_poison();
     // Forget the remembered environments of pools whose encryption keys the host no longer gets.
-    of_settings.retain(|name| !lacks_keys(layout, name));
-    let mut used = BTreeMap::from_iter(linked.map(tagged).chain(of_settings.iter().map(tagged)));
+    pool_environments.retain(|name| !lacks_keys(layout, name));
+    let mut used = BTreeMap::from_iter(linked.map(tagged).chain(pool_environments.iter().map(tagged)));
 
     // For any other tag that a process uses, look for the name among the environments whose keys the host gets.
     let unnamed = Vec::from_iter(survey.tags().into_iter().filter(|tag| !used.contains_key(tag)));
@@ -266,7 +266,7 @@ fn used_environments<'a>(
     }
 
     // The environments from the settings of pools are remembered, because a pool may have no workers for a while.
-    of_settings.extend(
+    pool_environments.extend(
         survey
             .tags_of_settings()
             .filter_map(|tag| used.get(&tag)?.clone()),
@@ -324,7 +324,13 @@ impl HostValues {
     }
 
     /// Returns why a process that starts after `now` could lack the stored values.
-    fn laggards(&self, layout: &MirrorLayout, name: &Name, is_linked: bool, now: Instant) -> Vec<Laggard> {
+    fn host_laggards(
+        &self,
+        layout: &MirrorLayout,
+        name: &Name,
+        is_linked: bool,
+        now: Instant,
+    ) -> Vec<Laggard> {
         let mut laggards = Vec::new();
         if self.overrides != 0 {
             let overrides = layout.overrides.lock().ignore_poison();
@@ -354,7 +360,7 @@ impl HostValues {
 
     /// Returns whether a reboot during an outage would bring back these values, and no older ones.
     fn is_saved(&self, layout: &MirrorLayout, name: &Name, is_linked: bool) -> bool {
-        match layout.usage.saved.lock().ignore_poison().get(name) {
+        match layout.usage.saved_digests.lock().ignore_poison().get(name) {
             Some(digests) => *digests == BTreeSet::from([self.digest]),
             // A container (`admits_all_users`) has only a saved copy of the whole mirror. That must be newer than these
             // values.

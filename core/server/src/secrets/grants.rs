@@ -70,7 +70,7 @@ impl Grant {
 }
 
 /// Returns whether a caller may see an environment's secrets without having its keys.
-pub(crate) fn is_granted_reveal(state: &State, caller: &Caller, environment: &Name) -> bool {
+pub(crate) fn has_reveal_access(state: &State, caller: &Caller, environment: &Name) -> bool {
     let auth = state.auth();
     // A local caller always passes this first test. A remote one passes only as an authenticated user: while
     // authentication is off, everybody counts as root, and `internal` callers have the member's rights without a user.

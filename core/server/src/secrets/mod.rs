@@ -1,10 +1,9 @@
-//! Holds a member's master keys, and the data keys that they decrypt, or *open*.
+//! Holds a member's master keys, and the data keys that they decrypt.
 //!
 //! Each environment's secrets are encrypted with its *data keys*. One store record lists them, a line each, oldest
-//! first.
-//! Those are in turn encrypted with a *master key*, which is a file on each member and never in the store. The store
-//! has only a *check* for each master key, by which a member recognises it. The *recovery key* is the administrator's
-//! copy of the master keys. [`cfgstore_client::seal::master`] describes the formats.
+//! first. Those are in turn encrypted with a *master key*, which is a file on each member and never in the store. The
+//! store has only a *check* for each master key, by which a member recognises it. The *recovery key* is the
+//! administrator's copy of the master keys. [`cfgstore_client::seal::master`] describes the formats.
 //!
 //! A member can lack a master key, for example after a restore. The secrets that depend on it are then *locked*.
 //!
@@ -12,6 +11,7 @@
 //! store in shared memory, from which local programs read. It also carries the data keys for its readers.
 
 pub(crate) mod grants;
+mod wording;
 
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
@@ -21,7 +21,6 @@ use std::time::Duration;
 use cfgstore_client::environment::{Name, describe_locked};
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX, MasterKeys, lines};
-use cfgstore_client::{ErrorCode, cause};
 use cfgstore_common::{IgnorePoison, listed};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Caller, FeatureLevel, Range, Record, SiteRole, State, prefix_range_end};
@@ -30,34 +29,31 @@ use tonic::{Code, Status};
 
 use crate::config::Config;
 use crate::errors;
+pub(crate) use wording::locked_error;
 
 /// Every change of encryption keys or grants also writes this key, so that one lookup notices the change.
 pub(crate) const VERSION_KEY: &str = "/_cfgstore/env/version";
 /// Holds the check of the master key that an administrator has saved.
-pub(crate) const SAVED_KEY: &str = "/_cfgstore/env/saved";
+pub(crate) const SAVED_CHECK_KEY: &str = "/_cfgstore/env/saved";
 
 /// How long a mirror holds back a secret whose data key it lacks. The limit keeps a member without the master key from
 /// blocking the mirror forever.
 pub(crate) const MAX_KEY_WAIT: Duration = Duration::from_secs(30);
 /// How long a call waits for a new master key.
-const FETCH_WAIT: Duration = Duration::from_secs(2);
-
-/// The remedy for locked secrets.
-const UNLOCK: &str = "run `cfgctl env unlock FILE` with the recovery key. If that is lost, run `cfgctl env rotate ENV \
-    --recovery-key-lost`, and set the secrets again";
+const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns one of the records about encryption keys. Before the cluster supports environments, any client could have
 /// written such a record, so it is ignored.
-pub(crate) fn record<'a>(state: &'a State, key: &str) -> Option<&'a Record> {
+pub(crate) fn key_record<'a>(state: &'a State, key: &str) -> Option<&'a Record> {
     if state.feature_level() < FeatureLevel::Environments {
         return None;
     }
     state.get(key.as_bytes())
 }
 
-/// Returns the value of such a record, which is empty if the record is absent.
-pub(crate) fn value<'a>(state: &'a State, key: &str) -> &'a [u8] {
-    record(state, key).map_or(&[], Record::value)
+/// Returns the value of a [`key_record`], which is empty if the record is absent.
+pub(crate) fn key_record_value<'a>(state: &'a State, key: &str) -> &'a [u8] {
+    key_record(state, key).map_or(&[], Record::value)
 }
 
 /// Returns the key of the record that has an environment's data keys.
@@ -67,12 +63,14 @@ pub(crate) fn data_keys_key(environment: &Name) -> String {
 
 /// Returns the check of the master key that encrypts new data keys. It is empty if the store has no master key yet.
 pub(crate) fn current_check(state: &State) -> &[u8] {
-    lines(value(state, CHECKS_KEY)).next_back().unwrap_or_default()
+    lines(key_record_value(state, CHECKS_KEY))
+        .next_back()
+        .unwrap_or_default()
 }
 
 /// Returns whether the store has had more than one master key.
-fn has_replaced_master(state: &State) -> bool {
-    lines(value(state, CHECKS_KEY)).nth(1).is_some()
+fn has_rotated_master_key(state: &State) -> bool {
+    lines(key_record_value(state, CHECKS_KEY)).nth(1).is_some()
 }
 
 /// Returns all records of data keys, including those of deleted environments.
@@ -85,16 +83,10 @@ fn data_key_records(state: &State) -> Vec<Record> {
     state.range(&range).map(|found| found.records).unwrap_or_default()
 }
 
-/// Returns whether one of the master keys opens the newest data key in a record.
-fn opens_newest(masters: &MasterKeys, record: &Record) -> bool {
+/// Returns whether one of the master keys decrypts the newest data key in a record.
+fn decrypts_newest_data_key(master_keys: &MasterKeys, record: &Record) -> bool {
     let newest = lines(record.value()).next_back().unwrap_or_default();
-    masters.data_keys(record.key(), newest).is_some()
-}
-
-/// Returns the refusal of a call that needs a master key which this member lacks.
-pub(crate) fn locked() -> Status {
-    let message = cause!("the secrets are locked, because this member lacks their master key").hint(UNLOCK);
-    ErrorCode::SecretsLocked.attach(errors::refusal(Code::FailedPrecondition, message))
+    master_keys.data_keys(record.key(), newest).is_some()
 }
 
 /// The encryption keys that this member has.
@@ -103,31 +95,31 @@ pub(crate) struct Secrets {
     held: Mutex<Arc<HeldKeys>>,
     /// The environments whose keys this member gives to the users of its own sites.
     mirrored: Mutex<HashSet<String>>,
-    /// Signals that the result of [`Secrets::for_host`] may have changed.
+    /// Signals that the result of [`Secrets::data_keys_for_host`] may have changed.
     pub changes: watch::Sender<()>,
 }
 
-/// The master keys, with a cache of the data keys that they have opened. A new master key replaces both.
+/// The master keys, with a cache of the data keys that they have decrypted. A new master key replaces both.
 struct HeldKeys {
     /// Each of these keys is also on disk.
-    masters: MasterKeys,
-    opened: Mutex<HashMap<Name, OpenedDataKeys>>,
+    master_keys: MasterKeys,
+    decrypted: Mutex<HashMap<Name, DecryptedDataKeys>>,
 }
 
 /// The data keys in one revision of a record.
 #[derive(Clone, Default)]
-struct OpenedDataKeys {
+struct DecryptedDataKeys {
     revision: i64,
     /// The keys that this member can decrypt, or `None` if it can decrypt none.
     keyring: Option<Arc<Keyring>>,
-    lacking: LackingKeys,
+    missing_keys: MissingKeys,
 }
 
 /// Which data keys of an environment a member cannot decrypt, because it lacks their master key.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum LackingKeys {
+pub(crate) enum MissingKeys {
     #[default]
-    Nothing,
+    None,
     /// The member can encrypt, but it cannot decrypt some older secrets.
     Earlier,
     /// The member lacks the newest data key. It must not encrypt with an older one, because the replaced master key,
@@ -136,40 +128,40 @@ pub(crate) enum LackingKeys {
 }
 
 impl HeldKeys {
-    fn new(masters: MasterKeys) -> Arc<HeldKeys> {
+    fn new(master_keys: MasterKeys) -> Arc<HeldKeys> {
         Arc::new(HeldKeys {
-            masters,
-            opened: Mutex::default(),
+            master_keys,
+            decrypted: Mutex::default(),
         })
     }
 }
 
-impl OpenedDataKeys {
-    fn of(record: &Record, masters: &MasterKeys) -> OpenedDataKeys {
-        let keyring = masters.data_keys(record.key(), record.value());
+impl DecryptedDataKeys {
+    fn of(record: &Record, master_keys: &MasterKeys) -> DecryptedDataKeys {
+        let keyring = master_keys.data_keys(record.key(), record.value());
         let has_all = |keyring: &Keyring| keyring.ids().count() == lines(record.value()).count();
-        let lacking = if keyring.as_ref().is_some_and(has_all) {
-            LackingKeys::Nothing
-        } else if opens_newest(masters, record) {
-            LackingKeys::Earlier
+        let missing_keys = if keyring.as_ref().is_some_and(has_all) {
+            MissingKeys::None
+        } else if decrypts_newest_data_key(master_keys, record) {
+            MissingKeys::Earlier
         } else {
-            LackingKeys::Newest
+            MissingKeys::Newest
         };
-        OpenedDataKeys {
+        DecryptedDataKeys {
             revision: record.mod_revision(),
             keyring: keyring.map(Arc::new),
-            lacking,
+            missing_keys,
         }
     }
 }
 
 impl Secrets {
     pub fn new(config: &Config) -> Secrets {
-        let mut masters = MasterKeys::load(&config.data_dir);
-        masters.extend(config.auth.master_keys.clone());
+        let mut master_keys = MasterKeys::load(&config.data_dir);
+        master_keys.extend(config.auth.master_keys.clone());
         Secrets {
             data_dir: config.data_dir.clone(),
-            held: HeldKeys::new(masters).into(),
+            held: HeldKeys::new(master_keys).into(),
             mirrored: Mutex::default(),
             changes: watch::Sender::default(),
         }
@@ -181,47 +173,43 @@ impl Secrets {
 
     /// Returns the held master keys that match `checks`, a list with one check on each line. The member may also hold
     /// keys that the store does not use, from an interrupted attempt or an earlier store.
-    pub fn masters(&self, checks: &[u8]) -> MasterKeys {
-        self.held().masters.matching(checks)
+    pub fn matching_master_keys(&self, checks: &[u8]) -> MasterKeys {
+        self.held().master_keys.matching(checks)
     }
 
     /// Returns the checks for which this member has no master key, one on each line.
-    pub fn missing(&self, state: &State) -> Vec<u8> {
-        let checks = lines(value(state, CHECKS_KEY));
-        let missing: Vec<_> = checks.filter(|check| self.masters(check).is_empty()).collect();
+    pub fn missing_checks(&self, state: &State) -> Vec<u8> {
+        let checks = lines(key_record_value(state, CHECKS_KEY));
+        let missing: Vec<_> = checks
+            .filter(|check| self.matching_master_keys(check).is_empty())
+            .collect();
         missing.join(&b'\n')
     }
 
     /// Returns the store's master keys as the content of a file, which is empty if this member has none.
     pub fn export(&self, state: &State) -> String {
-        let masters = self.masters(value(state, CHECKS_KEY));
-        if masters.is_empty() {
+        let master_keys = self.matching_master_keys(key_record_value(state, CHECKS_KEY));
+        if master_keys.is_empty() {
             return String::new();
         }
-        masters.to_text().to_string()
+        master_keys.to_text().to_string()
     }
 
     /// Saves master keys, and then uses them.
-    pub async fn add(self: &Arc<Self>, mut masters: MasterKeys) -> Result<(), Status> {
-        if masters.is_empty() {
+    pub async fn add(self: &Arc<Self>, mut master_keys: MasterKeys) -> Result<(), Status> {
+        if master_keys.is_empty() {
             return Ok(());
         }
 
         let this = self.clone();
         let add = move || {
-            masters.save(&this.data_dir).map_err(|error| {
-                errors::refusal(
-                    Code::Internal,
-                    cause!(
-                        "cannot save the master key in {}: {error}",
-                        this.data_dir.display()
-                    ),
-                )
-            })?;
+            master_keys
+                .save(&this.data_dir)
+                .map_err(|error| wording::save_error(&this.data_dir, &error))?;
 
             let mut held = this.held.lock().ignore_poison();
-            masters.extend(held.masters.clone());
-            *held = HeldKeys::new(masters);
+            master_keys.extend(held.master_keys.clone());
+            *held = HeldKeys::new(master_keys);
             this.changes.send_replace(());
             Ok(())
         };
@@ -230,16 +218,16 @@ impl Secrets {
             .map_err(|_| errors::stopped())?
     }
 
-    /// Opens an environment's data keys, unless that revision of them is cached. Returns `None` if it has none.
-    fn opened(&self, state: &State, environment: &Name) -> Option<OpenedDataKeys> {
+    /// Decrypts an environment's data keys, unless that revision of them is cached. Returns `None` if it has none.
+    fn decrypt_data_keys(&self, state: &State, environment: &Name) -> Option<DecryptedDataKeys> {
         let held = self.held();
-        let record = record(state, &data_keys_key(environment))?;
+        let record = key_record(state, &data_keys_key(environment))?;
 
-        let mut cache = held.opened.lock().ignore_poison();
+        let mut cache = held.decrypted.lock().ignore_poison();
         // A new cache entry has revision 0, which matches no record.
         let cached = cache.entry(environment.clone()).or_default();
         if cached.revision != record.mod_revision() {
-            *cached = OpenedDataKeys::of(record, &held.masters);
+            *cached = DecryptedDataKeys::of(record, &held.master_keys);
         }
         Some(cached.clone())
     }
@@ -249,64 +237,65 @@ impl Secrets {
         &self,
         state: &State,
         environment: &Name,
-    ) -> (Result<Arc<Keyring>, Status>, LackingKeys) {
-        let Some(opened) = self.opened(state, environment) else {
+    ) -> (Result<Arc<Keyring>, Status>, MissingKeys) {
+        let Some(decrypted) = self.decrypt_data_keys(state, environment) else {
             let message = cfgstore_client::environments::undeclared(environment, []);
-            return (
-                Err(errors::refusal(Code::NotFound, message)),
-                LackingKeys::Nothing,
-            );
+            return (Err(errors::refusal(Code::NotFound, message)), MissingKeys::None);
         };
-        (opened.keyring.ok_or_else(locked), opened.lacking)
+        (decrypted.keyring.ok_or_else(locked_error), decrypted.missing_keys)
     }
 
     pub fn keyring(&self, state: &State, environment: &Name) -> Result<Arc<Keyring>, Status> {
-        let (keyring, _lacking) = self.data_keys(state, environment);
+        let (keyring, _missing_keys) = self.data_keys(state, environment);
         keyring
     }
 
     /// Returns whether this member still lacks the new master key of a rotation, although some environment already uses
     /// it. That happens if the member was down during the rotation.
     pub fn awaits_master(&self, state: &State) -> bool {
-        let lacks_replacement = has_replaced_master(state) && self.masters(current_check(state)).is_empty();
+        let lacks_replacement =
+            has_rotated_master_key(state) && self.matching_master_keys(current_check(state)).is_empty();
         if !lacks_replacement {
             return false;
         }
         state
             .environments()
-            .filter_map(|environment| self.opened(state, environment))
-            .any(|opened| opened.keyring.is_some() && opened.lacking == LackingKeys::Newest)
+            .filter_map(|environment| self.decrypt_data_keys(state, environment))
+            .any(|decrypted| decrypted.keyring.is_some() && decrypted.missing_keys == MissingKeys::Newest)
     }
 
     /// If this member awaits a new master key, waits a moment for it to be fetched.
     pub async fn catch_up(&self, state: &State) {
         let mut changes = self.changes.subscribe();
         let fetched = async { while self.awaits_master(state) && changes.changed().await.is_ok() {} };
-        let _ = tokio::time::timeout(FETCH_WAIT, fetched).await;
+        let _ = tokio::time::timeout(FETCH_TIMEOUT, fetched).await;
     }
 
     /// Returns the store keys of those records whose newest data key is not encrypted with the current master key.
     pub fn outdated_data_keys(&self, state: &State) -> Vec<String> {
-        let current = self.masters(current_check(state));
+        let current = self.matching_master_keys(current_check(state));
         let outdated = data_key_records(state)
             .into_iter()
-            .filter(|record| !opens_newest(&current, record));
+            .filter(|record| !decrypts_newest_data_key(&current, record));
         outdated
             .map(|record| String::from_utf8_lossy(record.key()).into_owned())
             .collect()
     }
 
-    /// Returns a message for the status if a replaced master key would still open new secrets.
-    pub fn rotation_warning(&self, state: &State) -> Option<&'static str> {
-        if !has_replaced_master(state) {
+    /// Returns a message for the status if a replaced master key would still decrypt new secrets.
+    pub fn unfinished_rotation_warning(&self, state: &State) -> Option<&'static str> {
+        if !has_rotated_master_key(state) {
             return None;
         }
-        let current = self.masters(current_check(state));
-        let is_exposed =
-            |record: &Record| !opens_newest(&current, record) && opens_newest(&self.held().masters, record);
-        data_key_records(state).iter().any(is_exposed).then_some(
-            "an earlier master key still opens new secrets; run `cfgctl env rotate --master FILE` with the newest recovery key",
-        )
+        let current = self.matching_master_keys(current_check(state));
+        let is_exposed = |record: &Record| {
+            !decrypts_newest_data_key(&current, record)
+                && decrypts_newest_data_key(&self.held().master_keys, record)
+        };
+        data_key_records(state)
+            .iter()
+            .any(is_exposed)
+            .then_some(wording::UNFINISHED_ROTATION_WARNING)
     }
 
     /// Remembers the environments whose data keys this member has put into its *main* mirror, which serves the
@@ -319,7 +308,7 @@ impl Secrets {
     /// Returns whether a caller may see an environment's secrets. The unix user of a site that is linked to the
     /// environment needs no grant while its host has the data keys, because it can then decrypt the secrets anyway.
     pub fn may_reveal(&self, state: &State, caller: &Caller, environment: &Name) -> bool {
-        if grants::is_granted_reveal(state, caller, environment) {
+        if grants::has_reveal_access(state, caller, environment) {
             return true;
         }
         let mut site_roles = caller
@@ -354,7 +343,7 @@ impl Secrets {
     /// says which of them get each environment's keys. `needs_grants` says whether a role needs an explicit grant for
     /// that.
     ///
-    /// `decide` is asked about each environment:
+    /// `key_access` is asked about each environment:
     ///
     /// - `None`: the host gets no keys.
     /// - `Some(false)`: only the processes under an entitled access rule get them.
@@ -364,10 +353,10 @@ impl Secrets {
         state: &State,
         roles: &[String],
         needs_grants: bool,
-        decide: impl Fn(&Name) -> Option<bool>,
+        key_access: impl Fn(&Name) -> Option<bool>,
     ) -> pb::HostKeys {
-        let offer = |environment: &Name| {
-            let without_rule = decide(environment)?;
+        let keys_for_environment = |environment: &Name| {
+            let without_rule = key_access(environment)?;
             // A `SiteRole`, the built-in role of a PHP site's unix user, gets the keys only if the processes without an
             // access rule get them too.
             let is_offered = |role: &&String| {
@@ -387,20 +376,20 @@ impl Secrets {
 
         // `revision` tells the host up to where these keys are complete. While this member awaits a new master key,
         // that is only up to the rotation. The host then holds back later secrets that it cannot decrypt.
-        let revision = match record(state, CHECKS_KEY) {
+        let revision = match key_record(state, CHECKS_KEY) {
             Some(checks) if self.awaits_master(state) => checks.mod_revision(),
             _ => state.revision(),
         };
         pb::HostKeys {
             revision,
             withheld: false,
-            environments: state.environments().filter_map(offer).collect(),
+            environments: state.environments().filter_map(keys_for_environment).collect(),
         }
     }
 
     /// Names the environments and secrets that this member cannot decrypt.
     pub fn locked(&self, state: &State) -> Vec<String> {
-        if self.missing(state).is_empty() {
+        if self.missing_checks(state).is_empty() {
             return Vec::new();
         }
         let describe = |environment| {
@@ -418,18 +407,15 @@ impl Secrets {
         if locked.is_empty() {
             return None;
         }
-        Some(format!(
-            "without their master key, these secrets are locked: {locked:.1000}; {UNLOCK}"
-        ))
+        Some(wording::locked_warning(&locked))
     }
 
     /// Returns a message for the status if the administrator has not saved the current master key as the recovery key.
     pub fn unsaved_warning(&self, state: &State) -> Option<&'static str> {
         let check = current_check(state);
-        let is_needed = state.environments().next().is_some() && !self.masters(check).is_empty();
-        (is_needed && value(state, SAVED_KEY) != check).then_some(
-            "the recovery key is not saved, and no backup restores secrets without it; run `cfgctl env recovery-key FILE`",
-        )
+        let is_needed = state.environments().next().is_some() && !self.matching_master_keys(check).is_empty();
+        (is_needed && key_record_value(state, SAVED_CHECK_KEY) != check)
+            .then_some(wording::UNSAVED_RECOVERY_KEY_WARNING)
     }
 }
 
@@ -444,7 +430,7 @@ pub(crate) struct SeenKeys {
 
 impl SeenKeys {
     pub fn of(state: &State) -> SeenKeys {
-        let version = record(state, VERSION_KEY).map(Record::mod_revision);
+        let version = key_record(state, VERSION_KEY).map(Record::mod_revision);
         SeenKeys {
             version,
             environments: state.environments().cloned().collect(),
@@ -452,7 +438,7 @@ impl SeenKeys {
     }
 
     pub fn matches(&self, state: &State) -> bool {
-        let version = record(state, VERSION_KEY).map(Record::mod_revision);
+        let version = key_record(state, VERSION_KEY).map(Record::mod_revision);
         version == self.version && state.environments().eq(&self.environments)
     }
 

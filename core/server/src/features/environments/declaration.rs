@@ -18,9 +18,9 @@ use cfgstore_store::{
 };
 use tonic::{Code, Status};
 
-use super::wording::DeclarationRefusal;
-use super::{import, visible};
-use crate::context::variables::allowed_names;
+use super::wording::DeclarationError;
+use super::{import, visible_environments};
+use crate::context::variables::allowed_reserved_names;
 use crate::errors;
 use crate::features::change_sets::records::{unchanged, write};
 use crate::features::descriptions;
@@ -28,11 +28,11 @@ use crate::features::descriptions;
 const MAX_ENVIRONMENTS: usize = 1_000;
 const MAX_ALLOWED_NAMES: usize = 64;
 /// An estimate of the bytes that the declaration and the first encryption key add to the store's size.
-pub const COST_BYTES: usize = 2_048;
+pub const ESTIMATED_BYTES: usize = 2_048;
 
 /// Returns the error for an environment that does not exist. It suggests only those that the caller may see.
-pub fn not_found(state: &State, caller: &Caller, environment: &Name) -> Status {
-    let others = visible(state, caller).unwrap_or_default();
+pub fn not_found_error(state: &State, caller: &Caller, environment: &Name) -> Status {
+    let others = visible_environments(state, caller).unwrap_or_default();
     let message =
         cfgstore_client::environments::undeclared(environment, others.iter().map(|other| other.as_str()));
     errors::refusal(Code::NotFound, message)
@@ -44,7 +44,7 @@ pub fn record_key(environment: &Name) -> Bytes {
 }
 
 /// Returns the command that creates an environment or changes its allowed names, or `None` if nothing would change.
-pub fn declare(
+pub fn declare_command(
     state: &State,
     environment: &Name,
     request: &pb::DeclareEnvironmentRequest,
@@ -53,14 +53,14 @@ pub fn declare(
     let is_new = !state.has_environment(environment);
     let present = state.get(folder.as_bytes());
     if is_new && (present.is_some() || !state.variables(environment).is_empty()) {
-        return Err(DeclarationRefusal::FolderHasKeys { environment }.into());
+        return Err(DeclarationError::FolderHasKeys { environment }.into());
     }
     if is_new && state.environments().count() >= MAX_ENVIRONMENTS {
         let limit = MAX_ENVIRONMENTS;
-        return Err(DeclarationRefusal::TooManyEnvironments { limit }.into());
+        return Err(DeclarationError::TooManyEnvironments { limit }.into());
     }
 
-    let allowed = allowed_names_after(state, environment, request)?;
+    let allowed = updated_allowed_names(state, environment, request)?;
     let declaration = Declaration::new(allowed).encode();
     if present.is_some_and(|record| record.value() == declaration) {
         return Ok(None);
@@ -78,30 +78,30 @@ pub fn declare(
 }
 
 /// Returns the reserved names that an environment allows once the request has been applied.
-fn allowed_names_after(
+fn updated_allowed_names(
     state: &State,
     environment: &Name,
     request: &pb::DeclareEnvironmentRequest,
 ) -> Result<Vec<String>, Status> {
-    let mut allowed = BTreeSet::from_iter(allowed_names(state, environment));
+    let mut allowed = BTreeSet::from_iter(allowed_reserved_names(state, environment));
     allowed.extend(request.allow.iter().cloned());
     for name in &request.disallow {
         let was_allowed = allowed.remove(name);
         if was_allowed && state.get(environment.key(name).as_bytes()).is_some() {
-            return Err(DeclarationRefusal::NameInUse { name }.into());
+            return Err(DeclarationError::NameInUse { name }.into());
         }
     }
     if allowed.len() > MAX_ALLOWED_NAMES {
         let limit = MAX_ALLOWED_NAMES;
-        return Err(DeclarationRefusal::TooManyAllowedNames { limit }.into());
+        return Err(DeclarationError::TooManyAllowedNames { limit }.into());
     }
     Ok(allowed.into_iter().collect())
 }
 
 /// Returns the command that deletes an environment with its variables and records. Its encryption keys stay.
-pub fn delete(state: &State, caller: &Caller, environment: &Name) -> Result<Command, Status> {
+pub fn delete_command(state: &State, caller: &Caller, environment: &Name) -> Result<Command, Status> {
     if !state.has_environment(environment) {
-        return Err(not_found(state, caller, environment));
+        return Err(not_found_error(state, caller, environment));
     }
     let mut keys = Vec::from_iter(
         state

@@ -17,9 +17,9 @@ use crate::features::change_sets::view::ChangeSetView;
 use crate::features::hosts::Hosts;
 
 /// Returns the warnings about an open change set, if the caller could have written it or may approve it.
-pub fn warnings(ctx: &Context, hosts: &Hosts, view: &ChangeSetView<'_>) -> Vec<pb::VariableWarning> {
-    let is_concerned = view.check_writer().is_ok() || view.check_approver().is_ok();
-    if !is_concerned || view.set.state() != pb::change_set::State::Open {
+pub fn review_warnings(ctx: &Context, hosts: &Hosts, view: &ChangeSetView<'_>) -> Vec<pb::VariableWarning> {
+    let may_see_warnings = view.check_writer().is_ok() || view.check_approver().is_ok();
+    if !may_see_warnings || view.set.state() != pb::change_set::State::Open {
         return Vec::new();
     }
 
@@ -31,7 +31,9 @@ pub fn warnings(ctx: &Context, hosts: &Hosts, view: &ChangeSetView<'_>) -> Vec<p
         // The check for misspelt names compares each name with all others of its environment. To bound that work,
         // further environments are skipped once `MAX_VARIABLES` writes have been examined.
         if examined >= MAX_VARIABLES {
-            warnings.push(without_key(ReviewWarning::TooLargeToCheck { environment }));
+            warnings.push(environment_warning(ReviewWarning::TooLargeToCheck {
+                environment,
+            }));
             continue;
         }
         examined += writes.len();
@@ -39,18 +41,21 @@ pub fn warnings(ctx: &Context, hosts: &Hosts, view: &ChangeSetView<'_>) -> Vec<p
         let writer = ctx.writer(view.state, view.caller, environment);
         warnings.extend(value_warnings(view, &writer, &writes));
 
-        let is_written = |name: &str| writes.iter().any(|(key, _)| name_of(key) == Some(name));
+        let is_written = |name: &str| writes.iter().any(|(key, _)| variable_name(key) == Some(name));
         // A host can override a variable locally, and would then not see the change.
-        let hosts = hosts.overriding(environment, is_written);
+        let hosts = hosts.hosts_with_override(environment, is_written);
         if !hosts.is_empty() {
-            warnings.push(without_key(ReviewWarning::Overridden { environment, hosts }));
+            warnings.push(environment_warning(ReviewWarning::Overridden {
+                environment,
+                hosts,
+            }));
         }
     }
     warnings
 }
 
 /// Returns a warning that concerns no single variable.
-fn without_key(warning: ReviewWarning<'_>) -> pb::VariableWarning {
+fn environment_warning(warning: ReviewWarning<'_>) -> pb::VariableWarning {
     pb::VariableWarning {
         text: warning.into_text(),
         ..Default::default()
@@ -58,7 +63,7 @@ fn without_key(warning: ReviewWarning<'_>) -> pb::VariableWarning {
 }
 
 /// Returns the name of the variable that a key holds.
-fn name_of(key: &[u8]) -> Option<&str> {
+fn variable_name(key: &[u8]) -> Option<&str> {
     let (_environment, name) = Name::of_key(key)?;
     str::from_utf8(name).ok()
 }
@@ -73,22 +78,22 @@ fn value_warnings(
     let stored: Variables = (view.state.variables(writer.environment).into_iter())
         .filter(|record| view.access.may_read(KeyRange::Single(record.key())))
         .filter_map(|record| {
-            let name = name_of(record.key())?.to_owned();
+            let name = variable_name(record.key())?.to_owned();
             Some((name, Stored::parse(record.value()).ok()?))
         })
         .collect();
     // An import of `.env` files has kept these variables out of the store on purpose.
-    let left_out_by_import = import::left_out(writer);
+    let left_out_by_import = import::left_out_names(writer);
 
     let mut warnings = Vec::new();
     for (key, proposed) in writes {
         let proposed = proposed.and_then(|value| Stored::parse(value).ok());
-        let (Some(name), Some(proposed)) = (name_of(key), proposed) else {
+        let (Some(name), Some(proposed)) = (variable_name(key), proposed) else {
             continue;
         };
         // The checks expect the value as an author would type it: the literal text if it has no references, and
         // otherwise the template with its `${NAME}` references.
-        let mut texts = match writer.open(name, proposed) {
+        let mut texts = match writer.decrypt(name, proposed) {
             Ok(text) => TypedVariable {
                 name,
                 text: &text.as_literal().map_or_else(|| text.template(), str::to_owned),

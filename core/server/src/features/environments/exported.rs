@@ -29,16 +29,18 @@ pub fn record_key(environment: &Name) -> Bytes {
 
 /// Returns the command that records a copy made at `revision`. It returns `None` if the environment is gone, or if no
 /// secret has changed since the last copy, so that a repeated export creates no revision.
-pub fn note(state: &State, environment: &Name, revision: i64) -> Option<Command> {
-    let is_known = last_export(state, environment)
+pub fn record_export_command(state: &State, environment: &Name, revision: i64) -> Option<Command> {
+    let is_up_to_date = last_export(state, environment)
         .is_some_and(|last| last.changed_secrets(state, environment).is_empty());
-    if is_known || !state.has_environment(environment) {
+    if is_up_to_date || !state.has_environment(environment) {
         return None;
     }
 
     let export = Export {
         revision: revision.min(state.revision()),
-        secrets: secrets(state, environment).map(|(name, _)| name).collect(),
+        secrets: secret_revisions(state, environment)
+            .map(|(name, _)| name)
+            .collect(),
     };
     let json = serde_json::to_vec(&export).expect("strings and a number are JSON");
     Some(Command::ServerTxn(Txn {
@@ -71,7 +73,7 @@ impl Export {
     fn changed_secrets(&self, state: &State, environment: &Name) -> BTreeSet<String> {
         // Start with all secrets of the copy, and take out the unchanged ones. The removed secrets thus remain.
         let mut changed = self.secrets.clone();
-        for (name, mod_revision) in secrets(state, environment) {
+        for (name, mod_revision) in secret_revisions(state, environment) {
             if mod_revision > self.revision {
                 changed.insert(name);
             } else {
@@ -83,7 +85,7 @@ impl Export {
 }
 
 /// Returns the name of each secret, and the revision that wrote it.
-fn secrets(state: &State, environment: &Name) -> impl Iterator<Item = (String, i64)> {
+fn secret_revisions(state: &State, environment: &Name) -> impl Iterator<Item = (String, i64)> {
     let name_start = environment.folder().len();
     let variables = state.variables(environment).into_iter();
     variables

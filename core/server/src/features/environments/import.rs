@@ -31,7 +31,7 @@ use serde::{Deserialize, Serialize};
 use tonic::Status;
 
 use crate::auth;
-use crate::context::variables::{VariableWriter, refusal};
+use crate::context::variables::{VariableWriter, variable_error};
 use crate::features::change_sets::records;
 
 /// A value that was never imported ranks like an ordinary `.env`, and so above a file of defaults.
@@ -82,7 +82,7 @@ struct EarlierProposal {
 
 impl ImportedVariable {
     /// Counts a proposal that has been published since the last import as imported.
-    fn follow_proposals(&mut self, writer: &VariableWriter<'_>, name: &str) {
+    fn apply_published_proposals(&mut self, writer: &VariableWriter<'_>, name: &str) {
         let Some((newest_id, newest_line)) = &self.proposed else {
             return;
         };
@@ -103,7 +103,7 @@ impl ImportedVariable {
 
         // Both cases can apply. The earlier proposal then wins, because it was published last.
         if published(*newest_id).is_some() || live.as_ref() == Some(&newest_line.template) {
-            self.import(newest_line.clone());
+            self.set_imported(newest_line.clone());
         }
         if let Some((proposal, template)) = published_earlier.zip(live) {
             self.imported = Some(FileLine {
@@ -114,14 +114,14 @@ impl ImportedVariable {
         }
     }
 
-    fn import(&mut self, line: FileLine) {
+    fn set_imported(&mut self, line: FileLine) {
         self.imported = Some(line);
         self.proposed = None;
         self.proposed_earlier.clear();
     }
 
     /// Records `line` as proposed in the change set `id`. A pending proposal moves to the earlier ones.
-    fn propose(&mut self, id: i64, line: FileLine) {
+    fn set_proposed(&mut self, id: i64, line: FileLine) {
         if let Some((change_set, replaced)) = self.proposed.replace((id, line)) {
             let earlier = EarlierProposal {
                 change_set,
@@ -136,12 +136,12 @@ impl ImportedVariable {
 
 /// Returns the template that the store has now, or `None` if the variable is absent or cannot be decrypted.
 fn live_template(writer: &VariableWriter<'_>, name: &str) -> Option<String> {
-    let text = writer.open(name, writer.stored(name)?).ok()?;
+    let text = writer.decrypt(name, writer.stored_value(name)?).ok()?;
     Some(text.template())
 }
 
 /// Returns the variables that an import has left to the application, and that no later import has proposed.
-pub fn left_out(writer: &VariableWriter<'_>) -> BTreeSet<String> {
+pub fn left_out_names(writer: &VariableWriter<'_>) -> BTreeSet<String> {
     let Ok(record) = ImportRecord::read(writer, &Default::default()) else {
         return BTreeSet::new();
     };
@@ -166,10 +166,10 @@ pub fn redaction(
     };
 
     // If this member cannot decrypt or encrypt the record, delete all of it, so that no redacted value survives.
-    let Ok(keyring) = writer.sealing_keys() else {
+    let Ok(keyring) = writer.encryption_keys() else {
         return Ok(Some(records::write(key, None)));
     };
-    let Some(mut variables) = decode(&keyring, &key, record.value()) else {
+    let Some(mut variables) = decrypt_record(&keyring, &key, record.value()) else {
         return Ok(Some(records::write(key, None)));
     };
 
@@ -186,16 +186,20 @@ pub fn redaction(
     if variables == before {
         return Ok(None);
     }
-    encode(&keyring, &key, &variables).map(Some)
+    encrypt_record_to_put(&keyring, &key, &variables).map(Some)
 }
 
 /// Decrypts and parses the record. Returns `None` if either fails.
-fn decode(keyring: &Keyring, key: &[u8], sealed: &[u8]) -> Option<VariablesByName> {
+fn decrypt_record(keyring: &Keyring, key: &[u8], sealed: &[u8]) -> Option<VariablesByName> {
     serde_json::from_slice(&keyring.open(key, sealed).ok()?).ok()
 }
 
 /// Returns the put of the encrypted record.
-fn encode(keyring: &Keyring, key: &Bytes, variables: &VariablesByName) -> Result<TxnOp, Status> {
+fn encrypt_record_to_put(
+    keyring: &Keyring,
+    key: &Bytes,
+    variables: &VariablesByName,
+) -> Result<TxnOp, Status> {
     let json = serde_json::to_vec(variables).expect("strings and numbers are JSON");
     let sealed = keyring
         .seal(key, &json)
@@ -204,12 +208,12 @@ fn encode(keyring: &Keyring, key: &Bytes, variables: &VariablesByName) -> Result
 }
 
 /// The result of the merge for one variable.
-pub enum ImportVerdict {
+pub enum MergeOutcome {
     /// The file's value wins, and is recorded as imported.
-    Take,
+    TakeFile,
     /// The file happens to have the stored value, but its precedence is too low to own that value. The line is not
     /// recorded as imported, because the file could then change the value later.
-    Coincides,
+    EqualButLowerPrecedence,
     /// The store stays as it is, for this reason.
     Keep(ResultKind),
     /// Both the file and the store have changed.
@@ -235,22 +239,22 @@ impl ImportRecord {
         request: &pb::WriteVariablesRequest,
     ) -> Result<ImportRecord, Status> {
         let key = record_key(writer.environment);
-        let keyring = writer.sealing_keys()?;
+        let keyring = writer.encryption_keys()?;
         // Without a readable record, every difference is a conflict.
         let mut before = writer
             .state
             .get(&key)
-            .and_then(|record| decode(&keyring, &key, record.value()))
+            .and_then(|record| decrypt_record(&keyring, &key, record.value()))
             .unwrap_or_default();
 
         // A variable is forgotten once neither the store nor the files have it.
         before.retain(|name, variable| {
             variable.left_out.is_some()
-                || writer.stored(name).is_some()
+                || writer.stored_value(name).is_some()
                 || request.variables.iter().any(|requested| requested.name == *name)
         });
         for (name, variable) in &mut before {
-            variable.follow_proposals(writer, name);
+            variable.apply_published_proposals(writer, name);
         }
 
         let mut record = ImportRecord {
@@ -264,18 +268,18 @@ impl ImportRecord {
             .left_out
             .iter()
             .map(|variable| (&variable.name, variable.precedence));
-        record.leave_out(writer, left_out)?;
+        record.record_left_out(writer, left_out)?;
         Ok(record)
     }
 
     /// Notes variables as left out, each with its precedence. Those that the store has are ignored.
-    fn leave_out<'a>(
+    fn record_left_out<'a>(
         &mut self,
         writer: &VariableWriter<'_>,
         names: impl Iterator<Item = (&'a String, u32)>,
     ) -> Result<(), Status> {
         for (name, precedence) in names {
-            if writer.stored(name).is_some() {
+            if writer.stored_value(name).is_some() {
                 continue;
             }
             let key = writer.environment.key(name);
@@ -288,7 +292,7 @@ impl ImportRecord {
 
         let left_out = self.after.values().filter(|variable| variable.left_out.is_some());
         if left_out.count() > MAX_VARIABLES {
-            return Err(refusal(Problem::Full.of(writer.environment.as_str())));
+            return Err(variable_error(Problem::Full.of(writer.environment.as_str())));
         }
         Ok(())
     }
@@ -297,7 +301,7 @@ impl ImportRecord {
     ///
     /// Two environments of an application, such as staging and production, share only the files in its repository. So
     /// the copy inherits only the lines from those files. It also leaves out the same variables as `source`.
-    pub fn of_copy(
+    pub fn for_copy(
         writer: &VariableWriter<'_>,
         source: &VariableWriter<'_>,
         request: &pb::WriteVariablesRequest,
@@ -307,27 +311,28 @@ impl ImportRecord {
 
         for pb::VariableWrite { name, .. } in &request.variables {
             // An imported value could be a secret by now, so it is inherited only while the source has it as plaintext.
-            let (Some(line), Some(Stored::Plain(text))) = (source_record.imported(name), source.stored(name))
+            let (Some(line), Some(Stored::Plain(text))) =
+                (source_record.imported(name), source.stored_value(name))
             else {
                 continue;
             };
             // Files of defaults, and files such as `.env.prod`, are taken to be in the repository. `.env` is not.
             let is_committed =
                 line.precedence < PRECEDENCE_OF_EDITS || line.precedence == precedence::APP_ENV_FILE;
-            if is_committed && line.template == text.template() && writer.stored(name).is_none() {
+            if is_committed && line.template == text.template() && writer.stored_value(name).is_none() {
                 let inherited = FileLine {
                     // The copy may have an ordinary `.env` in place of a file such as `.env.prod`.
                     precedence: line.precedence.min(PRECEDENCE_OF_EDITS),
                     ..line.clone()
                 };
-                record.note_written(name, inherited);
+                record.record_written(name, inherited);
             }
         }
 
         let left_out = (source_record.before.iter())
-            .filter(|(name, _)| source.stored(name).is_none())
+            .filter(|(name, _)| source.stored_value(name).is_none())
             .filter_map(|(name, variable)| Some((name, variable.left_out?)));
-        record.leave_out(writer, left_out)?;
+        record.record_left_out(writer, left_out)?;
         Ok(record)
     }
 
@@ -342,7 +347,7 @@ impl ImportRecord {
 
     /// Returns whether a variable's value comes from a source of higher precedence than `precedence`. `exists` says
     /// whether the store has the variable.
-    pub fn outranks(&self, name: &str, precedence: u32, exists: bool) -> bool {
+    pub fn has_higher_precedence(&self, name: &str, precedence: u32, exists: bool) -> bool {
         match self.imported(name) {
             Some(line) => precedence < line.precedence,
             None => exists && precedence < PRECEDENCE_OF_EDITS,
@@ -351,30 +356,37 @@ impl ImportRecord {
 
     /// Merges one variable: it compares a file's line with the last import, and with `live`, the template that the
     /// store has now, if any. `overwrites` lets the file win a conflict.
-    pub fn judge(&self, name: &str, line: &FileLine, live: Option<&str>, overwrites: bool) -> ImportVerdict {
+    pub fn merge_variable(
+        &self,
+        name: &str,
+        line: &FileLine,
+        live: Option<&str>,
+        overwrites: bool,
+    ) -> MergeOutcome {
         let last_imported = self.imported(name).map(|last| last.template.as_str());
-        let is_outranked = self.outranks(name, line.precedence, live.is_some());
+        let is_overridden = self.has_higher_precedence(name, line.precedence, live.is_some());
 
         // A variable that was left out for a source of higher precedence stays out of the store.
         let left_out = self.before.get(name).and_then(|variable| variable.left_out);
-        if live.is_none() && left_out.is_some_and(|left_at| line.precedence < left_at) {
-            return ImportVerdict::Keep(ResultKind::KeptOut);
+        if live.is_none() && left_out.is_some_and(|left_out_precedence| line.precedence < left_out_precedence)
+        {
+            return MergeOutcome::Keep(ResultKind::KeptOut);
         }
 
         // The file and the store agree.
         if live == Some(&line.template) {
             // A file of defaults must not adopt a value that somebody has set by hand.
             let is_default = line.precedence < PRECEDENCE_OF_EDITS;
-            if is_outranked || (is_default && live != last_imported) {
-                return ImportVerdict::Coincides;
+            if is_overridden || (is_default && live != last_imported) {
+                return MergeOutcome::EqualButLowerPrecedence;
             }
-            return ImportVerdict::Take;
+            return MergeOutcome::TakeFile;
         }
 
         // A value is replaced neither by a file of lower precedence, nor by a secret that is empty or `null`.
         let is_placeholder = line.is_secret && matches!(&*line.template, "" | "null");
-        if is_outranked || (is_placeholder && live.is_some()) {
-            return ImportVerdict::Keep(ResultKind::KeptValue);
+        if is_overridden || (is_placeholder && live.is_some()) {
+            return MergeOutcome::Keep(ResultKind::KeptValue);
         }
 
         // Otherwise, the side that has changed since the last import wins.
@@ -382,23 +394,23 @@ impl ImportRecord {
         let is_store_unchanged = was_never_set || live == last_imported;
         let is_file_unchanged = last_imported == Some(&line.template);
         if is_store_unchanged {
-            ImportVerdict::Take
+            MergeOutcome::TakeFile
         } else if is_file_unchanged {
-            ImportVerdict::Keep(ResultKind::KeptEdit)
+            MergeOutcome::Keep(ResultKind::KeptEdit)
         } else if overwrites {
-            ImportVerdict::Take
+            MergeOutcome::TakeFile
         } else {
-            ImportVerdict::Conflict
+            MergeOutcome::Conflict
         }
     }
 
     /// Notes a line that this import writes or proposes.
-    pub fn note_written(&mut self, name: &str, line: FileLine) {
+    pub fn record_written(&mut self, name: &str, line: FileLine) {
         self.written.push((name.to_owned(), line));
     }
 
     /// Notes a line whose value the store has already.
-    pub fn note_present(&mut self, name: &str, line: FileLine) {
+    pub fn record_unchanged(&mut self, name: &str, line: FileLine) {
         self.after.entry(name.to_owned()).or_default().imported = Some(line);
     }
 
@@ -407,15 +419,15 @@ impl ImportRecord {
     }
 
     /// Returns the put of the new record. If the import is only proposed, `change_set` is the id of the proposal.
-    pub fn put(&self, change_set: Option<i64>) -> Result<TxnOp, Status> {
+    pub fn to_put(&self, change_set: Option<i64>) -> Result<TxnOp, Status> {
         let mut variables = self.after.clone();
         for (name, line) in self.written.iter().cloned() {
             let variable = variables.entry(name).or_default();
             match change_set {
-                Some(id) => variable.propose(id, line),
-                None => variable.import(line),
+                Some(id) => variable.set_proposed(id, line),
+                None => variable.set_imported(line),
             }
         }
-        encode(&self.keyring, &self.key, &variables)
+        encrypt_record_to_put(&self.keyring, &self.key, &variables)
     }
 }

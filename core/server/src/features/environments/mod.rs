@@ -4,9 +4,8 @@
 //! An environment, such as `shop/prod`, is an application's set of variables, and each variable is a key in the store.
 //! This service encrypts and decrypts the secrets among them. Its writes then take the same paths as any others.
 //!
-//! A write can also be proposed for review as a *change set*. A *mirror* is a read-only copy of the store in shared
-//! memory, from which local programs read. A *reserved* name is one that controls how programs run, and that an
-//! administrator must allow first.
+//! A write can also be proposed for review as a *change set*. A *reserved* name is one that controls how programs run,
+//! and that an administrator must allow first.
 //!
 //! Planning and decryption can take long, so they run on `short_work`, a pool of worker threads.
 
@@ -32,7 +31,7 @@ use super::change_sets::view::ChangeSetView;
 use super::history::edit;
 use super::hosts::Hosts;
 use super::reveals::Reveals;
-use crate::context::variables::{allowed_names, may_not_reveal, refusal};
+use crate::context::variables::{allowed_reserved_names, reveal_denied_error, variable_error};
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
@@ -70,20 +69,20 @@ pub(super) fn start(
 }
 
 /// Checks the names in a request, and describes the request for the audit log. Returns its environment.
-fn check_and_describe<'a, T>(
+fn validate_and_audit<'a, T>(
     request: &Request<T>,
     environment: &str,
     names: impl ExactSizeIterator<Item = &'a String>,
     other_keys: &[pb::KeyWrite],
 ) -> Result<Name, Status> {
-    let environment: Name = environment.parse().map_err(refusal)?;
+    let environment: Name = environment.parse().map_err(variable_error)?;
     if names.len() > MAX_VARIABLES {
-        return Err(refusal(Problem::Full.of(environment.as_str())));
+        return Err(variable_error(Problem::Full.of(environment.as_str())));
     }
     let names: Vec<_> = names
         .map(|name| check_name(name.as_bytes()))
         .collect::<Result<_, _>>()
-        .map_err(refusal)?;
+        .map_err(variable_error)?;
 
     let others = other_keys::describe(other_keys);
     request.describe(|_| match names.len() {
@@ -97,7 +96,7 @@ fn check_and_describe<'a, T>(
 }
 
 /// Returns the error for a call that has lost its race with other writes.
-fn contention() -> Status {
+fn contention_error() -> Status {
     errors::contention("other writes came first; nothing was changed, try again")
 }
 
@@ -107,9 +106,9 @@ impl Environments {
         &self,
         request: Request<pb::DeclareEnvironmentRequest>,
     ) -> Reply<pb::EnvironmentResponse> {
-        let asked = request.get_ref();
-        let environment = check_and_describe(&request, &asked.environment, asked.allow.iter(), &[])?;
-        let header = Some(self.create(&request, &environment, asked).await?);
+        let params = request.get_ref();
+        let environment = validate_and_audit(&request, &params.environment, params.allow.iter(), &[])?;
+        let header = Some(self.declare_environment(&request, &environment, params).await?);
         Ok(Response::new(pb::EnvironmentResponse { header }))
     }
 
@@ -117,10 +116,14 @@ impl Environments {
         &self,
         request: Request<pb::DeleteEnvironmentRequest>,
     ) -> Reply<pb::EnvironmentResponse> {
-        let environment = check_and_describe(&request, &request.get_ref().environment, [].iter(), &[])?;
+        let environment = validate_and_audit(&request, &request.get_ref().environment, [].iter(), &[])?;
         let state = self.ctx.read_as_root(&request.caller()).await?;
-        let command = declaration::delete(&state, &request.caller(), &environment)?;
-        let header = Some(self.commit(&request, &command).await?.ok_or_else(contention)?);
+        let command = declaration::delete_command(&state, &request.caller(), &environment)?;
+        let header = Some(
+            self.commit(&request, &command)
+                .await?
+                .ok_or_else(contention_error)?,
+        );
         Ok(Response::new(pb::EnvironmentResponse { header }))
     }
 
@@ -135,10 +138,13 @@ impl Environments {
         let list = move || {
             let describe = |environment: &Name| pb::Environment {
                 name: environment.to_string(),
-                allowed: allowed_names(&state, environment),
+                allowed: allowed_reserved_names(&state, environment),
                 may_reveal: secrets.may_reveal(&state, &caller, environment),
             };
-            let environments = visible(&state, &caller)?.into_iter().map(describe).collect();
+            let environments = visible_environments(&state, &caller)?
+                .into_iter()
+                .map(describe)
+                .collect();
             bounded(pb::ListEnvironmentsResponse { environments }, READ_ONLY)
         };
         self.ctx.short_work.run(list).await?
@@ -150,54 +156,56 @@ impl Environments {
         &self,
         request: Request<pb::WriteVariablesRequest>,
     ) -> Reply<pb::WriteVariablesResponse> {
-        let asked = request.get_ref();
+        let params = request.get_ref();
         let caller = request.caller();
         // `describe` sets the request's text in the audit log. The name is unchecked here, so its length is limited.
-        if asked.dry_run {
-            request.describe(|_| format!("environment {:.128}, dry run", asked.environment));
+        if params.dry_run {
+            request.describe(|_| format!("environment {:.128}, dry run", params.environment));
         }
-        let names = asked.variables.iter().map(|variable| &variable.name);
-        let environment = check_and_describe(&request, &asked.environment, names, &asked.other_keys)?;
+        let names = params.variables.iter().map(|variable| &variable.name);
+        let environment = validate_and_audit(&request, &params.environment, names, &params.other_keys)?;
 
         for _ in 0..MAX_PROPOSAL_ATTEMPTS {
             self.ctx.linearizable().await?;
             let state = self.ctx.member.state();
             // If this member still lacks a new master key, wait briefly for it.
             self.ctx.secrets.catch_up(&state).await;
-            let (command, plan) = self.plan_on_worker(&state, &caller, &environment, asked).await?;
+            let (command, plan) = self.plan_on_worker(&state, &caller, &environment, params).await?;
 
-            let is_written = |name: &str| asked.variables.iter().any(|variable| variable.name == name);
+            let is_written = |name: &str| params.variables.iter().any(|variable| variable.name == name);
             let mut response = pb::WriteVariablesResponse {
                 header: Some(self.ctx.header(state.revision())),
                 results: plan.results.clone(),
                 change_set: 0,
-                has_other_keys: !asked.other_keys.is_empty() || !asked.bases.is_empty(),
-                overriding_hosts: self.hosts.overriding(&environment, is_written),
+                has_other_keys: !params.other_keys.is_empty() || !params.bases.is_empty(),
+                overriding_hosts: self.hosts.hosts_with_override(&environment, is_written),
             };
             // Check the values against their schemas, also in a dry run.
             self.ctx.validator.allow(&state, command.clone()).await?;
-            if asked.dry_run || plan.is_empty() {
+            if params.dry_run || plan.is_empty() {
                 return bounded(response, READ_ONLY);
             }
 
             // The environment is created, or its reserved names allowed, only now that the plan has proved valid and
             // not empty. The next round plans again with the environment's real encryption key.
-            if !state.has_environment(&environment) || !plan.to_allow.is_empty() {
+            if !state.has_environment(&environment) || !plan.names_to_allow.is_empty() {
                 let declaration = pb::DeclareEnvironmentRequest {
-                    allow: plan.to_allow,
+                    allow: plan.names_to_allow,
                     ..Default::default()
                 };
-                self.create(&request, &environment, &declaration).await?;
+                self.declare_environment(&request, &environment, &declaration)
+                    .await?;
                 continue;
             }
 
             // `proposal` is the description of a change set, and is empty for a direct write. If only the record of the
             // import changes, there is nothing to review, and the write is direct.
-            if !asked.proposal.is_empty() && plan.changes_keys() {
+            if !params.proposal.is_empty() && plan.changes_keys() {
                 let ctx = self.ctx.clone();
-                let description = asked.proposal.clone();
-                let propose =
-                    move |state: &State, caller: &Caller| plan.proposal(&ctx, state, caller, &description);
+                let description = params.proposal.clone();
+                let propose = move |state: &State, caller: &Caller| {
+                    plan.to_change_set(&ctx, state, caller, &description)
+                };
                 response.change_set = self.change_sets.run_in_turn(&caller, propose).await?.id;
                 return bounded(response, HAS_WRITTEN);
             }
@@ -211,36 +219,37 @@ impl Environments {
                 return bounded(response, HAS_WRITTEN);
             }
         }
-        Err(contention())
+        Err(contention_error())
     }
 
     /// Decrypts secrets for the caller, and records that it has seen them.
     pub async fn reveal(&self, request: Request<pb::RevealRequest>) -> Reply<pb::RevealResponse> {
-        let asked = request.get_ref();
+        let params = request.get_ref();
         let caller = request.caller();
-        let names = asked.variables.iter().map(|variable| &variable.name);
-        let environment = check_and_describe(&request, &asked.environment, names, &[])?;
+        let names = params.variables.iter().map(|variable| &variable.name);
+        let environment = validate_and_audit(&request, &params.environment, names, &[])?;
 
         self.ctx.linearizable().await?;
         let ctx = self.ctx.clone();
         let state = ctx.member.state();
         if !ctx.secrets.may_reveal(&state, &caller, &environment) {
-            return Err(may_not_reveal("reading a secret", &environment));
+            return Err(reveal_denied_error("reading a secret", &environment));
         }
         // The caller exports a copy for outages. Record that, so that the status can say when the copy is outdated.
-        if asked.exported_revision > 0
-            && let Some(command) = exported::note(&state, &environment, asked.exported_revision)
+        if params.exported_revision > 0
+            && let Some(command) =
+                exported::record_export_command(&state, &environment, params.exported_revision)
         {
             ctx.propose(Caller::internal(), command).await?;
         }
 
         ctx.secrets.catch_up(&state).await;
         let call = request.call();
-        let open = move || {
+        let decrypt = move || {
             let writer = ctx.writer(&state, &caller, &environment);
-            reveal::open(&writer, &request.get_ref().variables)
+            reveal::decrypt_secrets(&writer, &request.get_ref().variables)
         };
-        let reveal::RevealedSecrets { templates, record } = self.ctx.short_work.run(open).await??;
+        let reveal::RevealedSecrets { templates, record } = self.ctx.short_work.run(decrypt).await??;
         if !templates.is_empty() {
             self.reveals.record(&call.caller, record).await;
         }
@@ -258,7 +267,7 @@ impl Environments {
         let examine = move || {
             let caller = request.caller();
             let view = ChangeSetView::find(&state, &caller, request.get_ref().change_set)?;
-            let warnings = examine::warnings(&ctx, &hosts, &view);
+            let warnings = examine::review_warnings(&ctx, &hosts, &view);
             bounded(pb::ExamineResponse { warnings }, READ_ONLY)
         };
         self.ctx.short_work.run(examine).await?
@@ -272,46 +281,46 @@ impl Environments {
         state: &Arc<State>,
         caller: &Caller,
         environment: &Name,
-        asked: &pb::WriteVariablesRequest,
+        params: &pb::WriteVariablesRequest,
     ) -> Result<(Command, VariablesPlan), Status> {
         let ctx = self.ctx.clone();
         let state = state.clone();
         let caller = caller.clone();
         let environment = environment.clone();
-        let asked = asked.clone();
+        let params = params.clone();
         let make_plan = move || {
-            let is_copy = !asked.import && !asked.copy_of.is_empty();
+            let is_copy = !params.import && !params.copy_of.is_empty();
             let source = if is_copy {
-                Some(asked.copy_of.parse::<Name>().map_err(refusal)?)
+                Some(params.copy_of.parse::<Name>().map_err(variable_error)?)
             } else {
                 None
             };
             let writer_in = |environment| ctx.writer(&state, &caller, environment);
-            let plan = VariablesPlan::new(writer_in(&environment), source.as_ref().map(writer_in), &asked)?;
-            Ok((plan.command()?, plan))
+            let plan = VariablesPlan::new(writer_in(&environment), source.as_ref().map(writer_in), &params)?;
+            Ok((plan.to_command()?, plan))
         };
         self.ctx.short_work.run(make_plan).await?
     }
 
     /// Creates an environment with its first encryption key, or changes the reserved names that it allows.
-    async fn create<T>(
+    async fn declare_environment<T>(
         &self,
         request: &Request<T>,
         environment: &Name,
-        asked: &pb::DeclareEnvironmentRequest,
+        params: &pb::DeclareEnvironmentRequest,
     ) -> Result<ResponseHeader, Status> {
         for _ in 0..MAX_PROPOSAL_ATTEMPTS {
             let state = self.ctx.read_as_root(&request.caller()).await?;
-            let Some(command) = declaration::declare(&state, environment, asked)? else {
+            let Some(command) = declaration::declare_command(&state, environment, params)? else {
                 return Ok(self.ctx.header(state.revision()));
             };
-            self.ctx.check_quota(declaration::COST_BYTES).await?;
+            self.ctx.check_quota(declaration::ESTIMATED_BYTES).await?;
             self.ctx.ensure_data_key(environment).await?;
             if let Some(header) = self.commit(request, &command).await? {
                 return Ok(header);
             }
         }
-        Err(contention())
+        Err(contention_error())
     }
 
     /// Commits a command, and returns `None` if another write came first. A call over the local socket also waits for
@@ -333,7 +342,7 @@ impl Environments {
 }
 
 /// Returns the environments in which the caller has any permission.
-fn visible<'a>(state: &'a State, caller: &Caller) -> Result<Vec<&'a Name>, Status> {
+fn visible_environments<'a>(state: &'a State, caller: &Caller) -> Result<Vec<&'a Name>, Status> {
     auth::check(state, caller, |access| {
         let reaches = |folder: &[u8]| access.reaches_any(KeyRange::new(folder, &prefix_range_end(folder)));
         Ok(state

@@ -1,8 +1,7 @@
 //! Checks the *other keys* of a request that writes an environment's variables.
 //!
-//! An *environment*, such as `shop/prod`, is one application's set of variables. The other keys change in the same
-//! transaction as the variables. They are the application's feature flags and settings, or variables that the client
-//! has already encoded as the store holds them (their *stored form*).
+//! The other keys change in the same transaction as the variables. They are the application's feature flags and
+//! settings, or variables that the client has already encoded as the store holds them (their *stored form*).
 //!
 //! The server proposes that transaction with its own rights, which exceed a client's. So this file gives the other keys
 //! the checks that an ordinary put would get.
@@ -17,7 +16,7 @@ use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Intent, KeyRange, Record, Write};
 use tonic::Status;
 
-use super::wording::{OtherKeyFault, WriteRefusal};
+use super::wording::{OtherKeyError, WriteError};
 use crate::context::variables::VariableWriter;
 use crate::{auth, errors};
 
@@ -39,7 +38,7 @@ pub fn describe(writes: &[pb::KeyWrite]) -> String {
 /// Checks all other keys and bases of a request.
 pub fn check(writer: &VariableWriter<'_>, request: &pb::WriteVariablesRequest) -> Result<(), Status> {
     if request.other_keys.len() > MAX_KEYS || request.bases.len() > MAX_KEYS {
-        return Err(WriteRefusal::TooManyOtherKeys { limit: MAX_KEYS }.into());
+        return Err(WriteError::TooManyOtherKeys { limit: MAX_KEYS }.into());
     }
 
     let key_of = |variable: &pb::VariableWrite| writer.environment.key(&variable.name).into_bytes();
@@ -74,7 +73,7 @@ fn check_write(writer: &VariableWriter<'_>, write: &pb::KeyWrite, is_repeated: b
     })?;
 
     let refuse = |fault| {
-        Err(WriteRefusal::OtherKey {
+        Err(WriteError::OtherKey {
             environment,
             key: &write.key,
             fault,
@@ -87,16 +86,16 @@ fn check_write(writer: &VariableWriter<'_>, write: &pb::KeyWrite, is_repeated: b
         && !is_reserved(&write.key)
         && state.environment_of(key).is_none_or(|owner| owner == environment);
     if !is_inside {
-        return refuse(OtherKeyFault::OutsideEnvironment);
+        return refuse(OtherKeyError::OutsideEnvironment);
     }
     if is_repeated {
-        return refuse(OtherKeyFault::Repeated);
+        return refuse(OtherKeyError::Repeated);
     }
     if Declaration::is_entry(&write.key, value) {
-        return refuse(OtherKeyFault::Declaration);
+        return refuse(OtherKeyError::Declaration);
     }
     if state.get(&write.key).is_some_and(|record| record.lease() != 0) {
-        return refuse(OtherKeyFault::Leased);
+        return refuse(OtherKeyError::Leased);
     }
     // Refuse the placeholder that a redaction leaves in the history, which a rollback could otherwise write back.
     state
@@ -110,7 +109,7 @@ fn check_base(writer: &VariableWriter<'_>, base: &pb::Base) -> Result<(), Status
         access.check_read(KeyRange::Single(&base.key))
     })?;
     if writer.state.get(&base.key).map_or(0, Record::mod_revision) != base.mod_revision {
-        return Err(WriteRefusal::BaseChanged { key: &base.key }.into());
+        return Err(WriteError::BaseChanged { key: &base.key }.into());
     }
     Ok(())
 }

@@ -22,15 +22,15 @@ use pb::variable_result::Kind as ResultKind;
 use pb::variable_write::Secrecy;
 use tonic::Status;
 
-use super::import::{self, FileLine, ImportRecord, ImportVerdict};
-use super::wording::WriteRefusal;
-use super::{contention, declaration, other_keys};
-use crate::context::variables::{VariableWriter, allowed_names, refusal};
+use super::import::{self, FileLine, ImportRecord, MergeOutcome};
+use super::wording::WriteError;
+use super::{contention_error, declaration, other_keys};
+use crate::context::variables::{VariableWriter, allowed_reserved_names, variable_error};
 use crate::context::{Context, PUT_COST_BYTES};
 use crate::features::change_sets::forecast::Forecast;
 use crate::features::change_sets::proposal::{ChangeSetDraft, check_description};
 use crate::features::change_sets::{self, records};
-use crate::secrets::LackingKeys;
+use crate::secrets::MissingKeys;
 use crate::{auth, errors};
 
 /// The writes that one request would make, and their preconditions.
@@ -39,7 +39,7 @@ pub struct VariablesPlan {
     /// The outcome for each variable of the request.
     pub results: Vec<pb::VariableResult>,
     /// The reserved names, which control how programs run, that the environment must allow before the write.
-    pub to_allow: Vec<String>,
+    pub names_to_allow: Vec<String>,
     /// The new value of each key that changes, or `None` for a deletion.
     writes: BTreeMap<Bytes, Option<Bytes>>,
     /// The revision of each key on which the plan depends. It is 0 for a key that must stay absent.
@@ -102,19 +102,19 @@ impl VariablesPlan {
             writer.keyring = Keyring::generate(&managed_id(0), Vec::new())
                 .map(Arc::new)
                 .map_err(Status::internal);
-            writer.lacking = LackingKeys::Nothing;
+            writer.missing_keys = MissingKeys::None;
         }
 
         let mut plan = VariablesPlan::default();
-        plan.depend_on(state, declaration::record_key(environment));
+        plan.require_unchanged(state, declaration::record_key(environment));
         if request.import {
             plan.import_record = Some(ImportRecord::read(&writer, request)?);
         } else if let Some(source) = source {
             plan.inherit_from(&source, &writer, request)?;
-            writer.to_allow.clone_from(&plan.to_allow);
+            writer.names_to_allow.clone_from(&plan.names_to_allow);
         }
         if plan.import_record.is_some() {
-            plan.depend_on(state, import::record_key(environment));
+            plan.require_unchanged(state, import::record_key(environment));
         }
 
         for variable in &request.variables {
@@ -126,8 +126,8 @@ impl VariablesPlan {
     }
 
     /// Makes the plan fail if a key changes after `state`.
-    fn depend_on(&mut self, state: &State, key: Bytes) {
-        let revision = revision_of(state, &key);
+    fn require_unchanged(&mut self, state: &State, key: Bytes) {
+        let revision = mod_revision_of(state, &key);
         self.revisions.push((key, revision));
     }
 
@@ -146,15 +146,19 @@ impl VariablesPlan {
             Ok(access.is_root())
         })?;
         if !state.has_environment(source.environment) {
-            return Err(declaration::not_found(state, writer.caller, source.environment));
+            return Err(declaration::not_found_error(
+                state,
+                writer.caller,
+                source.environment,
+            ));
         }
-        self.import_record = Some(ImportRecord::of_copy(writer, source, request)?);
+        self.import_record = Some(ImportRecord::for_copy(writer, source, request)?);
 
         if is_root {
-            let already_allowed = allowed_names(state, writer.environment);
+            let already_allowed = allowed_reserved_names(state, writer.environment);
             let is_written = |name: &String| request.variables.iter().any(|variable| variable.name == *name);
-            self.to_allow = allowed_names(state, source.environment);
-            self.to_allow
+            self.names_to_allow = allowed_reserved_names(state, source.environment);
+            self.names_to_allow
                 .retain(|name| !already_allowed.contains(name) && is_written(name));
         }
         Ok(())
@@ -182,13 +186,13 @@ impl VariablesPlan {
         // The client may name the revision that it has seen. Comparing with it needs the permission to read.
         if let Some(seen_revision) = variable.base_revision {
             auth::check(state, caller, |access| access.check_read(KeyRange::Single(&key)))?;
-            if seen_revision != revision_of(state, &key) {
+            if seen_revision != mod_revision_of(state, &key) {
                 let name = &variable.name;
-                return Err(WriteRefusal::VariableChanged { environment, name }.into());
+                return Err(WriteError::VariableChanged { environment, name }.into());
             }
         }
 
-        let result = self.decide(writer, variable, may_read, request)?;
+        let result = self.plan_variable(writer, variable, may_read, request)?;
         if matches!(
             result.kind(),
             ResultKind::Added | ResultKind::Changed | ResultKind::Deleted
@@ -202,7 +206,7 @@ impl VariablesPlan {
         }
         // The plan depends only on keys that the caller may read. A write-only caller simply overwrites the variable.
         if may_read {
-            self.depend_on(state, key);
+            self.require_unchanged(state, key);
         }
         self.results.push(result);
         Ok(())
@@ -219,16 +223,16 @@ impl VariablesPlan {
             if writer.state.get(key).map(Record::value) != value.as_deref() {
                 self.writes.insert(key.clone(), value.clone());
             }
-            self.depend_on(writer.state, key.clone());
+            self.require_unchanged(writer.state, key.clone());
         }
         for base in &request.bases {
-            self.depend_on(writer.state, base.key.clone());
+            self.require_unchanged(writer.state, base.key.clone());
         }
         Ok(())
     }
 
     /// Decides what happens to one variable. If it gets a new value, the result has the stored form of that.
-    fn decide(
+    fn plan_variable(
         &mut self,
         writer: &VariableWriter<'_>,
         variable: &pb::VariableWrite,
@@ -236,7 +240,7 @@ impl VariablesPlan {
         request: &pb::WriteVariablesRequest,
     ) -> Result<pb::VariableResult, Status> {
         let name = &variable.name;
-        let old = writer.stored(name);
+        let old = writer.stored_value(name);
         let exists = old.is_some();
         let was_secret = old.as_ref().is_some_and(Stored::is_secret);
         let without_value = |kind: ResultKind| pb::VariableResult {
@@ -255,7 +259,7 @@ impl VariablesPlan {
             };
             return Ok(without_value(kind));
         };
-        let text = Text::parse(template).map_err(|problem| refusal(problem.of(name)))?;
+        let text = Text::parse(template).map_err(|problem| variable_error(problem.of(name)))?;
         let is_secret = match variable.secrecy() {
             Secrecy::Automatic => self.should_encrypt(writer, name, &text, old.as_ref(), request),
             chosen => chosen == Secrecy::Secret,
@@ -269,7 +273,7 @@ impl VariablesPlan {
                 .is_some_and(|record| record.had_secret(name));
         let may_compare = may_read && (!is_hidden || writer.may_reveal);
         let old_text = match &old {
-            Some(old) if may_compare => writer.open(name, old.clone()).ok(),
+            Some(old) if may_compare => writer.decrypt(name, old.clone()).ok(),
             _ => None,
         };
         let comparison = Comparison {
@@ -281,7 +285,7 @@ impl VariablesPlan {
         };
 
         let is_same = comparison.is_same();
-        let text = match self.import_step(writer, variable, &comparison, request)? {
+        let text = match self.merge_import(writer, variable, &comparison, request)? {
             ImportStep::Proceed => comparison.text,
             ImportStep::Encrypt(kept) => kept,
             ImportStep::Keep(reason) => return Ok(without_value(reason)),
@@ -292,7 +296,7 @@ impl VariablesPlan {
 
         let stored = if is_secret {
             let key = writer.environment.key(name);
-            Stored::seal(key.as_bytes(), text, &*writer.sealing_keys()?)
+            Stored::seal(key.as_bytes(), text, &*writer.encryption_keys()?)
                 .map_err(|error| Status::internal(error.to_string()))?
         } else {
             Stored::Plain(text)
@@ -328,7 +332,7 @@ impl VariablesPlan {
         }
 
         // A variable's first real value is also encrypted if the name is known as a secret from elsewhere.
-        if !writer.awaits_value(name) {
+        if !writer.lacks_value(name) {
             return false;
         }
         if writer.is_known_secret(name) {
@@ -346,7 +350,7 @@ impl VariablesPlan {
     }
 
     /// Merges a file's value with the store's, and updates the import's record. Any other kind of write just proceeds.
-    fn import_step(
+    fn merge_import(
         &mut self,
         writer: &VariableWriter<'_>,
         variable: &pb::VariableWrite,
@@ -360,8 +364,9 @@ impl VariablesPlan {
         };
         // A merge compares values. A caller who may not see the old value therefore leaves it as it is.
         if !comparison.may_compare {
-            let is_outranked = record.outranks(name, variable.precedence, comparison.old.is_some());
-            let reason = if is_outranked {
+            let is_overridden =
+                record.has_higher_precedence(name, variable.precedence, comparison.old.is_some());
+            let reason = if is_overridden {
                 ResultKind::KeptValue
             } else {
                 ResultKind::KeptSecret
@@ -375,22 +380,22 @@ impl VariablesPlan {
             is_secret: comparison.is_secret,
         };
         let live_template = comparison.old_text.as_ref().map(Text::template);
-        match record.judge(name, &line, live_template.as_deref(), request.overwrite) {
-            ImportVerdict::Take => {
+        match record.merge_variable(name, &line, live_template.as_deref(), request.overwrite) {
+            MergeOutcome::TakeFile => {
                 // Refuse to encrypt an existing value automatically if the caller may not see secrets. That caller
                 // could no longer compare the value, so its later imports would never change the variable again.
                 let has_value = comparison.old.as_ref().is_some_and(|old| !old.is_empty());
                 let is_encrypted_unasked = comparison.is_secret && variable.secrecy() == Secrecy::Automatic;
                 if has_value && is_encrypted_unasked && !writer.may_reveal {
-                    return Err(WriteRefusal::WouldBecomeSecret { name }.into());
+                    return Err(WriteError::WouldBecomeSecret { name }.into());
                 }
                 if comparison.is_same() {
-                    record.note_present(name, line);
+                    record.record_unchanged(name, line);
                 } else {
-                    record.note_written(name, line);
+                    record.record_written(name, line);
                 }
             }
-            ImportVerdict::Keep(reason) => {
+            MergeOutcome::Keep(reason) => {
                 // The stored value stays, but is encrypted if the caller explicitly asks for a secret.
                 let is_to_be_encrypted = variable.secrecy() == Secrecy::Secret && !comparison.was_secret();
                 return Ok(match &comparison.old_text {
@@ -399,9 +404,9 @@ impl VariablesPlan {
                 });
             }
             // The values are equal, so the caller finds the variable unchanged.
-            ImportVerdict::Coincides => {}
+            MergeOutcome::EqualButLowerPrecedence => {}
             // Conflicts are collected, so that `check` can name them all in one error.
-            ImportVerdict::Conflict => self.conflicts.push(name.clone()),
+            MergeOutcome::Conflict => self.conflicts.push(name.clone()),
         }
         Ok(ImportStep::Proceed)
     }
@@ -409,7 +414,7 @@ impl VariablesPlan {
     /// Checks the finished plan as a whole.
     fn check(&self, writer: &VariableWriter<'_>, request: &pb::WriteVariablesRequest) -> Result<(), Status> {
         if !self.conflicts.is_empty() {
-            let conflicts = WriteRefusal::ImportConflicts {
+            let conflicts = WriteError::ImportConflicts {
                 environment: writer.environment,
                 names: &self.conflicts,
             };
@@ -435,7 +440,7 @@ impl VariablesPlan {
         if variable_writes.is_empty() {
             return Ok(());
         }
-        // `decide` has already chosen between plaintext and encryption, so that choice counts as explicit.
+        // `plan_variable` has already chosen between plaintext and encryption, so that choice counts as explicit.
         writer.check(&variable_writes, Intent::Explicit)
     }
 
@@ -454,7 +459,7 @@ impl VariablesPlan {
             if let Ok(stored) = Stored::parse(stored)
                 && let Some(target) = stored.uses().into_iter().find(|target| left_out.contains(target))
             {
-                return Err(WriteRefusal::RefersToLeftOut { name, target }.into());
+                return Err(WriteError::RefersToLeftOut { name, target }.into());
             }
         }
         Ok(())
@@ -477,9 +482,9 @@ impl VariablesPlan {
     }
 
     /// Returns the command that carries out the plan at once.
-    pub fn command(&self) -> Result<Command, Status> {
+    pub fn to_command(&self) -> Result<Command, Status> {
         let no_change_set = None;
-        let mut txn = self.transaction(no_change_set)?;
+        let mut txn = self.base_transaction(no_change_set)?;
         for (key, value) in &self.writes {
             txn.success.push(records::write(key.clone(), value.clone()));
         }
@@ -487,7 +492,7 @@ impl VariablesPlan {
     }
 
     /// Turns the plan into a new change set. `state` may be newer than the one in which the plan was made.
-    pub fn proposal(
+    pub fn to_change_set(
         &self,
         ctx: &Context,
         state: &State,
@@ -497,9 +502,9 @@ impl VariablesPlan {
         let is_outdated = self
             .revisions
             .iter()
-            .any(|(key, revision)| revision_of(state, key) != *revision);
+            .any(|(key, revision)| mod_revision_of(state, key) != *revision);
         if is_outdated {
-            return Err(contention());
+            return Err(contention_error());
         }
 
         // Each difference pairs a key's proposed value with the value that it replaces.
@@ -509,20 +514,20 @@ impl VariablesPlan {
             .collect();
         let mut draft = ChangeSetDraft::new(ctx, state, caller, description, differences, Intent::Explicit)?;
 
-        let own = self.transaction(Some(draft.set.id))?;
-        draft.txn.compare.extend(own.compare);
-        draft.txn.success.extend(own.success);
+        let base_txn = self.base_transaction(Some(draft.set.id))?;
+        draft.txn.compare.extend(base_txn.compare);
+        draft.txn.success.extend(base_txn.success);
         Ok(draft.into_plan())
     }
 
     /// Returns a transaction with the conditions of the plan, and the put of the import's record. `change_set` is the
     /// id of the proposal, or `None` for a direct write.
-    fn transaction(&self, change_set: Option<i64>) -> Result<Txn, Status> {
+    fn base_transaction(&self, change_set: Option<i64>) -> Result<Txn, Status> {
         let compare = (self.revisions.iter())
             .map(|(key, revision)| records::unchanged(key.clone(), *revision))
             .collect();
         let success = match &self.import_record {
-            Some(record) => vec![record.put(change_set)?],
+            Some(record) => vec![record.to_put(change_set)?],
             None => Vec::new(),
         };
         Ok(Txn {
@@ -544,7 +549,7 @@ fn proposed_secrets(state: &State, environment: &Name) -> BTreeSet<Bytes> {
         .collect()
 }
 
-fn revision_of(state: &State, key: &[u8]) -> i64 {
+fn mod_revision_of(state: &State, key: &[u8]) -> i64 {
     state.get(key).map_or(0, Record::mod_revision)
 }
 
@@ -567,18 +572,18 @@ fn check_request(writer: &VariableWriter<'_>, request: &pb::WriteVariablesReques
         let is_repeated = !names.insert(name);
         let has_value_or_deletion = variable.template.is_some() != variable.delete;
         if is_repeated || !has_value_or_deletion {
-            return Err(WriteRefusal::AmbiguousVariable { name }.into());
+            return Err(WriteError::AmbiguousVariable { name }.into());
         }
     }
 
     if request.left_out.len() > MAX_VARIABLES {
-        return Err(refusal(Problem::Full.of(writer.environment.as_str())));
+        return Err(variable_error(Problem::Full.of(writer.environment.as_str())));
     }
     for pb::LeftOutVariable { name, .. } in &request.left_out {
-        check_name(name.as_bytes()).map_err(refusal)?;
+        check_name(name.as_bytes()).map_err(variable_error)?;
     }
     if names.is_empty() {
-        return Err(WriteRefusal::NoVariables.into());
+        return Err(WriteError::NoVariables.into());
     }
     Ok(())
 }
@@ -592,12 +597,12 @@ fn check_creation(writer: &VariableWriter<'_>, request: &pb::WriteVariablesReque
         ..
     } = *writer;
     if !request.create {
-        return Err(declaration::not_found(state, caller, environment));
+        return Err(declaration::not_found_error(state, caller, environment));
     }
     let is_root = auth::check(state, caller, |access| Ok(access.is_root()))?;
     if !is_root {
-        return Err(WriteRefusal::CreationNeedsRoot { environment }.into());
+        return Err(WriteError::CreationNeedsRoot { environment }.into());
     }
     // Only the errors matter here. The caller creates the environment later.
-    declaration::declare(state, environment, &Default::default()).map(drop)
+    declaration::declare_command(state, environment, &Default::default()).map(drop)
 }

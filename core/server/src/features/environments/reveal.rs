@@ -11,7 +11,7 @@ use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::Reveal;
 use tonic::Status;
 
-use crate::context::variables::{VariableWriter, refusal};
+use crate::context::variables::{VariableWriter, variable_error};
 
 /// Limits the search for the revision of a value that is not the present one.
 const MAX_SEARCHED_VERSIONS: usize = 100;
@@ -24,7 +24,7 @@ pub struct RevealedSecrets {
 }
 
 /// Decrypts the values. `writer` only supplies the state, the environment and its keys.
-pub fn open(
+pub fn decrypt_secrets(
     writer: &VariableWriter<'_>,
     variables: &[pb::SealedVariable],
 ) -> Result<RevealedSecrets, Status> {
@@ -32,9 +32,9 @@ pub fn open(
     let mut newest_revision = 0;
     for variable in variables {
         let stored =
-            Stored::parse(&variable.stored).map_err(|problem| refusal(problem.of(&variable.name)))?;
-        templates.push(writer.open(&variable.name, stored)?.template());
-        newest_revision = newest_revision.max(revision_of(writer, variable));
+            Stored::parse(&variable.stored).map_err(|problem| variable_error(problem.of(&variable.name)))?;
+        templates.push(writer.decrypt(&variable.name, stored)?.template());
+        newest_revision = newest_revision.max(find_value_revision(writer, variable));
     }
 
     let names = BTreeSet::from_iter(variables.iter().map(|variable| variable.name.as_str()));
@@ -48,7 +48,7 @@ pub fn open(
 }
 
 /// Returns the revision that wrote a value. A value from a proposal or a backup gets the store's present revision.
-fn revision_of(writer: &VariableWriter<'_>, variable: &pb::SealedVariable) -> i64 {
+fn find_value_revision(writer: &VariableWriter<'_>, variable: &pb::SealedVariable) -> i64 {
     let state = writer.state;
     let key = writer.environment.key(&variable.name);
     let changes = successors(state.last_change(key.as_bytes()), |change| {

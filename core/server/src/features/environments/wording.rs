@@ -1,4 +1,4 @@
-//! Puts the refusals and warnings of the `Environments` service into sentences. Nothing here decides anything.
+//! The errors and warnings of the `Environments` service, with their messages.
 //!
 //! An *environment*, such as `shop/prod`, is one application's set of variables. A *reserved* name is one that controls
 //! how programs run. A *change set* is a write that is proposed for review.
@@ -11,10 +11,10 @@ use tonic::{Code, Status};
 
 use crate::errors;
 
-const LOOK_AGAIN: &str = "look at its present value, and try again";
+const RETRY_HINT: &str = "look at its present value, and try again";
 
 /// Why an environment cannot be created, or cannot change the reserved names that it allows.
-pub enum DeclarationRefusal<'a> {
+pub enum DeclarationError<'a> {
     /// Ordinary keys already exist in the folder that would hold the variables.
     FolderHasKeys {
         environment: &'a Name,
@@ -31,21 +31,21 @@ pub enum DeclarationRefusal<'a> {
     },
 }
 
-impl From<DeclarationRefusal<'_>> for Status {
-    fn from(refusal: DeclarationRefusal<'_>) -> Status {
+impl From<DeclarationError<'_>> for Status {
+    fn from(refusal: DeclarationError<'_>) -> Status {
         let message = match refusal {
-            DeclarationRefusal::FolderHasKeys { environment } => {
+            DeclarationError::FolderHasKeys { environment } => {
                 let folder = environment.folder();
                 cause!("{environment} cannot become an environment, because keys exist below {folder}")
                     .hint("move them, or choose another name")
             }
-            DeclarationRefusal::TooManyEnvironments { limit } => {
+            DeclarationError::TooManyEnvironments { limit } => {
                 cause!("a store has at most {limit} environments").hint("remove one with `cfgctl env delete`")
             }
-            DeclarationRefusal::NameInUse { name } => {
+            DeclarationError::NameInUse { name } => {
                 cause!("{name} is in use").hint("first run `cfgctl env unset`")
             }
-            DeclarationRefusal::TooManyAllowedNames { limit } => {
+            DeclarationError::TooManyAllowedNames { limit } => {
                 cause!("an environment allows at most {limit} reserved names")
                     .hint("remove one with `cfgctl env allow --remove`")
             }
@@ -55,7 +55,7 @@ impl From<DeclarationRefusal<'_>> for Status {
 }
 
 /// Why a write of variables changes nothing.
-pub enum WriteRefusal<'a> {
+pub enum WriteError<'a> {
     NoVariables,
     /// The request names a variable twice, or has both or neither of a value and a deletion.
     AmbiguousVariable {
@@ -90,7 +90,7 @@ pub enum WriteRefusal<'a> {
     OtherKey {
         environment: &'a Name,
         key: &'a [u8],
-        fault: OtherKeyFault,
+        fault: OtherKeyError,
     },
     /// A key on which the caller bases the write is no longer as the caller saw it.
     BaseChanged {
@@ -99,7 +99,7 @@ pub enum WriteRefusal<'a> {
 }
 
 /// Why a key may not change together with the variables.
-pub enum OtherKeyFault {
+pub enum OtherKeyError {
     /// The key lies outside the environment's prefix, is one of cfgstore's own, or belongs to a nested environment.
     OutsideEnvironment,
     /// The request writes the key twice.
@@ -110,33 +110,33 @@ pub enum OtherKeyFault {
     Leased,
 }
 
-impl From<WriteRefusal<'_>> for Status {
-    fn from(refusal: WriteRefusal<'_>) -> Status {
+impl From<WriteError<'_>> for Status {
+    fn from(refusal: WriteError<'_>) -> Status {
         let invalid = |message| errors::refusal(Code::InvalidArgument, message);
         let changed =
             |message| ErrorCode::KeyChanged.attach(errors::refusal(Code::FailedPrecondition, message));
         match refusal {
-            WriteRefusal::NoVariables => invalid(cause!("there are no variables to write")),
-            WriteRefusal::AmbiguousVariable { name } => {
+            WriteError::NoVariables => invalid(cause!("there are no variables to write")),
+            WriteError::AmbiguousVariable { name } => {
                 invalid(cause!("{name} needs exactly one value or deletion"))
             }
-            WriteRefusal::CreationNeedsRoot { environment } => {
+            WriteError::CreationNeedsRoot { environment } => {
                 let hint = format!("have an administrator run `cfgctl env create {environment}`");
                 let message = cause!(
                     "the environment {environment} does not exist, and creating it needs the root role"
                 );
                 errors::refusal(Code::PermissionDenied, message.hint(hint))
             }
-            WriteRefusal::VariableChanged { environment, name } => {
-                changed(cause!("{name} has changed in {environment} meanwhile").hint(LOOK_AGAIN))
+            WriteError::VariableChanged { environment, name } => {
+                changed(cause!("{name} has changed in {environment} meanwhile").hint(RETRY_HINT))
             }
-            WriteRefusal::WouldBecomeSecret { name } => {
+            WriteError::WouldBecomeSecret { name } => {
                 let message = cause!(
                     "nothing is imported, because {name} looks like a secret, and your later imports could not change it once it is encrypted"
                 );
                 invalid(message.hint(format!("add --plain {name} or --secret {name}")))
             }
-            WriteRefusal::ImportConflicts { environment, names } => {
+            WriteError::ImportConflicts { environment, names } => {
                 let names = listed(names.to_vec());
                 changed(
                     cause!(
@@ -145,7 +145,7 @@ impl From<WriteRefusal<'_>> for Status {
                     .hint("keep a stored value with --except NAME, or take the files' with --overwrite"),
                 )
             }
-            WriteRefusal::RefersToLeftOut { name, target } => {
+            WriteError::RefersToLeftOut { name, target } => {
                 let message = cause!(
                     "nothing is imported, because {name} refers to {target}, which an earlier import left out"
                 );
@@ -153,27 +153,27 @@ impl From<WriteRefusal<'_>> for Status {
                     "leave its line to the application with --except {name}, and `cfgctl env unset` if it is stored"
                 )))
             }
-            WriteRefusal::TooManyOtherKeys { limit } => invalid(cause!(
+            WriteError::TooManyOtherKeys { limit } => invalid(cause!(
                 "a write has at most {limit} other keys, and as many bases"
             )),
-            WriteRefusal::OtherKey {
+            WriteError::OtherKey {
                 environment,
                 key,
                 fault,
             } => {
                 let problem = match fault {
-                    OtherKeyFault::OutsideEnvironment => "does not belong to it",
-                    OtherKeyFault::Repeated => "would change twice",
-                    OtherKeyFault::Declaration => "would declare an environment",
-                    OtherKeyFault::Leased => "has a lease",
+                    OtherKeyError::OutsideEnvironment => "does not belong to it",
+                    OtherKeyError::Repeated => "would change twice",
+                    OtherKeyError::Declaration => "would declare an environment",
+                    OtherKeyError::Leased => "has a lease",
                 };
                 invalid(cause!(
                     "nothing is written in {environment}, because {} {problem}",
                     key.escape_ascii()
                 ))
             }
-            WriteRefusal::BaseChanged { key } => {
-                changed(cause!("{} has changed meanwhile", key.escape_ascii()).hint(LOOK_AGAIN))
+            WriteError::BaseChanged { key } => {
+                changed(cause!("{} has changed meanwhile", key.escape_ascii()).hint(RETRY_HINT))
             }
         }
     }

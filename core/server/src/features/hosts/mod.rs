@@ -39,7 +39,7 @@ use crate::grpc::{Reply, Request, Streaming};
 use crate::host::mirror::Mirror;
 use crate::host::pools::series::last_step;
 use crate::host::report::HostIdentity;
-use crate::host::usage::{UsageGist, gist};
+use crate::host::usage::{UsageSummary, summarize_usage};
 use crate::tasks::Tasks;
 use availability::Availability;
 use roster::UrgentReports;
@@ -50,7 +50,7 @@ use traffic::ClusterTraffic;
 /// Bounds the decoding of a message. It allows for two keys of the maximum length.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 2 * cfgstore_client::MAX_KEY_BYTES + (16 << 10);
 /// Limits the prompts that clients can cause on one stream.
-const PROMPT_INTERVAL: Duration = Duration::from_millis(100);
+const MIN_PROMPT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The reports that one member has of all hosts.
 pub(crate) struct Hosts {
@@ -82,7 +82,7 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         availability: Mutex::default(),
     });
     tasks.spawn(hosts.clone().track_availability());
-    tasks.spawn_awaited(roster::share(hosts.clone()));
+    tasks.spawn_awaited(roster::exchange_rosters(hosts.clone()));
     hosts
 }
 
@@ -106,18 +106,18 @@ impl Hosts {
             reports: request.into_inner(),
             had_pools: None,
             usage: None,
-            prompted: None,
+            pending_prompt: None,
         };
         // A guard rechecks the caller while the stream runs. Any admitted caller may report, so the guard's
         // permission check always succeeds. The first report must arrive before the response begins.
         let guard = Guard::new(&self.ctx, call, |_| Ok(())).await?;
-        guard.run(session.receive()).await??;
+        guard.run(session.receive_report()).await??;
 
         let prompts = stream::try_unfold((session, None), |(mut session, last_prompt)| async move {
             let Some(revision) = session.next_prompt(last_prompt).await? else {
                 return Ok(None);
             };
-            session.prompted = Some(revision);
+            session.pending_prompt = Some(revision);
             Ok(Some((pb::ReportPrompt { revision }, (session, Some(revision)))))
         });
         Ok(Response::new(guard.stream(prompts.boxed())))
@@ -126,12 +126,12 @@ impl Hosts {
     /// Returns the whole reports of all hosts, which only root may see.
     pub async fn list(&self, request: Request<pb::ListHostsRequest>) -> Reply<pb::HostsResponse> {
         self.ctx.serializable_as_root(&request.call().caller).await?;
-        if let Some(own) = self.own_entry(Instant::now()) {
-            self.count_traffic(&own);
+        if let Some(own) = self.own_report(Instant::now()) {
+            self.record_traffic(&own);
         }
-        let traffic = self.traffic.lock().ignore_poison().sums(last_step());
+        let traffic = self.traffic.lock().ignore_poison().totals(last_step());
         let with_states = true;
-        self.respond(traffic, with_states, |entry| Some(entry.report.clone()))
+        self.build_hosts_response(traffic, with_states, |entry| Some(entry.report.clone()))
             .await
     }
 
@@ -153,14 +153,14 @@ impl Hosts {
             })
             .await?;
 
-        self.prompt(revision.min(state.revision()));
+        self.prompt_agents(revision.min(state.revision()));
         // Have the other members prompt their agents too.
-        if self.relays() && revision > 0 {
-            self.urgent.checked.notify_one();
+        if self.relays_prompts() && revision > 0 {
+            self.urgent.local_waiter.notify_one();
         }
 
         let mut is_reader_by_user = HashMap::new();
-        self.respond(None, with_states, move |entry| {
+        self.build_hosts_response(None, with_states, move |entry| {
             let is_reader = is_reader_by_user
                 .entry(entry.user.clone())
                 .or_insert_with(|| may_read_any(&state, entry.user.clone(), KeyRange::new(&key, &range_end)));
@@ -189,13 +189,13 @@ impl Hosts {
                 }
             });
         }
-        entries.extend(self.own_entry(now).map(Arc::new));
+        entries.extend(self.own_report(now).map(Arc::new));
         entries
     }
 
-    /// Like [`Hosts::entries`], but the report of this member's own host lists all unix users that now read from it.
-    /// This blocks, because it looks up accounts.
-    pub(super) fn with_local_readers(&self, now: Instant) -> Vec<Arc<ReceivedReport>> {
+    /// Like [`Hosts::latest_reports`], but the report of this member's own host lists all unix users that now read from
+    /// it. This blocks, because it looks up accounts.
+    pub(super) fn reports_with_local_readers(&self, now: Instant) -> Vec<Arc<ReceivedReport>> {
         self.mirror.look_up_accounts();
         let mut own = self.own.report(&self.mirror);
         own.local_readers = self.own.local_readers(&self.mirror);
@@ -225,7 +225,7 @@ impl Hosts {
     }
 
     /// Names the hosts on which a local override replaces, or may replace, a variable that `is_wanted` selects.
-    pub(super) fn overriding(
+    pub(super) fn hosts_with_override(
         &self,
         environment: &cfgstore_client::environment::Name,
         is_wanted: impl Fn(&str) -> bool,
@@ -276,12 +276,12 @@ impl Hosts {
 
     /// Returns whether this member passes prompts and prompted reports on to the others, so that a client needs to ask
     /// only one member. That is so in a cluster with join tokens.
-    fn relays(&self) -> bool {
+    fn relays_prompts(&self) -> bool {
         self.ctx.config.node.is_some()
     }
 
     /// Asks the agents to report as soon as they show this revision.
-    fn prompt(&self, revision: i64) {
+    fn prompt_agents(&self, revision: i64) {
         self.awaited.send_if_modified(|awaited| {
             let is_higher = revision > *awaited;
             *awaited = revision.max(*awaited);
@@ -290,14 +290,14 @@ impl Hosts {
     }
 
     /// Returns the report of this member's own host, unless it keeps no mirror and so serves no application.
-    fn own_entry(&self, now: Instant) -> Option<ReceivedReport> {
+    fn own_report(&self, now: Instant) -> Option<ReceivedReport> {
         if !self.mirror.is_kept() {
             return None;
         }
         Some(ReceivedReport::new(None, self.own.report(&self.mirror), now))
     }
 
-    fn count_traffic(&self, entry: &ReceivedReport) {
+    fn record_traffic(&self, entry: &ReceivedReport) {
         self.traffic.lock().ignore_poison().record(entry, last_step());
     }
 
@@ -317,7 +317,7 @@ impl Hosts {
 
     /// Builds a response from the reports that `select` returns. It returns `None` for a host to leave out.
     /// `with_states` adds each host's state, such as current or behind.
-    async fn respond(
+    async fn build_hosts_response(
         &self,
         traffic: Option<pb::Traffic>,
         with_states: bool,
@@ -330,12 +330,12 @@ impl Hosts {
         let missing = self.missing(now);
         let cluster_id = ctx.cluster_id();
         let member_id = ctx.member_id;
-        let relays = self.relays();
+        let relays = self.relays_prompts();
 
         let build = move || {
             // `missing` has the hosts for which the table had no room. They matter only if `select` wants one.
             let has_overflowed = missing.iter().any(|entry| select(entry).is_some());
-            let incomplete = why_incomplete(has_overflowed, is_settled);
+            let incomplete = incompleteness_reason(has_overflowed, is_settled);
             let processes = with_states.then(|| Processes::new(&ctx, &entries));
             let hosts = entries.iter().filter_map(|entry| {
                 let mut host = entry.to_wire(select(entry)?, now);
@@ -361,7 +361,7 @@ impl Hosts {
 }
 
 /// Says why a member may not know all hosts. The result is empty if it knows them.
-pub(super) fn why_incomplete(has_overflowed: bool, is_settled: bool) -> &'static str {
+pub(super) fn incompleteness_reason(has_overflowed: bool, is_settled: bool) -> &'static str {
     if has_overflowed {
         "it has reached its limit of hosts"
     } else if !is_settled {
@@ -396,14 +396,14 @@ struct AgentSession {
     /// Whether the last report named a pool of PHP workers. `None` before the first report.
     had_pools: Option<bool>,
     /// The summary of the last report's part about the host's processes, by which a change is noticed.
-    usage: Option<UsageGist>,
+    usage: Option<UsageSummary>,
     /// The revision that the agent was asked for and has not reported yet.
-    prompted: Option<i64>,
+    pending_prompt: Option<i64>,
 }
 
 impl AgentSession {
     /// Records one report, and returns whether more may follow.
-    async fn receive(&mut self) -> Result<bool, Status> {
+    async fn receive_report(&mut self) -> Result<bool, Status> {
         let report = tokio::select! {
             report = self.reports.try_next() => report?,
             () = self.hosts.ctx.stop.stopped() => return Err(errors::stopped()),
@@ -413,22 +413,22 @@ impl AgentSession {
         let instance = report.instance;
         let has_pools = !report.pools.is_empty();
         let had_pools = self.had_pools.replace(has_pools);
-        let former_usage = std::mem::replace(&mut self.usage, report.usage.as_ref().map(gist));
+        let former_usage = std::mem::replace(&mut self.usage, report.usage.as_ref().map(summarize_usage));
 
         // The other members get a report at once, and not with the next roster, in three cases:
         // - It has news: a new host, its first or last PHP pool, a change among its outdated processes, or its stop.
         // - A gradual release is running, which freezes keys. The leader judges it by the request counts in the
         //   reports.
         // - The agent was prompted, and the waiting client may be asking another member.
-        let has_news = had_pools != Some(has_pools) || former_usage != self.usage || !is_running;
-        let is_urgent = has_news
+        let has_changed = had_pools != Some(has_pools) || former_usage != self.usage || !is_running;
+        let is_urgent = has_changed
             || self.hosts.ctx.member.state().has_frozen_keys()
-            || (self.prompted.is_some() && self.hosts.relays());
+            || (self.pending_prompt.is_some() && self.hosts.relays_prompts());
         // The prompt is answered once the agent reports the awaited revision.
-        self.prompted.take_if(|awaited| report.revision >= *awaited);
+        self.pending_prompt.take_if(|awaited| report.revision >= *awaited);
 
         let entry = ReceivedReport::new(self.user.clone(), report, Instant::now());
-        self.hosts.count_traffic(&entry);
+        self.hosts.record_traffic(&entry);
         self.hosts.table.lock().ignore_poison().record(entry)?;
         if is_urgent {
             self.hosts.urgent.add(self.user.clone(), instance);
@@ -441,9 +441,9 @@ impl AgentSession {
     /// last report.
     async fn next_prompt(&mut self, last: Option<i64>) -> Result<Option<i64>, Status> {
         let mut awaited = self.hosts.awaited.subscribe();
-        let mut raised = std::pin::pin!(async {
+        let mut next_awaited = std::pin::pin!(async {
             if last.is_some() {
-                tokio::time::sleep(PROMPT_INTERVAL).await;
+                tokio::time::sleep(MIN_PROMPT_INTERVAL).await;
             }
             awaited
                 .wait_for(|revision| Some(*revision) > last)
@@ -454,8 +454,8 @@ impl AgentSession {
         loop {
             tokio::select! {
                 biased;
-                revision = &mut raised => return Ok(revision),
-                is_running = self.receive() => if !is_running? {
+                revision = &mut next_awaited => return Ok(revision),
+                is_running = self.receive_report() => if !is_running? {
                     return Ok(None);
                 },
             }

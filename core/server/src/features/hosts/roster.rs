@@ -43,7 +43,7 @@ const MAX_RELEASE_BYTES: usize = 4 << 20;
 /// Limits the `usage` parts of those remaining reports, which say which values each host's processes run with.
 const MAX_USAGE_BYTES: usize = 3 << 20;
 /// Limits the notices that urgent reports can cause.
-const MIN_PAUSE: Duration = Duration::from_millis(100);
+const MIN_NOTICE_INTERVAL: Duration = Duration::from_millis(100);
 /// The time by which the last notice may delay a shutdown.
 const LAST_NOTICE_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -54,9 +54,9 @@ pub(super) struct UrgentReports {
     agents: Mutex<HashSet<(Option<String>, u64)>>,
     added: Notify,
     /// Signals that a client of this member waits for the hosts of all members.
-    pub checked: Notify,
+    pub local_waiter: Notify,
     /// Signals that a client of another member waits for them.
-    asked: Notify,
+    remote_waiter: Notify,
 }
 
 impl UrgentReports {
@@ -80,7 +80,7 @@ struct NoticeBudget {
 impl NoticeBudget {
     /// Returns the part of a report that goes into the notice. A recent report goes in whole while there is room.
     /// Otherwise it is reduced to its summary, plus those details whose own limits are not yet reached.
-    fn part_of(&mut self, entry: &ReceivedReport, now: Instant) -> pb::HostReport {
+    fn trim_report(&mut self, entry: &ReceivedReport, now: Instant) -> pb::HostReport {
         // A report is recent unless the host has missed two in a row.
         if now - entry.received <= 2 * REPORT_INTERVAL && self.detailed_bytes < MAX_DETAILED_BYTES {
             self.detailed_bytes += entry.report.encoded_len();
@@ -105,7 +105,7 @@ impl NoticeBudget {
 }
 
 /// The content of the next notice.
-enum Sending {
+enum NoticeContent {
     WholeRoster,
     /// Only the urgent reports, and with `with_own` also that of this member's own host.
     UrgentReports {
@@ -122,20 +122,22 @@ struct Roster {
 }
 
 /// Restores the roster and shares it. Ends soon after the server stops.
-pub(super) async fn share(hosts: Arc<Hosts>) {
+pub(super) async fn exchange_rosters(hosts: Arc<Hosts>) {
     let worker = Workers::new(1);
     let roster = Roster { hosts, worker };
-    roster.on_worker(Roster::restore).await;
+    roster.run_on_worker(Roster::load_from_file).await;
     tokio::select! {
-        () = roster.receive() => {}
-        () = roster.send() => {}
+        () = roster.receive_notices() => {}
+        () = roster.send_notices() => {}
         () = roster.hosts.ctx.stop.stopped() => {}
     }
 
     // Send a last roster that signs this host off, and give it a moment to leave.
     let stopped = true;
     // The outer `None` means that the worker has failed, and the inner one that there was nothing to send.
-    let published = roster.on_worker(move |roster| roster.publish(stopped)).await;
+    let published = roster
+        .run_on_worker(move |roster| roster.save_and_send_roster(stopped))
+        .await;
     if let Some(sent) = published.flatten() {
         let _ = timeout(LAST_NOTICE_TIMEOUT, sent).await;
     }
@@ -143,7 +145,7 @@ pub(super) async fn share(hosts: Arc<Hosts>) {
 
 impl Roster {
     /// Runs `work` on the roster's thread. Returns `None` if that fails.
-    async fn on_worker<T: Send + 'static>(
+    async fn run_on_worker<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Roster) -> T + Send + 'static,
     ) -> Option<T> {
@@ -151,66 +153,66 @@ impl Roster {
         self.worker.run_when_free(move || work(&roster)).await.ok()
     }
 
-    async fn receive(&self) {
+    async fn receive_notices(&self) {
         let mut notices = self.hosts.ctx.member.notices().subscribe();
         loop {
             // The member keeps the channel open, so an error only means that notices were skipped.
             if let Ok(notice) = notices.recv().await {
-                self.on_worker(move |roster| roster.merge(&notice, Duration::ZERO))
+                self.run_on_worker(move |roster| roster.merge_roster(&notice, Duration::ZERO))
                     .await;
             }
         }
     }
 
-    async fn send(&self) {
+    async fn send_notices(&self) {
         let mut due = ticks(REPORT_INTERVAL);
-        let mut own_news = self.hosts.mirror.news();
+        let mut own_report_changes = self.hosts.mirror.news();
         loop {
-            let sending = tokio::select! {
-                _ = due.tick() => Sending::WholeRoster,
-                Ok(()) = own_news.changed() => Sending::UrgentReports { with_own: true },
-                () = self.hosts.urgent.added.notified() => Sending::UrgentReports { with_own: false },
-                () = self.hosts.urgent.asked.notified() => Sending::UrgentReports { with_own: true },
-                () = self.hosts.urgent.checked.notified() => {
+            let content = tokio::select! {
+                _ = due.tick() => NoticeContent::WholeRoster,
+                Ok(()) = own_report_changes.changed() => NoticeContent::UrgentReports { with_own: true },
+                () = self.hosts.urgent.added.notified() => NoticeContent::UrgentReports { with_own: false },
+                () = self.hosts.urgent.remote_waiter.notified() => NoticeContent::UrgentReports { with_own: true },
+                () = self.hosts.urgent.local_waiter.notified() => {
                     // Tell the other members which revision is awaited, so that they prompt their agents too.
                     let awaited = *self.hosts.awaited.borrow();
-                    self.post(&pb::HostsResponse { awaited, ..self.reports(Vec::new()) });
-                    Sending::UrgentReports { with_own: false }
+                    self.send_notice(&pb::HostsResponse { awaited, ..self.build_notice(Vec::new()) });
+                    NoticeContent::UrgentReports { with_own: false }
                 }
             };
-            self.on_worker(move |roster| match sending {
-                Sending::WholeRoster => {
+            self.run_on_worker(move |roster| match content {
+                NoticeContent::WholeRoster => {
                     let stopped = false;
-                    roster.publish(stopped);
+                    roster.save_and_send_roster(stopped);
                 }
-                Sending::UrgentReports { with_own } => roster.forward(with_own),
+                NoticeContent::UrgentReports { with_own } => roster.send_urgent_reports(with_own),
             })
             .await;
-            sleep(MIN_PAUSE).await;
+            sleep(MIN_NOTICE_INTERVAL).await;
         }
     }
 
     /// Sends only the urgent reports. Only the member that got a report from its agent forwards it, so each report
     /// reaches each member once.
-    fn forward(&self, with_own: bool) {
+    fn send_urgent_reports(&self, with_own: bool) {
         let hosts = &self.hosts;
         let now = Instant::now();
         let urgent = std::mem::take(&mut *hosts.urgent.agents.lock().ignore_poison());
         let mut entries = Vec::new();
         if with_own {
-            entries.extend(hosts.own_entry(now).map(Arc::new));
+            entries.extend(hosts.own_report(now).map(Arc::new));
         }
         for (user, instance) in urgent {
             entries.extend(hosts.table.lock().ignore_poison().get(&user, instance).cloned());
         }
-        self.post(&self.reports(entries));
+        self.send_notice(&self.build_notice(entries));
     }
 
     /// Builds the content of a notice from these reports, within the limits on its size.
-    fn reports(&self, entries: Vec<Arc<ReceivedReport>>) -> pb::HostsResponse {
+    fn build_notice(&self, entries: Vec<Arc<ReceivedReport>>) -> pb::HostsResponse {
         let now = Instant::now();
         let mut budget = NoticeBudget::default();
-        let to_wire = |entry: &Arc<ReceivedReport>| entry.to_wire(budget.part_of(entry, now), now);
+        let to_wire = |entry: &Arc<ReceivedReport>| entry.to_wire(budget.trim_report(entry, now), now);
         pb::HostsResponse {
             cluster_id: self.hosts.ctx.cluster_id(),
             hosts: entries.iter().map(to_wire).collect(),
@@ -221,31 +223,31 @@ impl Roster {
     /// Saves and sends the whole roster. This member's own host is sent but not saved, because only the others need to
     /// remember it. `stopped` signs that host off. Returns the task that sends the notice, or `None` if there is
     /// nothing to send.
-    fn publish(&self, stopped: bool) -> Option<JoinHandle<()>> {
+    fn save_and_send_roster(&self, stopped: bool) -> Option<JoinHandle<()>> {
         let now = Instant::now();
         let mut entries = self.hosts.table.lock().ignore_poison().entries(now);
         entries.retain(|entry| now - entry.received <= MAX_AWAITED_AGE);
-        let mut roster = self.reports(entries);
+        let mut roster = self.build_notice(entries);
         if !roster.hosts.is_empty()
-            && let Err(error) = self.save(&roster)
+            && let Err(error) = self.save_to_file(&roster)
         {
             // A full or broken disk has its own alarm.
             tracing::debug!(%error, "the list of hosts was not saved");
         }
 
-        if let Some(own) = self.hosts.own_entry(now) {
-            self.hosts.count_traffic(&own);
+        if let Some(own) = self.hosts.own_report(now) {
+            self.hosts.record_traffic(&own);
             let report = pb::HostReport {
                 stopped,
                 ..own.report.clone()
             };
             roster.hosts.push(own.to_wire(report, now));
         }
-        self.post(&roster)
+        self.send_notice(&roster)
     }
 
     /// Sends a notice to the other members, unless it would say nothing.
-    fn post(&self, roster: &pb::HostsResponse) -> Option<JoinHandle<()>> {
+    fn send_notice(&self, roster: &pb::HostsResponse) -> Option<JoinHandle<()>> {
         if roster.hosts.is_empty() && roster.awaited <= 0 {
             return None;
         }
@@ -254,7 +256,7 @@ impl Roster {
     }
 
     /// Replaces the roster's file. It is not synced, because that would delay the log.
-    fn save(&self, roster: &pb::HostsResponse) -> io::Result<()> {
+    fn save_to_file(&self, roster: &pb::HostsResponse) -> io::Result<()> {
         let path = self.hosts.ctx.config.data_dir.join(HOSTS);
         let new = path.with_extension("new");
         // A crash may have left the temporary file.
@@ -269,10 +271,10 @@ impl Roster {
         fs::rename(new, path)
     }
 
-    fn restore(&self) {
+    fn load_from_file(&self) {
         let path = self.hosts.ctx.config.data_dir.join(HOSTS);
         match fs::read(&path).and_then(|bytes| Ok((bytes, path.metadata()?.modified()?))) {
-            Ok((bytes, saved)) => self.merge(&bytes, saved.elapsed().unwrap_or_default()),
+            Ok((bytes, saved)) => self.merge_roster(&bytes, saved.elapsed().unwrap_or_default()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
                 tracing::warn!(%error, "cannot read {}; hosts are unknown until they report", path.display())
@@ -281,7 +283,7 @@ impl Roster {
     }
 
     /// Adds the reports of a roster to the table. `age` is the time since that roster was encoded.
-    fn merge(&self, encoded: &[u8], age: Duration) {
+    fn merge_roster(&self, encoded: &[u8], age: Duration) {
         let hosts = &self.hosts;
         let now = Instant::now();
         let Ok(roster) = pb::HostsResponse::decode(encoded) else {
@@ -291,8 +293,8 @@ impl Roster {
             return;
         }
         if roster.awaited > 0 {
-            hosts.prompt(roster.awaited);
-            hosts.urgent.asked.notify_one();
+            hosts.prompt_agents(roster.awaited);
+            hosts.urgent.remote_waiter.notify_one();
         }
 
         let entries = roster.hosts.into_iter().filter_map(|host| {
@@ -307,7 +309,7 @@ impl Roster {
             if is_own {
                 continue;
             }
-            hosts.count_traffic(&entry);
+            hosts.record_traffic(&entry);
             // The serving runtime needs this lock too, so it is released after each entry.
             hosts.table.lock().ignore_poison().record_copy(entry);
         }
@@ -330,12 +332,12 @@ mod tests {
         let now = Instant::now();
         let mut budget = NoticeBudget::default();
         let entry = ReceivedReport::new(None, report, now);
-        let silent = budget.part_of(&entry, now + 3 * REPORT_INTERVAL);
+        let silent = budget.trim_report(&entry, now + 3 * REPORT_INTERVAL);
         assert_eq!(
             (silent.pools.len(), silent.labels.len(), silent.releases.len()),
             (0, 32, 8)
         );
-        let sizes = (0..MAX_HOSTS).map(|_| budget.part_of(&entry, now).encoded_len());
+        let sizes = (0..MAX_HOSTS).map(|_| budget.trim_report(&entry, now).encoded_len());
         assert!(sizes.sum::<usize>() < 12 << 20);
     }
 }

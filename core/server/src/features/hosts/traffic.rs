@@ -29,20 +29,20 @@ pub(super) struct ClusterTraffic {
     series: Series,
     /// The last step that was counted for each host, by its user and the id of its process. This prevents counting a
     /// step twice, because reports overlap, and arrive both directly and through other members.
-    counted: HashMap<(Option<String>, u64), u64>,
+    last_counted_steps: HashMap<(Option<String>, u64), u64>,
     /// The oldest step that is kept.
-    first: u64,
+    first_step: u64,
     /// The step in which old data was last removed.
-    swept: u64,
+    last_cleanup_step: u64,
 }
 
 impl ClusterTraffic {
     pub fn new(now: u64) -> ClusterTraffic {
         ClusterTraffic {
             series: Series::default(),
-            counted: HashMap::new(),
-            first: now,
-            swept: now,
+            last_counted_steps: HashMap::new(),
+            first_step: now,
+            last_cleanup_step: now,
         }
     }
 
@@ -51,17 +51,18 @@ impl ClusterTraffic {
         let Some(traffic) = &entry.report.traffic else {
             return;
         };
-        self.sweep(now);
+        self.remove_expired(now);
 
         let host = (entry.user.clone(), entry.report.instance);
         let last_reported = traffic.end_unix_secs / STEP_SECS;
-        let has_room = self.counted.len() < MAX_HOSTS || self.counted.contains_key(&host);
+        let has_room =
+            self.last_counted_steps.len() < MAX_HOSTS || self.last_counted_steps.contains_key(&host);
         if !has_room || last_reported.abs_diff(now) > MAX_SKEW_STEPS {
             return;
         }
 
         // For example, if step 100 was counted and this report ends with step 102, only its last two steps are new.
-        let last_counted = self.counted.entry(host).or_default();
+        let last_counted = self.last_counted_steps.entry(host).or_default();
         let new_steps = last_reported.saturating_sub(*last_counted).min(REPORTED_STEPS);
         *last_counted = last_reported.max(*last_counted);
         for pool in &traffic.pools {
@@ -75,31 +76,31 @@ impl ClusterTraffic {
 
     /// Returns the sums. It omits the newest steps if a busy host has yet to report them, because incomplete sums would
     /// look like a drop in traffic.
-    pub fn sums(&mut self, now: u64) -> Option<pb::Traffic> {
-        self.sweep(now);
+    pub fn totals(&mut self, now: u64) -> Option<pb::Traffic> {
+        self.remove_expired(now);
         // A host is busy if it has reported requests within the last few steps. The sums end with the slowest such
         // host.
-        let last_of_busy_hosts = self
-            .counted
+        let busy_hosts_last_steps = self
+            .last_counted_steps
             .values()
             .copied()
             .filter(|last| last + MAX_DELAY_STEPS >= now);
-        let last_complete = last_of_busy_hosts.fold(now, u64::min);
-        self.series.to_wire(self.first, last_complete)
+        let last_complete = busy_hosts_last_steps.fold(now, u64::min);
+        self.series.to_wire(self.first_step, last_complete)
     }
 
     /// Forgets old steps and hosts, once in each step.
-    fn sweep(&mut self, now: u64) {
-        if self.swept == now {
+    fn remove_expired(&mut self, now: u64) {
+        if self.last_cleanup_step == now {
             return;
         }
-        self.swept = now;
+        self.last_cleanup_step = now;
         // The upper bound matters if the clock was set back.
-        self.first = self.first.clamp(now.saturating_sub(KEPT_STEPS - 1), now);
-        self.series.retain(self.first, now + MAX_SKEW_STEPS);
+        self.first_step = self.first_step.clamp(now.saturating_sub(KEPT_STEPS - 1), now);
+        self.series.retain(self.first_step, now + MAX_SKEW_STEPS);
         // Remember a host for `REPORTED_STEPS` longer than its reports are accepted. If its clock is slow, its next
         // report can still overlap with steps that were counted.
-        self.counted
+        self.last_counted_steps
             .retain(|_, last| last.abs_diff(now) <= MAX_SKEW_STEPS + REPORTED_STEPS);
     }
 }
@@ -133,7 +134,7 @@ mod tests {
     #[test]
     fn each_step_of_a_host_counts_once_and_waits_for_late_hosts() {
         let mut traffic = ClusterTraffic::new(100);
-        assert_eq!(traffic.sums(100), None);
+        assert_eq!(traffic.totals(100), None);
         for entry in [
             report(1, "www", 101, &[1, 2]),
             report(1, "www", 103, &[1, 2, 3, 4]),
@@ -143,12 +144,12 @@ mod tests {
         ] {
             traffic.record(&entry, 103);
         }
-        let mut requests = |now| traffic.sums(now).unwrap().pools.pop().unwrap().requests;
+        let mut requests = |now| traffic.totals(now).unwrap().pools.pop().unwrap().requests;
         assert_eq!(requests(103), [1, 12, u32::MAX]);
         assert_eq!(requests(106), [1, 12, u32::MAX, 4]);
         assert_eq!(requests(102 + KEPT_STEPS).len() as u64, KEPT_STEPS);
-        assert_eq!(traffic.sums(103 + KEPT_STEPS), None);
-        assert!(traffic.counted.is_empty());
+        assert_eq!(traffic.totals(103 + KEPT_STEPS), None);
+        assert!(traffic.last_counted_steps.is_empty());
     }
 
     #[test]
@@ -158,7 +159,7 @@ mod tests {
         for instance in 1..=MAX_HOSTS as u64 {
             traffic.record(&report(instance, &instance.to_string(), 100, &[1]), 100);
         }
-        let pools = traffic.sums(100).unwrap().pools;
+        let pools = traffic.totals(100).unwrap().pools;
         assert!(pools.len() <= MAX_SERIES && pools.iter().all(|pool| pool.name.len() < 129));
         assert_eq!(
             pools.iter().map(|pool| pool.requests[0] as usize).sum::<usize>(),

@@ -10,7 +10,6 @@
 //! - *Reveal* lets a user have a member decrypt values.
 
 use bytes::Bytes;
-use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
 use cfgstore_common::person::USER_PREFIX;
 use cfgstore_join::{HOST_USER_PREFIX, Node};
@@ -18,14 +17,14 @@ use cfgstore_proto::cfgstore::v1::SecretGrants;
 use cfgstore_store::{Auth, AuthCommand, Caller, Permission, PermissionKind, ROOT, prefix_range_end};
 use tonic::{Code, Status};
 
+use super::wording::GrantError;
 use crate::context::Context;
-use crate::errors;
 use crate::features::change_sets::change_auth;
 use crate::host::mirror::Mirror;
 use crate::secrets::grants::{Grant, is_offered};
 
 /// Returns the users and roles that have a grant for an environment. The grants' own roles are left out.
-pub(super) fn list(auth: &Auth, environment: &Name) -> SecretGrants {
+pub(super) fn list_grants(auth: &Auth, environment: &Name) -> SecretGrants {
     let users_with = |grant: Grant| {
         auth.users()
             .filter(|(_, user)| grant.is_held(auth, &user.roles, environment))
@@ -52,29 +51,27 @@ fn check_names(auth: &Auth, wanted: &SecretGrants) -> Result<(), Status> {
     for user in wanted.agents.iter().chain(&wanted.reveal_users) {
         // A user from single sign-on would lose the grant's role at the next login.
         if user.starts_with(USER_PREFIX) {
-            let message = cause!("each sign-in replaces the roles of {user:?}").hint("use --reveal-role");
-            return Err(errors::refusal(Code::InvalidArgument, message));
+            return Err(GrantError::SsoUser { user }.into());
         }
         if auth.user(user).is_none() {
-            let message = match user.strip_prefix(HOST_USER_PREFIX) {
-                Some(host) => cause!("no host is named {host:?}").hint("see `cfgctl cluster status`"),
-                None => cause!("the user {user:?} does not exist").hint("see `cfgctl user list`"),
+            let error = match user.strip_prefix(HOST_USER_PREFIX) {
+                Some(host) => GrantError::UnknownHost { host },
+                None => GrantError::UnknownUser { user },
             };
-            return Err(errors::refusal(Code::NotFound, message));
+            return Err(error.into());
         }
     }
 
     for role in wanted.rule_roles.iter().chain(&wanted.reveal_roles) {
         if role != ROOT && auth.role(role).is_none() {
-            let message = cause!("the role {role:?} does not exist").hint("see `cfgctl role list`");
-            return Err(errors::refusal(Code::NotFound, message));
+            return Err(GrantError::UnknownRole { role }.into());
         }
     }
     Ok(())
 }
 
 /// Gives or revokes grants. The call is safe to repeat, and it changes nothing if one of the names is wrong.
-pub(super) async fn change(
+pub(super) async fn change_grants(
     ctx: &Context,
     caller: &Caller,
     environment: &Name,
@@ -96,7 +93,7 @@ pub(super) async fn change(
                 let command = AuthCommand::RoleRevokePermission { role, key, range_end };
                 propose_idempotent(ctx, caller, command).await?;
             } else {
-                permit_reading(ctx, caller, role, key, range_end).await?;
+                grant_read_permission(ctx, caller, role, key, range_end).await?;
             }
         }
     }
@@ -126,9 +123,7 @@ pub(super) fn check_revoked(auth: &Auth, environment: &Name, revoked: &SecretGra
     let still_gets_keys =
         |role: &&String| !auth.is_enabled() && is_offered(auth, role, environment, needs_grant);
     if let Some(role) = revoked.rule_roles.iter().find(still_gets_keys) {
-        let message = cause!("the role {role:?} can still read the secrets of {environment}, because authentication is disabled")
-            .hint(format!("take away its permission to read {}", environment.folder()));
-        return Err(errors::refusal(Code::FailedPrecondition, message));
+        return Err(GrantError::RoleKeepsAccess { role, environment }.into());
     }
 
     for (grant, users) in [
@@ -144,10 +139,12 @@ pub(super) fn check_revoked(auth: &Auth, environment: &Name, revoked: &SecretGra
                 .user(user)
                 .and_then(|user| user.roles.iter().find(gives_grant));
             let Some(role) = remaining else { continue };
-            let message =
-                cause!("{user:?} can still read the secrets of {environment}, through the role {role:?}")
-                    .hint("take it away with `cfgctl user revoke-role`");
-            return Err(errors::refusal(Code::FailedPrecondition, message));
+            return Err(GrantError::UserKeepsAccess {
+                user,
+                role,
+                environment,
+            }
+            .into());
         }
     }
     Ok(())
@@ -165,14 +162,14 @@ pub(crate) async fn ensure_role(
     // The grant's permission is added last, so a role that has it is complete.
     if !grant.is_held(ctx.member.state().auth(), &[&role], environment) {
         let end = prefix_range_end(folder.as_bytes());
-        permit_reading(ctx, caller, role.clone(), folder.into(), end).await?;
-        permit_reading(ctx, caller, role.clone(), grant.key(environment), Bytes::new()).await?;
+        grant_read_permission(ctx, caller, role.clone(), folder.into(), end).await?;
+        grant_read_permission(ctx, caller, role.clone(), grant.key(environment), Bytes::new()).await?;
     }
     Ok(role)
 }
 
 /// Lets a role read some keys, and creates the role if necessary.
-async fn permit_reading(
+async fn grant_read_permission(
     ctx: &Context,
     caller: &Caller,
     role: String,
@@ -223,7 +220,7 @@ pub(crate) async fn keep_local_keys(
             rule_roles,
             ..SecretGrants::default()
         };
-        change(ctx, &Caller::internal(), environment, &wanted, revokes).await?;
+        change_grants(ctx, &Caller::internal(), environment, &wanted, revokes).await?;
     }
     Ok(())
 }

@@ -14,7 +14,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::master::{CHECKS_KEY, MasterKeys, lines};
 use cfgstore_join::{IdentityFolder, enroll, pb};
@@ -26,39 +25,43 @@ use cfgstore_store::{
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tonic::{Code, Status};
+use tonic::Status;
 
+use super::wording::KeyError;
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::errors;
 use crate::features::status::probe;
 use crate::secrets::{
-    LackingKeys, SAVED_KEY, VERSION_KEY, current_check, data_keys_key, locked, record, value,
+    MissingKeys, SAVED_CHECK_KEY, VERSION_KEY, current_check, data_keys_key, key_record, key_record_value,
+    locked_error,
 };
 
 /// The limit for one environment. Weekly rotations reach it after 19 years.
 const MAX_DATA_KEYS: usize = 1_000;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
-const MAX_FETCH_PAUSE: Duration = Duration::from_secs(30);
-const POLL_PAUSE: Duration = Duration::from_millis(50);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The wait for members with join tokens to fetch a master key.
 const MAJORITY_TIMEOUT: Duration = Duration::from_secs(20);
 /// The wait for members without join tokens. They fetch nothing, so they only have to answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
+const MANUAL_CLUSTER_TIMEOUT: Duration = Duration::from_secs(4);
 /// Once a majority has the master key, the other members get this much longer.
-const GRACE: Duration = Duration::from_secs(1);
-const NAME_A_FILE: &str =
-    "start every member with the same --master-key-file; see docs/troubleshooting/secrets.md";
+const MINORITY_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
-pub fn contention() -> Status {
+pub fn contention_error() -> Status {
     errors::contention("the encryption keys were changed at the same time; try again")
 }
 
 /// Writes store records about encryption keys, together with [`VERSION_KEY`], whose new revision tells all members that
 /// keys have changed. With no `puts`, it only sends that signal. Returns `false`, and writes nothing, if those records
 /// or the master key have changed since `state`.
-pub async fn commit(ctx: &Context, state: &State, puts: Vec<(&str, Vec<u8>)>) -> Result<bool, Status> {
+pub async fn commit_key_records(
+    ctx: &Context,
+    state: &State,
+    puts: Vec<(&str, Vec<u8>)>,
+) -> Result<bool, Status> {
     let unchanged = |key: &str| {
-        let revision = record(state, key).map_or(0, Record::mod_revision);
+        let revision = key_record(state, key).map_or(0, Record::mod_revision);
         Compare::equal(key.to_owned().into(), CompareTarget::Mod(revision))
     };
     let put = |(key, value): (&str, Vec<u8>)| TxnOp::Put(Put::new(key.to_owned().into(), value.into()));
@@ -84,8 +87,8 @@ pub async fn commit(ctx: &Context, state: &State, puts: Vec<(&str, Vec<u8>)>) ->
 }
 
 /// Returns the put that adds a line to a record.
-pub fn appended<'a>(state: &State, key: &'a str, line: &[u8]) -> (&'a str, Vec<u8>) {
-    (key, [value(state, key), line, b"\n"].concat())
+pub fn append_line<'a>(state: &State, key: &'a str, line: &[u8]) -> (&'a str, Vec<u8>) {
+    (key, [key_record_value(state, key), line, b"\n"].concat())
 }
 
 impl Context {
@@ -93,7 +96,7 @@ impl Context {
     pub(crate) async fn ensure_data_key(&self, environment: &Name) -> Result<(), Status> {
         match self.secrets.data_keys(&self.member.state(), environment) {
             // The newest data key is usable, even if this member cannot decrypt some earlier ones.
-            (Ok(_), LackingKeys::Nothing | LackingKeys::Earlier) => Ok(()),
+            (Ok(_), MissingKeys::None | MissingKeys::Earlier) => Ok(()),
             _ => {
                 let recovery_key_is_lost = false;
                 add_data_key(self, environment, recovery_key_is_lost).await
@@ -102,7 +105,7 @@ impl Context {
     }
 }
 
-/// Gives an environment a new data key, which encrypts its secrets from then on. [`ensure_master`] explains
+/// Gives an environment a new data key, which encrypts its secrets from then on. [`ensure_master_key`] explains
 /// `recovery_key_is_lost`.
 pub async fn add_data_key(
     ctx: &Context,
@@ -111,24 +114,23 @@ pub async fn add_data_key(
 ) -> Result<(), Status> {
     let key = data_keys_key(environment);
     for _ in 0..MAX_PROPOSAL_ATTEMPTS {
-        let state = ensure_master(ctx, recovery_key_is_lost).await?;
-        if lines(value(&state, &key)).count() >= MAX_DATA_KEYS {
-            let message = cause!("{environment} has {MAX_DATA_KEYS} encryption keys, which is the limit")
-                .hint("move to a new environment with `cfgctl env copy`");
-            return Err(errors::refusal(Code::FailedPrecondition, message));
+        let state = ensure_master_key(ctx, recovery_key_is_lost).await?;
+        if lines(key_record_value(&state, &key)).count() >= MAX_DATA_KEYS {
+            let limit = MAX_DATA_KEYS;
+            return Err(KeyError::TooManyDataKeys { environment, limit }.into());
         }
 
         let envelope = ctx
             .secrets
-            .masters(current_check(&state))
+            .matching_master_keys(current_check(&state))
             .new_data_key(key.as_bytes())?;
-        let (_, data_keys) = appended(&state, &key, &envelope);
+        let (_, data_keys) = append_line(&state, &key, &envelope);
         ctx.check_quota(data_keys.len()).await?;
-        if commit(ctx, &state, vec![(&key, data_keys)]).await? {
+        if commit_key_records(ctx, &state, vec![(&key, data_keys)]).await? {
             return Ok(());
         }
     }
-    Err(contention())
+    Err(contention_error())
 }
 
 /// Makes sure that the store has a master key, which this member and a majority hold. Returns the state in which that
@@ -136,110 +138,109 @@ pub async fn add_data_key(
 ///
 /// If no member supplies the key, a new one is created. That would leave the existing secrets unreadable, so once there
 /// are environments, it needs `recovery_key_is_lost`: the administrator's word that the recovery key is gone.
-pub async fn ensure_master(ctx: &Context, recovery_key_is_lost: bool) -> Result<Arc<State>, Status> {
+pub async fn ensure_master_key(ctx: &Context, recovery_key_is_lost: bool) -> Result<Arc<State>, Status> {
     for _ in 0..MAX_PROPOSAL_ATTEMPTS {
         ctx.linearizable().await?;
         let state = ctx.member.state();
-        let is_held = || !ctx.secrets.masters(current_check(&state)).is_empty();
+        let is_held = || !ctx.secrets.matching_master_keys(current_check(&state)).is_empty();
         if !is_held() {
-            fetch(ctx).await?;
+            fetch_missing_master_keys(ctx).await?;
         }
 
         if is_held() {
             // A warning means that a rotation of the master key is unfinished, which may need more holders.
-            let holders = match ctx.secrets.rotation_warning(&state) {
-                Some(_) => Holders::of_rotation(ctx),
-                None => Holders::Majority,
+            let holders = match ctx.secrets.unfinished_rotation_warning(&state) {
+                Some(_) => KeyHolders::for_rotation(ctx),
+                None => KeyHolders::Majority,
             };
-            await_holders(ctx, current_check(&state), holders).await?;
+            wait_for_key_holders(ctx, current_check(&state), holders).await?;
             return Ok(state);
         }
 
         if !recovery_key_is_lost && state.environments().next().is_some() {
-            return Err(locked());
+            return Err(locked_error());
         }
-        create_master(ctx, &state).await?;
+        create_master_key(ctx, &state).await?;
     }
-    Err(contention())
+    Err(contention_error())
 }
 
 /// Takes one step toward a new master key. The caller reads the state again to see whether the store has one.
-async fn create_master(ctx: &Context, state: &State) -> Result<(), Status> {
-    // A key from `--master-key-file` needs no recovery copy, so `SAVED_KEY` marks it as saved at once.
+async fn create_master_key(ctx: &Context, state: &State) -> Result<(), Status> {
+    // A key from `--master-key-file` needs no recovery copy, so `SAVED_CHECK_KEY` marks it as saved at once.
     let configured = &ctx.config.auth.master_keys;
     if !configured.is_empty() {
         let check = configured.check()?;
-        let puts = vec![appended(state, CHECKS_KEY, &check), (SAVED_KEY, check)];
-        return commit(ctx, state, puts).await.map(drop);
+        let puts = vec![append_line(state, CHECKS_KEY, &check), (SAVED_CHECK_KEY, check)];
+        return commit_key_records(ctx, state, puts).await.map(drop);
     }
 
-    check_distribution(ctx)?;
+    check_can_distribute(ctx)?;
     // Members of older versions make these commits fail, and each failed attempt would leave an unused key file behind.
     // So the very first commit is an empty one that only tests this. The caller's next round creates the key.
-    if record(state, VERSION_KEY).is_none() {
-        return commit(ctx, state, Vec::new()).await.map(drop);
+    if key_record(state, VERSION_KEY).is_none() {
+        return commit_key_records(ctx, state, Vec::new()).await.map(drop);
     }
 
     let generated = MasterKeys::generate()?;
     ctx.secrets.add(generated.clone()).await?;
-    let puts = vec![appended(state, CHECKS_KEY, &generated.check()?)];
-    commit(ctx, state, puts).await.map(drop)
+    let puts = vec![append_line(state, CHECKS_KEY, &generated.check()?)];
+    commit_key_records(ctx, state, puts).await.map(drop)
 }
 
 /// Fails unless the other members can fetch a key that this one creates.
-pub fn check_distribution(ctx: &Context) -> Result<(), Status> {
+pub fn check_can_distribute(ctx: &Context) -> Result<(), Status> {
     if ctx.config.node.is_some() || ctx.member.members().len() == 1 {
         return Ok(());
     }
-    let message =
-        cause!("environments need a master key, which a cluster without join tokens cannot distribute");
-    Err(errors::refusal(
-        Code::FailedPrecondition,
-        message.hint(NAME_A_FILE),
-    ))
+    Err(KeyError::CannotDistribute.into())
 }
 
 /// The members that must have a master key.
 #[derive(Clone, Copy)]
-pub enum Holders {
+pub enum KeyHolders {
     Majority,
     All,
 }
 
-impl Holders {
+impl KeyHolders {
     /// Returns who must have a key that replaces another. Without tokens that is everybody, because a member cannot
     /// fetch the key later, and its sites would fail with the next secret.
-    pub fn of_rotation(ctx: &Context) -> Holders {
+    pub fn for_rotation(ctx: &Context) -> KeyHolders {
         if ctx.config.node.is_some() {
-            Holders::Majority
+            KeyHolders::Majority
         } else {
-            Holders::All
+            KeyHolders::All
         }
     }
 }
 
 /// Waits until enough members report that they have the master key with this check.
-pub async fn await_holders(ctx: &Context, check: &[u8], wanted: Holders) -> Result<(), Status> {
+pub async fn wait_for_key_holders(ctx: &Context, check: &[u8], wanted: KeyHolders) -> Result<(), Status> {
     let lists_key = |report: pb::MemberReport| report.master_checks.iter().any(|held| held == check);
     let wait_until_held = |member: MemberInfo| async move {
-        while member.id != ctx.member_id && !probe::ask_other(ctx, member.id).await.is_some_and(lists_key) {
-            sleep(POLL_PAUSE).await;
+        while member.id != ctx.member_id
+            && !probe::fetch_remote_report(ctx, member.id)
+                .await
+                .is_some_and(lists_key)
+        {
+            sleep(POLL_INTERVAL).await;
         }
         member
     };
-    let patience = if ctx.config.node.is_some() {
+    let max_wait = if ctx.config.node.is_some() {
         MAJORITY_TIMEOUT
     } else {
-        ANSWER_TIMEOUT
+        MANUAL_CLUSTER_TIMEOUT
     };
     let members = ctx.member.members();
-    let mut deadline = Instant::now() + patience;
+    let mut deadline = Instant::now() + max_wait;
 
-    let is_counted = |member: &MemberInfo| matches!(wanted, Holders::All) || !member.is_learner;
+    let is_counted = |member: &MemberInfo| matches!(wanted, KeyHolders::All) || !member.is_learner;
     let total = members.iter().filter(|member| is_counted(member)).count();
     let mut needed = match wanted {
-        Holders::Majority => total / 2 + 1,
-        Holders::All => total,
+        KeyHolders::Majority => total / 2 + 1,
+        KeyHolders::All => total,
     };
 
     // Each future ends when its member has the key. This member has it already.
@@ -250,49 +251,41 @@ pub async fn await_holders(ctx: &Context, check: &[u8], wanted: Holders) -> Resu
         }
         // Once enough members have the key, wait only briefly for the rest.
         if needed == 0 {
-            deadline = deadline.min(Instant::now() + GRACE);
+            deadline = deadline.min(Instant::now() + MINORITY_GRACE_PERIOD);
         }
     }
     if needed > 0 {
-        return Err(too_few_holders(ctx, wanted));
+        let has_tokens = ctx.config.node.is_some();
+        return Err(KeyError::TooFewHolders { wanted, has_tokens }.into());
     }
     Ok(())
 }
 
-fn too_few_holders(ctx: &Context, wanted: Holders) -> Status {
-    let lack = match wanted {
-        Holders::Majority => "no majority of the members has the master key",
-        Holders::All => "the rotation has begun, but not every member runs with the new master key",
-    };
-    let hint = if ctx.config.node.is_some() {
-        "check that they reach each other's client ports, and read their logs"
-    } else {
-        NAME_A_FILE
-    };
-    errors::refusal(Code::FailedPrecondition, cause!("{lack}").hint(hint))
-}
-
 /// Asks the other members for the master keys that this one lacks. Returns whether it has all of them afterwards.
-async fn fetch(ctx: &Context) -> Result<bool, Status> {
-    let missing_checks = || ctx.secrets.missing(&ctx.member.state());
+async fn fetch_missing_master_keys(ctx: &Context) -> Result<bool, Status> {
+    let missing_checks = || ctx.secrets.missing_checks(&ctx.member.state());
     let can_fetch = ctx.config.node.is_some();
     let mut sources = ctx.member.members();
     // Without join tokens there are no sources, so the loop below returns `false` if a key is missing.
     sources.retain(|member| can_fetch && member.id != ctx.member_id);
 
-    let mut answers = FuturesUnordered::from_iter(sources.into_iter().map(|member| fetch_from(ctx, member)));
+    let mut responses = FuturesUnordered::from_iter(
+        sources
+            .into_iter()
+            .map(|member| fetch_master_keys_from(ctx, member)),
+    );
     while !missing_checks().is_empty() {
-        let Ok(Some(answer)) = timeout(FETCH_TIMEOUT, answers.next()).await else {
+        let Ok(Some(response)) = timeout(FETCH_TIMEOUT, responses.next()).await else {
             return Ok(false);
         };
-        let found = answer.unwrap_or_default().matching(&missing_checks());
+        let found = response.unwrap_or_default().matching(&missing_checks());
         ctx.secrets.add(found).await?;
     }
     Ok(true)
 }
 
 /// Returns the master keys of another member, or `None` after any failure.
-async fn fetch_from(ctx: &Context, member: MemberInfo) -> Option<MasterKeys> {
+async fn fetch_master_keys_from(ctx: &Context, member: MemberInfo) -> Option<MasterKeys> {
     let endpoint = member.client_urls.first()?.strip_prefix("https://")?;
     cfgstore_join::dial(endpoint).await.ok()?;
     let client = enroll::client(endpoint, IdentityFolder::of_host(&ctx.config.data_dir).tls()).ok()?;
@@ -301,21 +294,21 @@ async fn fetch_from(ctx: &Context, member: MemberInfo) -> Option<MasterKeys> {
 }
 
 /// Fetches missing master keys after each change of keys, and retries with growing pauses. It never returns.
-pub async fn keep_complete(ctx: Arc<Context>) {
+pub async fn keep_fetching_master_keys(ctx: Arc<Context>) {
     let mut changes = ctx.secrets.changes.subscribe();
-    let mut pause = POLL_PAUSE;
+    let mut delay = POLL_INTERVAL;
 
     loop {
-        let is_complete = fetch(&ctx).await.unwrap_or_else(|error| {
+        let is_complete = fetch_missing_master_keys(&ctx).await.unwrap_or_else(|error| {
             tracing::warn!(
                 reason = error.message(),
                 "this member lacks the master key; retrying"
             );
             false
         });
-        pause = tokio::select! {
-            _ = changes.changed() => POLL_PAUSE,
-            () = sleep(pause), if !is_complete => MAX_FETCH_PAUSE.min(2 * pause),
+        delay = tokio::select! {
+            _ = changes.changed() => POLL_INTERVAL,
+            () = sleep(delay), if !is_complete => MAX_RETRY_DELAY.min(2 * delay),
         };
     }
 }

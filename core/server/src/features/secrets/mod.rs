@@ -4,18 +4,17 @@
 //! *recovery key*, which is a copy of the members' master keys. [`crate::secrets`] explains the kinds of keys.
 //!
 //! An *environment*, such as `shop/prod`, is one application's set of variables. Its *data keys* encrypt its secrets,
-//! and a master key encrypts those. The store has only a *check* of each master key, by which members recognise it. A
-//! *mirror* is a read-only copy of the store in shared memory, from which local programs read.
+//! and a master key encrypts those. The store has only a *check* of each master key, by which members recognise it.
 
 pub(crate) mod grants;
 mod keys;
 mod master;
 mod readers;
+mod wording;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
 use cfgstore_client::seal::master::{CHECKS_KEY, MasterKeys, lines};
 use cfgstore_proto::cfgstore::v1 as pb;
@@ -27,17 +26,18 @@ use tonic::{Code, Response, Status};
 use super::hosts::Hosts;
 use super::reveals::Reveals;
 use crate::context::Context;
-use crate::context::variables::refusal;
+use crate::context::variables::variable_error;
 use crate::errors;
 use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
 use crate::secrets::grants::is_local;
-use crate::secrets::{SAVED_KEY, SeenKeys, current_check, value};
+use crate::secrets::{SAVED_CHECK_KEY, SeenKeys, current_check, key_record_value};
 use crate::tasks::Tasks;
+use wording::KeyError;
 
 /// Keeps a busy store from waking [`signal_key_changes`] for every write.
-const ANNOUNCE_PAUSE: Duration = Duration::from_millis(10);
+const MIN_SIGNAL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(crate) struct SecretsService {
     ctx: Arc<Context>,
@@ -54,7 +54,7 @@ pub(super) fn start(
 ) -> SecretsService {
     tasks.spawn(signal_key_changes(ctx.clone()));
     if ctx.config.node.is_some() {
-        tasks.spawn(keys::keep_complete(ctx.clone()));
+        tasks.spawn(keys::keep_fetching_master_keys(ctx.clone()));
     }
     SecretsService {
         ctx: ctx.clone(),
@@ -79,13 +79,13 @@ async fn signal_key_changes(ctx: Arc<Context>) {
         if seen_keys.has_changed(&ctx.member.state()) || former_redaction != redaction {
             ctx.secrets.changes.send_replace(());
         }
-        sleep(ANNOUNCE_PAUSE).await;
+        sleep(MIN_SIGNAL_INTERVAL).await;
     }
 }
 
 /// Parses the name of an environment that exists.
 pub(super) fn declared(state: &State, name: &str) -> Result<Name, Status> {
-    let environment = name.parse().map_err(refusal)?;
+    let environment = name.parse().map_err(variable_error)?;
     if state.has_environment(&environment) {
         return Ok(environment);
     }
@@ -99,37 +99,38 @@ impl SecretsService {
     /// Gives or revokes grants, if the request has any, and returns the resulting ones.
     pub async fn grant(&self, request: Request<pb::GrantSecretsRequest>) -> Reply<pb::GrantSecretsResponse> {
         let state = self.check_administrator(&request).await?;
-        let asked = request.get_ref();
+        let params = request.get_ref();
 
         // Grants outlive their environment, like the permissions on its prefix. So they can be revoked after its
         // deletion.
-        let environment: Name = asked.environment.parse().map_err(refusal)?;
+        let environment: Name = params.environment.parse().map_err(variable_error)?;
         let revokes_existing_grants =
-            asked.revoke && grants::list(state.auth(), &environment) != pb::SecretGrants::default();
+            params.revoke && grants::list_grants(state.auth(), &environment) != pb::SecretGrants::default();
         if !revokes_existing_grants {
-            declared(&state, &asked.environment)?;
+            declared(&state, &params.environment)?;
         }
 
-        if let Some(wanted) = &asked.grants {
-            let verb = if asked.revoke { "revoke" } else { "grant" };
+        if let Some(wanted) = &params.grants {
+            let verb = if params.revoke { "revoke" } else { "grant" };
             request.describe(|_| format!("environment {environment}, {verb} {wanted:?}"));
-            grants::change(&self.ctx, &request.caller(), &environment, wanted, asked.revoke).await?;
-            // A change of roles creates no revision. An empty commit adds one, so that `header` below can wait until
-            // the mirror has the new keys. Its error is ignored, because a full store must not prevent a revocation.
-            let _ = keys::commit(&self.ctx, &state, Vec::new()).await;
-            if asked.revoke {
+            grants::change_grants(&self.ctx, &request.caller(), &environment, wanted, params.revoke).await?;
+            // A change of roles creates no revision. An empty commit adds one, so that `wait_for_mirror_header` below
+            // can wait until the mirror has the new keys. Its error is ignored, because a full store must not prevent a
+            // revocation.
+            let _ = keys::commit_key_records(&self.ctx, &state, Vec::new()).await;
+            if params.revoke {
                 grants::check_revoked(self.ctx.member.state().auth(), &environment, wanted)?;
             }
         }
 
-        let linking_hosts = match &asked.grants {
-            Some(revoked) if asked.revoke => self.hosts_that_link(&revoked.agents, &environment),
+        let linking_hosts = match &params.grants {
+            Some(revoked) if params.revoke => self.hosts_that_link(&revoked.agents, &environment),
             _ => Vec::new(),
         };
         Ok(Response::new(pb::GrantSecretsResponse {
             linking_hosts,
-            header: self.header(&request).await,
-            grants: Some(grants::list(self.ctx.member.state().auth(), &environment)),
+            header: self.wait_for_mirror_header(&request).await,
+            grants: Some(grants::list_grants(self.ctx.member.state().auth(), &environment)),
         }))
     }
 
@@ -139,7 +140,7 @@ impl SecretsService {
         let environment = declared(&state, &request.get_ref().environment)?;
         request.describe(|_| format!("environment {environment}"));
         keys::add_data_key(&self.ctx, &environment, request.get_ref().recovery_key_lost).await?;
-        self.respond(&request, &state).await
+        self.build_response(&request, &state).await
     }
 
     /// Returns the store's master keys, and creates the first one if necessary.
@@ -149,7 +150,7 @@ impl SecretsService {
     ) -> Reply<pb::MasterKeysFile> {
         self.check_administrator(&request).await?;
         let recovery_key_is_lost = false;
-        let state = keys::ensure_master(&self.ctx, recovery_key_is_lost).await?;
+        let state = keys::ensure_master_key(&self.ctx, recovery_key_is_lost).await?;
         let content = self.ctx.secrets.export(&state);
         self.respond_with_recovery_key(&request, content).await
     }
@@ -160,7 +161,7 @@ impl SecretsService {
         request: Request<pb::MasterKeysRequest>,
     ) -> Reply<pb::MasterKeysFile> {
         self.check_administrator(&request).await?;
-        let content = master::propose(&self.ctx).await?.to_text().to_string();
+        let content = master::propose_master_key(&self.ctx).await?.to_text().to_string();
         self.respond_with_recovery_key(&request, content).await
     }
 
@@ -171,8 +172,8 @@ impl SecretsService {
     ) -> Reply<pb::SecretsResponse> {
         let state = self.check_administrator(&request).await?;
         let saved = MasterKeys::parse(request.get_ref().content.as_bytes()).unwrap_or_default();
-        master::replace(&self.ctx, &state, saved).await?;
-        self.respond(&request, &state).await
+        master::rotate_master_key(&self.ctx, &state, saved).await?;
+        self.build_response(&request, &state).await
     }
 
     /// Lists everybody who can read an environment's secrets.
@@ -182,9 +183,12 @@ impl SecretsService {
         let ctx = self.ctx.clone();
         let hosts = self.hosts.clone();
         let list = move || {
-            let reports = hosts.with_local_readers(Instant::now());
+            let reports = hosts.reports_with_local_readers(Instant::now());
             let is_read = true;
-            bounded(readers::list(&ctx, &state, &environment, &reports), is_read)
+            bounded(
+                readers::list_readers(&ctx, &state, &environment, &reports),
+                is_read,
+            )
         };
         self.ctx.short_work.run(list).await?
     }
@@ -194,37 +198,35 @@ impl SecretsService {
         let ctx = &self.ctx;
         let state = self.check_administrator(&request).await?;
         let given = MasterKeys::parse(request.get_ref().content.as_bytes()).unwrap_or_default();
-        if given.matching(value(&state, CHECKS_KEY)).is_empty() {
-            let message = cause!("this is not the recovery key of this store, and nothing was changed")
-                .hint("use the file that `cfgctl env recovery-key` wrote for it");
-            return Err(errors::refusal(Code::InvalidArgument, message));
+        if given.matching(key_record_value(&state, CHECKS_KEY)).is_empty() {
+            return Err(KeyError::WrongRecoveryKey.into());
         }
 
-        let recovered = given.matching(&ctx.secrets.missing(&state));
+        let recovered = given.matching(&ctx.secrets.missing_checks(&state));
         ctx.secrets.add(recovered.clone()).await?;
 
-        // `SAVED_KEY` holds the check of the current master key if the administrator is known to have a complete
+        // `SAVED_CHECK_KEY` holds the check of the current master key if the administrator is known to have a complete
         // recovery key. Update it with the evidence that this file gives.
         let check = current_check(&state);
         let is_given = |check: &[u8]| !given.matching(check).is_empty();
-        let mut held_checks =
-            lines(value(&state, CHECKS_KEY)).filter(|check| !ctx.secrets.masters(check).is_empty());
+        let mut held_checks = lines(key_record_value(&state, CHECKS_KEY))
+            .filter(|check| !ctx.secrets.matching_master_keys(check).is_empty());
         let has_all_held_keys = held_checks.all(is_given);
         let puts = if has_all_held_keys && is_given(check) {
-            vec![(SAVED_KEY, check.to_vec())]
+            vec![(SAVED_CHECK_KEY, check.to_vec())]
         } else if !has_all_held_keys && !recovered.is_empty() {
             // The file has brought back a lost key, but lacks a newer one. No file has all keys now, so clear the
             // record, which makes the status ask for a new recovery key.
-            vec![(SAVED_KEY, Vec::new())]
+            vec![(SAVED_CHECK_KEY, Vec::new())]
         } else {
             Vec::new()
         };
 
         // Even without puts, the commit makes the other members fetch the key.
-        if !keys::commit(ctx, &state, puts).await? {
-            return Err(keys::contention());
+        if !keys::commit_key_records(ctx, &state, puts).await? {
+            return Err(keys::contention_error());
         }
-        self.respond(&request, &state).await
+        self.build_response(&request, &state).await
     }
 }
 
@@ -236,10 +238,7 @@ impl SecretsService {
         if state.auth().is_enabled() || is_local(&request.caller()) {
             return Ok(state);
         }
-        let message =
-            cause!("while authentication is disabled, only a member's unix socket serves encryption keys")
-                .hint("run the command on a member, without --endpoints");
-        Err(errors::refusal(Code::PermissionDenied, message))
+        Err(KeyError::RemoteCallerWithoutAuth.into())
     }
 
     /// Returns the hosts, given by the names of their `users`, that supply a directory of PHP scripts with the
@@ -270,7 +269,7 @@ impl SecretsService {
 
     /// Returns the header of a response. A call over the local socket first waits until this host's mirror has the
     /// keys.
-    async fn header<T>(&self, request: &Request<T>) -> Option<ResponseHeader> {
+    async fn wait_for_mirror_header<T>(&self, request: &Request<T>) -> Option<ResponseHeader> {
         let header = self.ctx.current_header();
         if request.peer.is_unix {
             self.mirror.wait_for_write(&header).await;
@@ -279,9 +278,9 @@ impl SecretsService {
     }
 
     /// Builds the common response. `before` is the state at the start of the call, to detect a new master key.
-    async fn respond<T>(&self, request: &Request<T>, before: &State) -> Reply<pb::SecretsResponse> {
+    async fn build_response<T>(&self, request: &Request<T>, before: &State) -> Reply<pb::SecretsResponse> {
         Ok(Response::new(pb::SecretsResponse {
-            header: self.header(request).await,
+            header: self.wait_for_mirror_header(request).await,
             has_new_master_key: Some(current_check(before) != current_check(&self.ctx.member.state())),
             locked: self.ctx.secrets.locked(&self.ctx.member.state()),
         }))

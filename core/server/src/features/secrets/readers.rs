@@ -21,10 +21,10 @@ use crate::features::hosts::ReceivedReport;
 use crate::features::invitations::records::{self as invitations, InvitationStage};
 use crate::features::join::records::JoinRecords;
 use crate::features::status::processes::Processes;
-use crate::secrets::grants::{Grant, group_may_read, is_granted_reveal, is_offered, member_decrypts};
+use crate::secrets::grants::{Grant, group_may_read, has_reveal_access, is_offered, member_decrypts};
 
 /// Returns all readers of an environment's secrets. `entries` has the last report of each host.
-pub fn list(
+pub fn list_readers(
     ctx: &Context,
     state: &State,
     environment: &Name,
@@ -122,7 +122,7 @@ fn readers_on_hosts(
             continue;
         }
         let host = ReportedHost::of(ctx, state, environment, entry);
-        unix_users.extend(host.readers());
+        unix_users.extend(host.secret_readers());
 
         // A host is accounted for only by a recent list that was not truncated (`is_cut`). An agent with keys and
         // without such a list is named even if it was not expected.
@@ -205,7 +205,7 @@ impl<'a> ReportedHost<'a> {
             return !auth.is_enabled()
                 || member_decrypts(auth, self.user.as_deref(), self.local.has_rules, self.environment);
         }
-        Grant::Decrypt.admits(auth, &self.caller(&[]), self.environment)
+        Grant::Decrypt.admits(auth, &self.local_caller(&[]), self.environment)
     }
 
     /// Returns the caller as which a local process acts. `roles` are those of its access rule, and are empty if it has
@@ -213,7 +213,7 @@ impl<'a> ReportedHost<'a> {
     ///
     /// On a member, the process arrives through the unix socket. With a rule, it acts as the member itself
     /// (`internal`), limited to the rule's roles.
-    fn caller(&self, roles: &[String]) -> Caller {
+    fn local_caller(&self, roles: &[String]) -> Caller {
         Caller {
             user: self.user.clone(),
             address: self.is_member.then(|| "unix:".to_owned()),
@@ -224,7 +224,7 @@ impl<'a> ReportedHost<'a> {
     }
 
     /// Returns whether a unix user or group on this host gets the data keys.
-    fn decrypts(&self, reader: &pb::LocalReader) -> bool {
+    fn gets_data_keys(&self, reader: &pb::LocalReader) -> bool {
         let auth = self.state.auth();
         // A member's own unix user can read the master key.
         if reader.kind() == ReaderKind::Owner {
@@ -243,18 +243,20 @@ impl<'a> ReportedHost<'a> {
         let gets_keys = |role: &String| {
             let needs_keys_of_host = !self.is_member || SiteRole::parse(role).is_some();
             is_offered(auth, role, self.environment, auth.is_enabled())
-                && auth.access(&self.caller(std::slice::from_ref(role))).is_ok()
+                && auth
+                    .access(&self.local_caller(std::slice::from_ref(role)))
+                    .is_ok()
                 && (!needs_keys_of_host || self.has_keys())
         };
         reader.roles.iter().any(gets_keys)
     }
 
     /// Returns the unix users and groups that decrypt the secrets, or that may ask a member to reveal them.
-    fn readers(&self) -> impl Iterator<Item = pb::UnixReader> {
+    fn secret_readers(&self) -> impl Iterator<Item = pb::UnixReader> {
         self.local.readers.iter().filter_map(|reader| {
-            let decrypts = self.decrypts(reader);
-            let reads =
-                decrypts || is_granted_reveal(self.state, &self.caller(&reader.roles), self.environment);
+            let decrypts = self.gets_data_keys(reader);
+            let reads = decrypts
+                || has_reveal_access(self.state, &self.local_caller(&reader.roles), self.environment);
             reads.then(|| pb::UnixReader {
                 host: self.name.clone(),
                 reader: Some(reader.clone()),

@@ -13,34 +13,34 @@ use crate::context::Context;
 use crate::features::hosts::Hosts;
 
 /// The time between two checks. A leader must make way well within the TTL of a lock.
-const INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// An address that is a name is checked less often, because that asks DNS.
-const NAME_INTERVAL: Duration = Duration::from_secs(10);
+const DNS_NAME_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Checks the address at intervals. It never returns.
-pub(super) async fn watch(ctx: Arc<Context>, hosts: Arc<Hosts>, address: Address) {
+pub(super) async fn monitor_address(ctx: Arc<Context>, hosts: Arc<Hosts>, address: Address) {
     loop {
-        let has_moved = has_lost(&ctx, &address).await;
+        let has_moved = has_lost_address(&ctx, &address).await;
         let had_moved = hosts.own.has_moved.swap(has_moved, Relaxed);
         if has_moved && !had_moved {
             let host = &address.host;
             tracing::warn!("this member no longer has its address {host}; see `cfgctl cluster status`");
         }
         if has_moved {
-            give_up_leadership(&ctx).await;
+            transfer_leadership(&ctx).await;
         }
 
-        let pause = if address.is_name() {
-            NAME_INTERVAL
+        let interval = if address.is_name() {
+            DNS_NAME_CHECK_INTERVAL
         } else {
-            INTERVAL
+            CHECK_INTERVAL
         };
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(interval).await;
     }
 }
 
 /// Returns whether the machine once had the address, has it no longer, and is not reachable there either.
-async fn has_lost(ctx: &Context, address: &Address) -> bool {
+async fn has_lost_address(ctx: &Context, address: &Address) -> bool {
     let folder = IdentityFolder::of_host(&ctx.config.data_dir);
     let tracked = address.clone();
     let is_absent = tokio::task::spawn_blocking(move || tracked.track_absence(&folder.0));
@@ -58,11 +58,11 @@ async fn has_lost(ctx: &Context, address: &Address) -> bool {
 ///
 /// A leader without its address must step down by itself. Its heartbeats still arrive, and the followers ask for
 /// another leader only if they are a majority.
-async fn give_up_leadership(ctx: &Context) {
+async fn transfer_leadership(ctx: &Context) {
     for other in ctx.member.members() {
         let is_other_voter = !other.is_learner && other.id != ctx.member_id;
         if is_other_voter && ctx.member.status().is_leader {
-            let _ = tokio::time::timeout(2 * INTERVAL, ctx.member.move_leader(other.id)).await;
+            let _ = tokio::time::timeout(2 * CHECK_INTERVAL, ctx.member.move_leader(other.id)).await;
         }
     }
 }

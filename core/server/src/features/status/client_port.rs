@@ -9,7 +9,7 @@ use cfgstore_replica::MemberInfo;
 use cfgstore_tls::CLOCK_TOLERANCE;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::probe::PATIENCE;
+use super::probe::PROBE_TIMEOUT;
 use crate::context::Context;
 
 #[derive(Clone, PartialEq)]
@@ -19,15 +19,15 @@ pub(super) enum PortFault {
     /// The other member has a leader, and a CA that this one does not know.
     NewerAuthority,
     /// The clocks differ by so many seconds, so that one member refuses the other's certificate.
-    Clock(u64),
+    ClockSkew(u64),
 }
 
 /// Returns a fault if the port is closed, or if the member there shows why this one has no leader. `None` means that no
 /// fault was found, also if a step of the check fails.
-pub(super) async fn check(ctx: &Context, member: &MemberInfo) -> Option<PortFault> {
+pub(super) async fn check_client_port(ctx: &Context, member: &MemberInfo) -> Option<PortFault> {
     ctx.config.node.as_ref()?;
     let folder = IdentityFolder::of_host(&ctx.config.data_dir);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + PROBE_TIMEOUT;
     let mut addresses = folder.node().ok()?.members.into_iter();
     let address = addresses.find(|address| member.peer_urls.contains(&address.peer_url()))?;
     let endpoint = address.endpoint();
@@ -66,11 +66,14 @@ pub(super) async fn check_clock(ctx: &Context, member: &MemberInfo) -> Option<Po
     };
     let endpoint = member.client_urls.first()?.strip_prefix("https://")?;
     let client = enroll::client(endpoint, tls).ok()?;
-    let other = timeout(PATIENCE / 2, client.discover(&pb::DiscoverRequest::default()))
-        .await
-        .ok()?
-        .ok()?;
+    let other = timeout(
+        PROBE_TIMEOUT / 2,
+        client.discover(&pb::DiscoverRequest::default()),
+    )
+    .await
+    .ok()?
+    .ok()?;
 
     let secs = now().abs_diff(other.time);
-    (secs > CLOCK_TOLERANCE.as_secs()).then_some(PortFault::Clock(secs))
+    (secs > CLOCK_TOLERANCE.as_secs()).then_some(PortFault::ClockSkew(secs))
 }

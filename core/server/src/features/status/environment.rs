@@ -6,8 +6,7 @@
 //!
 //! An *environment*, such as `shop/prod`, is one application's set of variables. A *finding* says why a host may not be
 //! current, and a *laggard* is the process or cause behind a finding. A *remark* is an observation that does not affect
-//! the host's state. A container's *worker* is a long-running program that uses the variables. A *scan* is a host's
-//! periodic inspection of its processes.
+//! the host's state. A *scan* is a host's periodic inspection of its processes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,11 +25,11 @@ use futures_util::future::join_all;
 use tonic::Status;
 
 use super::probe;
-use super::processes::{OVERDUE, Processes, is_reporting};
-use super::wording::{self, UnknownBecause};
+use super::processes::{Processes, REPORT_TIMEOUT, is_reporting};
+use super::wording::{self, UnknownReason};
 use crate::context::Context;
 use crate::features::environments::exported;
-use crate::features::hosts::{Hosts, ReceivedReport, may_read_any, why_incomplete};
+use crate::features::hosts::{Hosts, ReceivedReport, incompleteness_reason, may_read_any};
 use crate::features::join::records::JoinRecords;
 use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
@@ -38,10 +37,10 @@ use crate::grpc::{Reply, Request};
 /// How long an ended container may still be restarted. Kubernetes waits for up to five minutes before it does so.
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(360);
 /// A host could report thousands of findings, and each becomes two sentences.
-const MAX_FINDINGS_OF_HOST: usize = 20;
+const MAX_FINDINGS_PER_HOST: usize = 20;
 
 /// Handles the call. The caller must be allowed to write the environment's variables.
-pub(super) async fn status(
+pub(super) async fn environment_status(
     ctx: &Arc<Context>,
     hosts: &Arc<Hosts>,
     request: Request<pb::EnvironmentStatusRequest>,
@@ -63,13 +62,13 @@ pub(super) async fn status(
         .await?;
     if !state.environments().any(|declared| *declared == name) {
         let is_restored = !state.ancestors().is_empty();
-        return Err(wording::no_such_environment(&name, is_restored));
+        return Err(wording::unknown_environment_error(&name, is_restored));
     }
 
-    let absent = absent_members(ctx, &hosts.entries(Instant::now())).await;
+    let absent = find_absent_members(ctx, &hosts.entries(Instant::now())).await;
     let worker_ctx = ctx.clone();
     let hosts = hosts.clone();
-    let judge = move || {
+    let build_status = move || {
         let variables = state.variables(&name);
         let entries = variables.iter().map(|record| (record.key(), record.value()));
         let query = EnvironmentQuery {
@@ -81,33 +80,33 @@ pub(super) async fn status(
             name,
         };
         let is_read = true;
-        bounded(query.answer(&worker_ctx, &hosts, absent), is_read)
+        bounded(query.build_status(&worker_ctx, &hosts, absent), is_read)
     };
-    ctx.short_work.run(judge).await?
+    ctx.short_work.run(build_status).await?
 }
 
 /// Names the members that have no report and are down.
 ///
 /// A member without a report either keeps no mirror, and so serves no application, or has been down for so long that
 /// its report is forgotten. Asking it tells which.
-async fn absent_members(ctx: &Context, entries: &[Arc<ReceivedReport>]) -> Vec<String> {
+async fn find_absent_members(ctx: &Context, entries: &[Arc<ReceivedReport>]) -> Vec<String> {
     let is_report_of = |entry: &ReceivedReport, name: &str| {
         let readers = entry.report.local_readers.as_ref();
         entry.user.is_none()
             && (entry.report.name == name || readers.is_some_and(|readers| readers.member == name))
     };
     let members = ctx.member.members();
-    let questions = members
+    let probes = members
         .iter()
         .filter(|member| member.id != ctx.member_id && !member.name.is_empty())
         .filter(|member| !entries.iter().any(|entry| is_report_of(entry, &member.name)))
         .map(|member| async move {
-            match probe::ask_other(ctx, member.id).await {
+            match probe::fetch_remote_report(ctx, member.id).await {
                 Some(_report) => None,
                 None => Some(member.name.clone()),
             }
         });
-    join_all(questions).await.into_iter().flatten().collect()
+    join_all(probes).await.into_iter().flatten().collect()
 }
 
 /// The environment that a call asks about.
@@ -126,28 +125,28 @@ struct EnvironmentQuery<'a> {
 }
 
 /// The facts about the environment in one host's last report.
-struct HostEvidence<'a> {
+struct HostFacts<'a> {
     entry: &'a ReceivedReport,
     /// The report's part about this environment. A host that does not use the environment has none.
     usage: Option<&'a pb::EnvironmentUsage>,
     /// The time since the report.
     silence: Duration,
-    /// The age of the host's last scan of its processes when it reported. It is capped at [`OVERDUE`], and that value
-    /// means that the scan is stuck.
+    /// The age of the host's last scan of its processes when it reported. It is capped at [`REPORT_TIMEOUT`], and that
+    /// value means that the scan is stuck.
     scan_age: Duration,
     is_reporting: bool,
     /// The host is a container whose worker has recently failed to start with the stored values.
     has_failed_worker: bool,
 }
 
-impl HostEvidence<'_> {
+impl HostFacts<'_> {
     /// Returns whether the host's scan of its processes is too old to show anything.
     fn is_scan_stuck(&self) -> bool {
-        self.scan_age == OVERDUE
+        self.scan_age == REPORT_TIMEOUT
     }
 
     /// Returns whether a recent and complete scan has shown that nothing on the host uses the environment.
-    fn is_unconcerned(&self) -> bool {
+    fn is_environment_unused(&self) -> bool {
         let is_complete = self.entry.report.usage.as_ref().is_some_and(|all| !all.is_cut);
         self.usage.is_none() && !self.has_failed_worker && !self.is_scan_stuck() && is_complete
     }
@@ -155,7 +154,7 @@ impl HostEvidence<'_> {
 
 /// How far the stored values have got on one host.
 enum Progress<'a> {
-    Unknown(UnknownBecause<'a>),
+    Unknown(UnknownReason<'a>),
     /// The host itself lacks the values, or has not scanned its processes yet.
     Arriving,
     /// The host's report does not show which values its processes have.
@@ -171,7 +170,7 @@ impl EnvironmentQuery<'_> {
     }
 
     /// Builds the response. `absent` names the members that have no report.
-    fn answer(&self, ctx: &Context, hosts: &Hosts, mut absent: Vec<String>) -> pb::EnvironmentStatus {
+    fn build_status(&self, ctx: &Context, hosts: &Hosts, mut absent: Vec<String>) -> pb::EnvironmentStatus {
         let began = Instant::now();
         let entries = hosts.entries(began);
         let processes = Processes::new(ctx, &entries);
@@ -180,9 +179,9 @@ impl EnvironmentQuery<'_> {
             .iter()
             .any(|entry| self.may_read(entry.user.clone()));
         let mut status = pb::EnvironmentStatus {
-            incomplete: why_incomplete(has_overflowed, hosts.is_settled(began)).into(),
+            incomplete: incompleteness_reason(has_overflowed, hosts.is_settled(began)).into(),
             is_restored: !self.state.ancestors().is_empty(),
-            warnings: self.outdated_copy().into_iter().collect(),
+            warnings: self.outdated_copy_warning().into_iter().collect(),
             ..Default::default()
         };
 
@@ -193,16 +192,16 @@ impl EnvironmentQuery<'_> {
         }
 
         let records = JoinRecords::of(self.state);
-        absent.extend(self.absent_hosts(ctx, &records, &processes));
+        absent.extend(self.find_absent_hosts(ctx, &records, &processes));
         for name in BTreeSet::from_iter(absent) {
             let reason = if records.unheard.contains_key(&name) {
-                UnknownBecause::UnheardSinceRestore { name: &name }
+                UnknownReason::NoReportSinceRestore { name: &name }
             } else {
-                UnknownBecause::NoReport
+                UnknownReason::NoReport
             };
             let findings = vec![reason.into_finding(Machine::Host)];
             // A host without a report has been silent for as long as this member has accepted reports.
-            let state = self.state_of(&findings, hosts.listened(began));
+            let state = self.host_state_name(&findings, hosts.listened(began));
             status.hosts.push(pb::EnvironmentOnHost {
                 name,
                 state,
@@ -216,7 +215,7 @@ impl EnvironmentQuery<'_> {
     }
 
     /// Names the application hosts that may use the environment, but have no report.
-    fn absent_hosts(&self, ctx: &Context, records: &JoinRecords, processes: &Processes) -> Vec<String> {
+    fn find_absent_hosts(&self, ctx: &Context, records: &JoinRecords, processes: &Processes) -> Vec<String> {
         let members = ctx.member.members();
         let is_unreported_host = |name: &str| {
             processes.of_node(name).is_empty() && members.iter().all(|member| member.name != name)
@@ -226,7 +225,7 @@ impl EnvironmentQuery<'_> {
         for (_, node) in records.nodes() {
             // A permanent host is always expected. An ephemeral one, such as a container, is expected only if it was
             // seen recently: after its end, its identity stays in the store for longer than its report is kept.
-            let may_run = node.forget_after_secs.is_none() || now() < node.seen + OVERDUE.as_secs();
+            let may_run = node.forget_after_secs.is_none() || now() < node.seen + REPORT_TIMEOUT.as_secs();
             if may_run
                 && is_unreported_host(&node.name)
                 && self.may_read(Some(format!("{HOST_USER_PREFIX}{}", node.name)))
@@ -244,16 +243,16 @@ impl EnvironmentQuery<'_> {
     }
 
     /// Returns a warning if secrets have changed since the last `cfgctl env export --outage-copy`.
-    fn outdated_copy(&self) -> Option<pb::UsageFinding> {
+    fn outdated_copy_warning(&self) -> Option<pb::UsageFinding> {
         let secrets = listed(exported::outdated_secrets(self.state, &self.name));
         if secrets.is_empty() {
             return None;
         }
-        Some(wording::outdated_copy(&self.name, &secrets))
+        Some(wording::outdated_copy_warning(&self.name, &secrets))
     }
 
     /// Returns the name of a host's state. A host that has been silent beyond the caller's limit is lost.
-    fn state_of(&self, findings: &[pb::UsageFinding], silence: Duration) -> String {
+    fn host_state_name(&self, findings: &[pb::UsageFinding], silence: Duration) -> String {
         if self.lost_after.is_some_and(|limit| silence > limit) {
             return LOST.into();
         }
@@ -263,24 +262,24 @@ impl EnvironmentQuery<'_> {
     /// Adds a host that has reported, unless the environment does not concern it.
     fn add_host(&self, name: &str, entry: &ReceivedReport, status: &mut pb::EnvironmentStatus) {
         let report = &entry.report;
-        let evidence = self.evidence_in(entry);
-        if evidence.usage.is_none() && !self.may_read(entry.user.clone()) {
+        let facts = self.extract_facts(entry);
+        if facts.usage.is_none() && !self.may_read(entry.user.clone()) {
             return;
         }
         // A container's programs end before its agent, so a container that has stopped has no old values.
         let is_container = report.container != 0;
-        if report.stopped && is_container && !evidence.has_failed_worker {
-            status.ended.extend(self.ended_container(name, entry));
+        if report.stopped && is_container && !facts.has_failed_worker {
+            status.ended.extend(self.ended_container_warning(name, entry));
             return;
         }
 
         // The answer is as old as the oldest scan on which it rests.
-        let is_fresh = evidence.is_reporting && !evidence.is_scan_stuck();
+        let is_fresh = facts.is_reporting && !facts.is_scan_stuck();
         if is_fresh {
-            let age = evidence.silence + evidence.scan_age;
+            let age = facts.silence + facts.scan_age;
             status.age_ms = status.age_ms.max(age.as_millis() as u64);
         }
-        if evidence.is_unconcerned() {
+        if facts.is_environment_unused() {
             return;
         }
 
@@ -289,26 +288,26 @@ impl EnvironmentQuery<'_> {
         } else {
             Machine::Host
         };
-        let progress = self.progress_of(&evidence);
+        let progress = self.host_progress(&facts);
         let current = match progress {
             Progress::Scanned(usage) => usage.current,
             _ => 0,
         };
-        let mut findings = self.findings_of(progress, machine);
-        status.is_arriving |= findings.contains(&self.finding_of(Cause::Arriving));
-        // `fit` adapts the advice to the kind of machine, a host or a container.
+        let mut findings = self.progress_findings(progress, machine);
+        status.is_arriving |= findings.contains(&self.host_finding(Cause::Arriving));
+        // The advice differs between a host and a container.
         for finding in &mut findings {
             finding.next_step = machine.fit(&finding.next_step);
         }
 
-        let remarks = match evidence.usage {
+        let remarks = match facts.usage {
             Some(usage) if is_fresh => &usage.remarks[..],
             _ => &[],
         };
-        let silence = if evidence.is_reporting {
+        let silence = if facts.is_reporting {
             Duration::ZERO
         } else {
-            evidence.silence
+            facts.silence
         };
         status.hosts.push(pb::EnvironmentOnHost {
             warnings: self.describe_remarks(remarks.iter().filter(|remark| is_warning(remark)), machine),
@@ -316,24 +315,24 @@ impl EnvironmentQuery<'_> {
             name: name.into(),
             data_dir: report.data_dir.clone(),
             container: report.container_name.clone(),
-            state: self.state_of(&findings, silence),
+            state: self.host_state_name(&findings, silence),
             current,
             findings,
         });
     }
 
-    fn evidence_in<'e>(&self, entry: &'e ReceivedReport) -> HostEvidence<'e> {
+    fn extract_facts<'e>(&self, entry: &'e ReceivedReport) -> HostFacts<'e> {
         let silence = entry.received.elapsed();
         let all_usage = entry.report.usage.as_ref();
         let stored_values = ValuesId {
             tag: self.tag,
             fingerprint: self.stored,
         };
-        HostEvidence {
+        HostFacts {
             entry,
             usage: all_usage.and_then(|all| all.environments.iter().find(|usage| Tag(usage.tag) == self.tag)),
             silence,
-            scan_age: Duration::from_millis(all_usage.map_or(0, |all| all.age_ms)).min(OVERDUE),
+            scan_age: Duration::from_millis(all_usage.map_or(0, |all| all.age_ms)).min(REPORT_TIMEOUT),
             is_reporting: is_reporting(entry),
             // `failed_worker` packs the environment's tag and the fingerprint of the values that the worker had into
             // one number, as `word` does.
@@ -342,31 +341,31 @@ impl EnvironmentQuery<'_> {
         }
     }
 
-    fn progress_of<'e>(&self, evidence: &HostEvidence<'e>) -> Progress<'e> {
-        let report = &evidence.entry.report;
-        let secs = evidence.silence.as_secs();
-        if evidence.has_failed_worker {
-            return Progress::Unknown(UnknownBecause::WorkerFailed { secs_ago: secs });
+    fn host_progress<'e>(&self, facts: &HostFacts<'e>) -> Progress<'e> {
+        let report = &facts.entry.report;
+        let secs = facts.silence.as_secs();
+        if facts.has_failed_worker {
+            return Progress::Unknown(UnknownReason::WorkerFailed { secs_ago: secs });
         }
         if report.stopped {
-            return Progress::Unknown(UnknownBecause::Stopped { secs_ago: secs });
+            return Progress::Unknown(UnknownReason::Stopped { secs_ago: secs });
         }
-        if !evidence.is_reporting {
-            return Progress::Unknown(UnknownBecause::Silent { secs });
+        if !facts.is_reporting {
+            return Progress::Unknown(UnknownReason::Silent { secs });
         }
         // A host of an older version sends neither `usage` nor `local_readers`. An up-to-date host lacks only `usage`,
         // until its first scan.
         if report.usage.is_none() && report.local_readers.is_none() {
-            return Progress::Unknown(UnknownBecause::OldHost);
+            return Progress::Unknown(UnknownReason::OldHost);
         }
         if report.usage.is_none() {
             return Progress::Arriving;
         }
 
-        let Some(usage) = evidence.usage else {
+        let Some(usage) = facts.usage else {
             return Progress::UnseenProcesses;
         };
-        if evidence.is_scan_stuck() {
+        if facts.is_scan_stuck() {
             return Progress::UnseenProcesses;
         }
         // The fingerprint is 0 if the host could not read the values. Its laggards then say why.
@@ -377,20 +376,20 @@ impl EnvironmentQuery<'_> {
         Progress::Scanned(usage)
     }
 
-    fn findings_of(&self, progress: Progress<'_>, machine: Machine) -> Vec<pb::UsageFinding> {
+    fn progress_findings(&self, progress: Progress<'_>, machine: Machine) -> Vec<pb::UsageFinding> {
         match progress {
             Progress::Unknown(reason) => vec![reason.into_finding(machine)],
-            Progress::Arriving => vec![self.finding_of(Cause::Arriving)],
-            Progress::UnseenProcesses => vec![self.finding_of(Cause::UnseenProcesses)],
+            Progress::Arriving => vec![self.host_finding(Cause::Arriving)],
+            Progress::UnseenProcesses => vec![self.host_finding(Cause::UnseenProcesses)],
             Progress::Scanned(usage) => {
-                let laggards = usage.laggards.iter().take(MAX_FINDINGS_OF_HOST);
+                let laggards = usage.laggards.iter().take(MAX_FINDINGS_PER_HOST);
                 laggards.map(|laggard| describe(&self.name, laggard)).collect()
             }
         }
     }
 
     /// Returns the finding about a cause that concerns a whole host, and no single process.
-    fn finding_of(&self, cause: Cause) -> pb::UsageFinding {
+    fn host_finding(&self, cause: Cause) -> pb::UsageFinding {
         describe(&self.name, &laggard(cause, ""))
     }
 
@@ -406,7 +405,7 @@ impl EnvironmentQuery<'_> {
                 next_step: machine.fit(&finding.next_step),
                 ..finding
             })
-            .take(MAX_FINDINGS_OF_HOST)
+            .take(MAX_FINDINGS_PER_HOST)
             .collect()
     }
 
@@ -415,12 +414,12 @@ impl EnvironmentQuery<'_> {
     ///
     /// The warning is needed because the container may stay down: Docker or Kubernetes keeps its restart delay even
     /// after the values are corrected, and may not restart the container at all.
-    fn ended_container(&self, name: &str, entry: &ReceivedReport) -> Option<pb::EnvironmentOnHost> {
+    fn ended_container_warning(&self, name: &str, entry: &ReceivedReport) -> Option<pb::EnvironmentOnHost> {
         let report = &entry.report;
         let silence = entry.received.elapsed();
-        let is_of_environment = |values| ValuesId::of_word(values).tag == self.tag;
-        let has_failed = is_of_environment(report.failed_worker);
-        let has_left = is_of_environment(report.left_worker);
+        let belongs_to_environment = |values| ValuesId::of_word(values).tag == self.tag;
+        let has_failed = belongs_to_environment(report.failed_worker);
+        let has_left = belongs_to_environment(report.left_worker);
         if silence >= MAX_RESTART_DELAY || !(has_failed || has_left) {
             return None;
         }

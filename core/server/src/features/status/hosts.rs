@@ -5,8 +5,8 @@
 //! seconds. A host that has joined with a token also has an *identity* in the store, so it is missed even if it has
 //! never reported.
 //!
-//! A *finding* is one message of the status, with its remedy. A *link* gives an environment's variables to the PHP
-//! scripts in a directory, and an *override* replaces some of them on one host.
+//! A *link* gives an environment's variables to the PHP scripts in a directory, and an *override* replaces some of them
+//! on one host.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -18,18 +18,18 @@ use cfgstore_common::listed;
 use cfgstore_join::{now, pb};
 use cfgstore_store::State;
 
-use super::processes::{HostKey, OVERDUE, Processes, is_reporting, overlap};
-use super::wording::{HostFault, hosts_in_state};
+use super::processes::{HostKey, Processes, REPORT_TIMEOUT, is_reporting, ran_concurrently};
+use super::wording::{HostFault, host_state_finding};
 use crate::features::hosts::{Hosts, ReceivedReport};
 use crate::features::join::records::{Identity, JoinRecords, JoinStage};
 
 /// Limits the findings of one kind, where the hosts' reports could otherwise cause any number of them.
-const MAX_FINDINGS_OF_KIND: usize = 10;
+const MAX_FINDINGS_PER_KIND: usize = 10;
 /// Limits how many links are taken from one report's list of links whose encryption keys the host lacks.
 const MAX_KEYLESS_LINKS: usize = 16;
 
 /// A host that the status lists. It has an identity, a report or both.
-struct ListedHost<'a> {
+struct KnownHost<'a> {
     name: &'a String,
     identity: Option<&'a Identity>,
     /// Its last report.
@@ -37,7 +37,7 @@ struct ListedHost<'a> {
 }
 
 /// Adds the hosts to the status, and a finding for each state that needs attention. The members must be there already.
-pub(super) fn judge(
+pub(super) fn add_host_statuses(
     records: &JoinRecords,
     host_reports: &Hosts,
     processes: &Processes,
@@ -58,12 +58,14 @@ pub(super) fn judge(
         if state == NodeState::Behind || host.is_permanent() {
             names_by_state.entry(state).or_default().push(host.name.clone());
         }
-        status.hosts.push(host.to_wire(state, processes));
+        status.hosts.push(host.to_proto(state, processes));
     }
 
     let is_restored = !processes.ctx.member.state().ancestors().is_empty();
     for (state, names) in names_by_state {
-        status.findings.extend(hosts_in_state(state, names, is_restored));
+        status
+            .findings
+            .extend(host_state_finding(state, names, is_restored));
     }
 }
 
@@ -72,7 +74,7 @@ fn joined_hosts<'a>(
     records: &'a JoinRecords,
     processes: &'a Processes<'a>,
     members: &[pb::NodeStatus],
-) -> Vec<ListedHost<'a>> {
+) -> Vec<KnownHost<'a>> {
     let is_member = |name: &str| members.iter().any(|member| member.name == name);
     let newest_report = |name| {
         let machines = processes.of_node(name).iter().copied();
@@ -81,7 +83,7 @@ fn joined_hosts<'a>(
     records
         .nodes()
         .filter(|(_, identity)| !is_member(&identity.name))
-        .map(|(_, identity)| ListedHost {
+        .map(|(_, identity)| KnownHost {
             name: &identity.name,
             identity: Some(identity),
             entry: newest_report(&identity.name),
@@ -90,10 +92,10 @@ fn joined_hosts<'a>(
 }
 
 /// Returns each machine that has reported. A cluster without tokens knows no others.
-fn reporting_hosts<'a>(processes: &Processes<'a>) -> Vec<ListedHost<'a>> {
+fn reporting_hosts<'a>(processes: &Processes<'a>) -> Vec<KnownHost<'a>> {
     let entries = processes.by_host.values().flatten().copied();
     entries
-        .map(|entry| ListedHost {
+        .map(|entry| KnownHost {
             name: &entry.report.name,
             identity: None,
             entry: Some(entry),
@@ -101,7 +103,7 @@ fn reporting_hosts<'a>(processes: &Processes<'a>) -> Vec<ListedHost<'a>> {
         .collect()
 }
 
-impl ListedHost<'_> {
+impl KnownHost<'_> {
     /// Returns whether the host is expected to stay. Those that the cluster forgets by itself may come and go.
     fn is_permanent(&self) -> bool {
         self.identity
@@ -119,10 +121,10 @@ impl ListedHost<'_> {
 
         let has_just_started = self
             .entry
-            .is_some_and(|entry| entry.report.uptime_ms / 1_000 < OVERDUE.as_secs());
+            .is_some_and(|entry| entry.report.uptime_ms / 1_000 < REPORT_TIMEOUT.as_secs());
         let was_just_seen = || {
             self.identity
-                .is_some_and(|identity| now() < identity.seen + OVERDUE.as_secs())
+                .is_some_and(|identity| now() < identity.seen + REPORT_TIMEOUT.as_secs())
         };
         // A host counts as behind or gone only if it has had a fair chance. Its state is unknown while this member has
         // not listened for long enough, or the host has only just started or been seen.
@@ -137,7 +139,7 @@ impl ListedHost<'_> {
         }
     }
 
-    fn to_wire(&self, state: NodeState, processes: &Processes) -> pb::NodeStatus {
+    fn to_proto(&self, state: NodeState, processes: &Processes) -> pb::NodeStatus {
         // A host that is gone is `retired`, and so no fault, if it is ephemeral. Without join tokens, that holds if it
         // has announced its stop.
         let may_leave = match self.identity {
@@ -165,13 +167,17 @@ impl ListedHost<'_> {
     }
 }
 
-/// Finds cloned machines, full disks, overrides, useless access rules and links, and unreadable secrets. With `only`,
-/// it looks at the joined host of that name. With `None`, it looks at all hosts and members.
-pub(super) fn faults(state: &State, processes: &Processes, only: Option<&str>) -> Vec<Finding> {
+/// Finds cloned machines, full disks, overrides, useless access rules and links, and unreadable secrets. With
+/// `only_host`, it looks at the joined host of that name. With `None`, it looks at all hosts and members.
+pub(super) fn find_host_faults(
+    state: &State,
+    processes: &Processes,
+    only_host: Option<&str>,
+) -> Vec<Finding> {
     let mut faulty = FaultyHosts::default();
     for (&host, machines) in &processes.by_host {
-        if only.is_none_or(|name| host == HostKey::joined(name)) {
-            faulty.examine(host, machines);
+        if only_host.is_none_or(|name| host == HostKey::joined(name)) {
+            faulty.record_faults(host, machines);
         }
     }
     faulty.into_findings(state, processes)
@@ -183,7 +189,7 @@ struct FaultyHosts<'a> {
     /// Several machines report under the host's identity.
     cloned: Vec<HostKey<'a>>,
     /// Several machines did so, and only one is left.
-    hidden_by_clone: Vec<HostKey<'a>>,
+    masked_by_clone: Vec<HostKey<'a>>,
     failing_to_decrypt: Vec<HostKey<'a>>,
     unable_to_save: Vec<HostKey<'a>>,
     /// Each host comes with its report, which names the role.
@@ -196,12 +202,12 @@ struct FaultyHosts<'a> {
 
 impl<'a> FaultyHosts<'a> {
     /// Notes the faults of one host. `machines` has a report of each machine that claims to be it, the youngest first.
-    fn examine(&mut self, host: HostKey<'a>, machines: &[&'a ReceivedReport]) {
+    fn record_faults(&mut self, host: HostKey<'a>, machines: &[&'a ReceivedReport]) {
         let mut running = machines.iter().copied().filter(|entry| is_reporting(entry));
         let Some(entry) = running.next() else { return };
         let report = &entry.report;
 
-        let ran_together = |pair: &[&ReceivedReport]| overlap(pair[1], pair[0]);
+        let ran_together = |pair: &[&ReceivedReport]| ran_concurrently(pair[1], pair[0]);
         // Only a host that has joined with a token has a unique identity that a clone could share. Two of its processes
         // that ran at the same time must be on two machines, whereas after a restart they run one after the other.
         let has_joined = host.manual.is_none();
@@ -209,7 +215,7 @@ impl<'a> FaultyHosts<'a> {
             if running.next().is_some() {
                 self.cloned.push(host);
             } else {
-                self.hidden_by_clone.push(host);
+                self.masked_by_clone.push(host);
             }
         }
         if report.fails_to_decrypt {
@@ -241,25 +247,25 @@ impl<'a> FaultyHosts<'a> {
         let mut findings = Vec::new();
         for (fault, hosts) in [
             (HostFault::Cloned, self.cloned),
-            (HostFault::HiddenByClone, self.hidden_by_clone),
+            (HostFault::MaskedByClone, self.masked_by_clone),
             (HostFault::FailsToDecrypt, self.failing_to_decrypt),
             (HostFault::CannotSave, self.unable_to_save),
         ] {
             if !hosts.is_empty() {
-                findings.push(fault.on(&hosts));
+                findings.push(fault.into_finding(&hosts));
             }
         }
 
-        for ((environment, names), hosts) in self.overriding.into_iter().take(MAX_FINDINGS_OF_KIND) {
-            findings.push(HostFault::Overridden { environment, names }.on(&hosts));
+        for ((environment, names), hosts) in self.overriding.into_iter().take(MAX_FINDINGS_PER_KIND) {
+            findings.push(HostFault::Overridden { environment, names }.into_finding(&hosts));
         }
-        for (host, entry) in self.lacking_role.into_iter().take(MAX_FINDINGS_OF_KIND) {
+        for (host, entry) in self.lacking_role.into_iter().take(MAX_FINDINGS_PER_KIND) {
             let role = &entry.report.missing_role;
             let role_exists = state.auth().role(role).is_some();
             // If the role exists, the host's user merely lacks it, and the remedy is a grant. `None` means that the
             // role must be created.
             let grant_to = if role_exists { entry.user.as_deref() } else { None };
-            findings.push(HostFault::MissingRole { role, grant_to }.on(&[host]));
+            findings.push(HostFault::MissingRole { role, grant_to }.into_finding(&[host]));
         }
 
         // A link needs keys only if its environment has secrets.
@@ -270,14 +276,14 @@ impl<'a> FaultyHosts<'a> {
                     .iter()
                     .any(|record| is_managed(record.value()))
             {
-                findings.push(HostFault::LinkWithoutKeys { environment }.on(&hosts));
+                findings.push(HostFault::LinkWithoutKeys { environment }.into_finding(&hosts));
             }
         }
         // The loop above has removed all existing environments, so the remaining links name none. Report them only if
         // this member is current, because one that lags may not know a new environment yet.
         if processes.ctx.member.is_current() {
-            for (environment, hosts) in self.keyless.into_iter().take(MAX_FINDINGS_OF_KIND) {
-                findings.push(HostFault::LinkToNothing { environment }.on(&hosts));
+            for (environment, hosts) in self.keyless.into_iter().take(MAX_FINDINGS_PER_KIND) {
+                findings.push(HostFault::LinkToMissingEnvironment { environment }.into_finding(&hosts));
             }
         }
         findings

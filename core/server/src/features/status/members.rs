@@ -1,10 +1,7 @@
 //! Decides the state of each member for `cfgctl cluster status`, and whether a majority of them can commit writes.
 //!
-//! A member is a server that replicates the store. This one has asked each of the others for a report. If answers are
-//! missing, the fault may well be its own, so it first judges the cluster as a whole, and only then each member.
-//!
-//! A *voter* counts toward the majority, and a *learner* does not yet. A *finding* is one message of the status, with
-//! its remedy.
+//! A member is a server that replicates the store. This one has asked each of the others for a report. If responses are
+//! missing, the fault may well be its own, so it first assesses the cluster as a whole, and only then each member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,30 +13,30 @@ use cfgstore_replica::{MemberInfo, PeerCounters, Stall};
 
 use super::client_port::PortFault;
 use super::processes::{Processes, is_reporting};
-use super::wording::{MajorityFault, MemberFault, MemberSituation};
+use super::wording::{MajorityFault, MemberContext, MemberFault};
 use crate::context::Context;
 use crate::features::join::records::{Identity, JoinRecords};
 
-/// The result of asking a member about itself.
+/// The result of asking a member for its report, and of trying its client port.
 #[derive(Clone)]
-pub(super) struct MemberAnswer {
+pub(super) struct ProbeResult {
     /// `None` if the member is unreachable. A report without a version means that it was reached, but did not answer.
     pub report: Option<pb::MemberReport>,
     /// A fault that a test of its client port has found.
     pub port_fault: Option<PortFault>,
 }
 
-pub(super) struct AskedMember<'a> {
+pub(super) struct ProbedMember<'a> {
     pub info: &'a MemberInfo,
-    pub answer: MemberAnswer,
+    pub probe: ProbeResult,
 }
 
 /// Adds the members and the findings about them to the status.
-pub(super) fn judge(
+pub(super) fn add_member_statuses(
     ctx: &Context,
     records: &JoinRecords,
     processes: &Processes,
-    members: Vec<AskedMember<'_>>,
+    members: Vec<ProbedMember<'_>>,
     status: &mut pb::ClusterStatus,
 ) {
     let newest_revision = reports(&members).map(|report| report.revision).max().unwrap_or(0);
@@ -55,16 +52,16 @@ pub(super) fn judge(
         .fault
         .map(|fault| fault.into_finding(ctx, status.has_tokens));
     let cluster = ClusterView::of(ctx, processes, &members, majority.leader, majority.size);
-    if !cluster.has_simpler_cause() {
+    if !cluster.has_repairable_cause() {
         status.findings.extend(majority_finding);
     }
 
     let mut working_voters = 0_usize;
     let mut advice = Vec::new();
-    for AskedMember { info, answer } in members {
-        let identity = identity_of(records, info);
-        let name = name_of(info, identity);
-        let condition = cluster.condition_of(info, &name, &answer);
+    for ProbedMember { info, probe } in members {
+        let identity = find_identity(records, info);
+        let name = display_name(info, identity);
+        let condition = cluster.member_condition(info, &name, &probe);
         let state = condition.state();
         // A member in an unknown state gets the benefit of the doubt.
         let is_working = cluster.leader.is_some() && matches!(state, NodeState::Up | NodeState::Unknown);
@@ -75,9 +72,9 @@ pub(super) fn judge(
         if let MemberCondition::Faulty(fault) = &condition {
             status
                 .findings
-                .push(cluster.situation(info, &name, identity).finding(fault));
+                .push(cluster.member_context(info, &name, identity).finding(fault));
         }
-        let report = answer.report.unwrap_or_default();
+        let report = probe.report.unwrap_or_default();
         for mut finding in report.findings {
             if Level::of(&finding.level) == Some(Level::Advice) {
                 advice.push(finding);
@@ -89,7 +86,7 @@ pub(super) fn judge(
 
         status.members.push(pb::NodeStatus {
             name,
-            role: cluster.role_of(info).to_owned(),
+            role: cluster.role_name(info).to_owned(),
             state: state.name(),
             lag: if report.revision > 0 {
                 newest_revision - report.revision
@@ -109,18 +106,18 @@ pub(super) fn judge(
 }
 
 /// Returns the reports of the members that were reached.
-fn reports<'a>(members: &'a [AskedMember<'_>]) -> impl Iterator<Item = &'a pb::MemberReport> {
-    members.iter().filter_map(|member| member.answer.report.as_ref())
+fn reports<'a>(members: &'a [ProbedMember<'_>]) -> impl Iterator<Item = &'a pb::MemberReport> {
+    members.iter().filter_map(|member| member.probe.report.as_ref())
 }
 
 /// Returns the record of a member that has joined with a token.
-fn identity_of<'a>(records: &'a JoinRecords, member: &MemberInfo) -> Option<&'a Identity> {
+fn find_identity<'a>(records: &'a JoinRecords, member: &MemberInfo) -> Option<&'a Identity> {
     let is_its_address = |address: &Address| member.peer_urls.contains(&address.peer_url());
     let mut identities = records.nodes().map(|(_, identity)| identity);
     identities.find(|identity| identity.address.as_ref().is_some_and(is_its_address))
 }
 
-fn name_of(member: &MemberInfo, identity: Option<&Identity>) -> String {
+fn display_name(member: &MemberInfo, identity: Option<&Identity>) -> String {
     match identity {
         Some(identity) => identity.name.clone(),
         None if member.started => member.name.clone(),
@@ -149,10 +146,10 @@ struct Majority {
 }
 
 impl Majority {
-    fn of(ctx: &Context, members: &[AskedMember<'_>], has_tokens: bool) -> Majority {
+    fn of(ctx: &Context, members: &[ProbedMember<'_>], has_tokens: bool) -> Majority {
         let voters = || members.iter().filter(|member| !member.info.is_learner);
         let total = voters().count();
-        let reached = voters().filter(|voter| voter.answer.report.is_some()).count();
+        let reached = voters().filter(|voter| voter.probe.report.is_some()).count();
         // A voter that was added but never started may not count toward Raft's majority yet. If there is one, trust
         // Raft's own view of the leader, however few voters were reached.
         let may_commit = reached > total / 2 || voters().any(|voter| !voter.info.started);
@@ -183,7 +180,7 @@ impl Majority {
 enum MemberCondition {
     Up,
     /// This member cannot tell, for a reason that has a finding of its own.
-    Unclear,
+    Unknown,
     Faulty(MemberFault),
 }
 
@@ -191,7 +188,7 @@ impl MemberCondition {
     fn state(&self) -> NodeState {
         let fault = match self {
             MemberCondition::Up => return NodeState::Up,
-            MemberCondition::Unclear => return NodeState::Unknown,
+            MemberCondition::Unknown => return NodeState::Unknown,
             MemberCondition::Faulty(fault) => fault,
         };
         match fault {
@@ -235,7 +232,7 @@ impl<'a> ClusterView<'a> {
     fn of(
         ctx: &'a Context,
         processes: &'a Processes<'a>,
-        members: &[AskedMember<'_>],
+        members: &[ProbedMember<'_>],
         leader: Option<u64>,
         majority_size: usize,
     ) -> ClusterView<'a> {
@@ -244,16 +241,18 @@ impl<'a> ClusterView<'a> {
             .filter(|report| !report.version.is_empty())
             .count();
         // The one report is this member's own.
-        let hears_nobody = answered == 1;
-        let has_moved = ctx.config.node.iter().any(|node| processes.has_moved(&node.name)) && hears_nobody;
+        let has_only_own_report = answered == 1;
+        let has_moved =
+            ctx.config.node.iter().any(|node| processes.has_moved(&node.name)) && has_only_own_report;
         // A question travels on this member's connection, and the answer on the other member's. So if questions were
         // delivered but no answer came, the fault may be that nobody can connect to this member.
-        let is_unreachable = hears_nobody && reached > 1 && (ctx.is_cut_off() || has_moved);
+        let is_unreachable = has_only_own_report && reached > 1 && (ctx.is_cut_off() || has_moved);
 
-        let answers = || members.iter().map(|member| &member.answer);
-        let sees_newer_ca = answers()
-            .any(|answer| answer.report.is_none() && answer.port_fault == Some(PortFault::NewerAuthority));
-        let sees_other_clock = answers().any(|answer| matches!(answer.port_fault, Some(PortFault::Clock(_))));
+        let probes = || members.iter().map(|member| &member.probe);
+        let sees_newer_ca = probes()
+            .any(|probe| probe.report.is_none() && probe.port_fault == Some(PortFault::NewerAuthority));
+        let sees_other_clock =
+            probes().any(|probe| matches!(probe.port_fault, Some(PortFault::ClockSkew(_))));
         ClusterView {
             ctx,
             processes,
@@ -271,16 +270,16 @@ impl<'a> ClusterView<'a> {
 
     /// Returns whether the missing majority has a cause that is easy to repair: an old CA, a wrong clock, or this
     /// member being unreachable. The finding about the majority is then left out, because it would advise a restore.
-    fn has_simpler_cause(&self) -> bool {
+    fn has_repairable_cause(&self) -> bool {
         self.has_old_ca || self.has_wrong_clock || (self.is_unreachable && self.reached >= self.majority_size)
     }
 
-    fn condition_of(&self, member: &MemberInfo, name: &str, answer: &MemberAnswer) -> MemberCondition {
+    fn member_condition(&self, member: &MemberInfo, name: &str, probe: &ProbeResult) -> MemberCondition {
         let is_own = member.id == self.ctx.member_id;
         if !member.started {
             return MemberCondition::Faulty(MemberFault::NotStarted);
         }
-        if (is_own && self.has_moved) || (answer.report.is_none() && self.processes.has_moved(name)) {
+        if (is_own && self.has_moved) || (probe.report.is_none() && self.processes.has_moved(name)) {
             return MemberCondition::Faulty(MemberFault::LostAddress);
         }
         if is_own && self.is_unreachable {
@@ -290,21 +289,21 @@ impl<'a> ClusterView<'a> {
             return MemberCondition::Faulty(MemberFault::MissedCaRotation);
         }
 
-        let port_fault = answer.port_fault.as_ref();
-        match &answer.report {
-            Some(report) => self.condition_of_reached(member, report, port_fault),
-            None => self.condition_of_silent(member, name, port_fault),
+        let port_fault = probe.port_fault.as_ref();
+        match &probe.report {
+            Some(report) => self.reachable_member_condition(member, report, port_fault),
+            None => self.unreachable_member_condition(member, name, port_fault),
         }
     }
 
-    fn condition_of_silent(
+    fn unreachable_member_condition(
         &self,
         member: &MemberInfo,
         name: &str,
         port_fault: Option<&PortFault>,
     ) -> MemberCondition {
         if self.has_old_ca {
-            return MemberCondition::Unclear;
+            return MemberCondition::Unknown;
         }
         // A member reports without a user, so a report with one comes from an agent.
         let mut machines = self.processes.of_node(name).iter();
@@ -314,22 +313,22 @@ impl<'a> ClusterView<'a> {
         // The leader's heartbeats arrive, but this member cannot connect to the leader. That is this member's own stall
         // (`Stall::Link`), which has its own finding, so do not report the leader as down.
         if self.leader == Some(member.id) && self.ctx.member.check_progress() == Some(Stall::Link) {
-            return MemberCondition::Unclear;
+            return MemberCondition::Unknown;
         }
         match port_fault {
-            Some(&PortFault::Clock(secs)) => MemberCondition::Faulty(MemberFault::WrongClock { secs }),
+            Some(&PortFault::ClockSkew(secs)) => MemberCondition::Faulty(MemberFault::WrongClock { secs }),
             _ => MemberCondition::Faulty(MemberFault::Down),
         }
     }
 
-    fn condition_of_reached(
+    fn reachable_member_condition(
         &self,
         member: &MemberInfo,
         report: &pb::MemberReport,
         port_fault: Option<&PortFault>,
     ) -> MemberCondition {
         if self.is_unreachable {
-            return MemberCondition::Unclear;
+            return MemberCondition::Unknown;
         }
 
         // A follower that cannot connect to the leader cannot send its report either. But it sets `wants_other_leader`
@@ -361,13 +360,13 @@ impl<'a> ClusterView<'a> {
         MemberCondition::Faulty(fault)
     }
 
-    fn situation<'m>(
+    fn member_context<'m>(
         &self,
         member: &'m MemberInfo,
         name: &'m str,
         identity: Option<&'m Identity>,
-    ) -> MemberSituation<'m> {
-        MemberSituation {
+    ) -> MemberContext<'m> {
+        MemberContext {
             member,
             name,
             identity,
@@ -377,7 +376,7 @@ impl<'a> ClusterView<'a> {
         }
     }
 
-    fn role_of(&self, member: &MemberInfo) -> &'static str {
+    fn role_name(&self, member: &MemberInfo) -> &'static str {
         if self.leader == Some(member.id) {
             "leader"
         } else if member.is_learner {

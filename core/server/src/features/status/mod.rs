@@ -37,23 +37,23 @@ use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
 use crate::metrics::{Collector, Samples, catalog};
 use crate::tasks::Tasks;
-use members::{AskedMember, MemberAnswer};
+use members::{ProbeResult, ProbedMember};
 use processes::Processes;
 use wording::{ClusterFault, TokenExpiry};
 
 const DAY_SECS: u64 = 24 * 3_600;
 const CA_WARNING_SECS: u64 = 180 * DAY_SECS;
 const TOKEN_WARNING_SECS: u64 = 14 * DAY_SECS;
-/// Limits the questions to other members that scrapes of the metrics can cause.
-const PROBE_PAUSE: Duration = Duration::from_secs(2);
+/// Limits the probes of other members that scrapes of the metrics can cause.
+const MIN_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) struct StatusService {
     ctx: Arc<Context>,
     hosts: Arc<Hosts>,
     mirror: Mirror,
-    /// The last answer of each other member. A scrape of the metrics cannot wait for new answers, so it uses these, and
+    /// The last probe of each other member. A scrape of the metrics cannot wait for new probes, so it uses these, and
     /// has them renewed for the next scrape.
-    answers: Mutex<HashMap<u64, MemberAnswer>>,
+    probe_results: Mutex<HashMap<u64, ProbeResult>>,
     /// Signals a scrape of the metrics.
     scraped: Notify,
 }
@@ -64,20 +64,20 @@ pub(super) fn start(
     hosts: &Arc<Hosts>,
     tasks: &mut Tasks,
 ) -> Arc<StatusService> {
-    tasks.spawn(probe::respond(ctx.clone(), mirror.clone()));
-    tasks.spawn(reachable::confirm(ctx.clone()));
+    tasks.spawn(probe::answer_probes(ctx.clone(), mirror.clone()));
+    tasks.spawn(reachable::detect_reachability(ctx.clone()));
     if let Some(address) = ctx.config.node.as_ref().and_then(|node| node.address.clone()) {
-        tasks.spawn(address::watch(ctx.clone(), hosts.clone(), address));
+        tasks.spawn(address::monitor_address(ctx.clone(), hosts.clone(), address));
     }
     let service = Arc::new(StatusService {
         ctx: ctx.clone(),
         hosts: hosts.clone(),
         mirror: mirror.clone(),
-        answers: Mutex::default(),
+        probe_results: Mutex::default(),
         scraped: Notify::new(),
     });
     ctx.metrics.registry.register(&service);
-    tasks.spawn(service.clone().follow_scrapes());
+    tasks.spawn(service.clone().probe_after_scrapes());
     service
 }
 
@@ -89,16 +89,16 @@ impl StatusService {
         self.ctx.serializable_as_root(&request.caller()).await?;
         let this = self.clone();
         let own_report = probe::own_report(&self.ctx, &self.mirror);
-        self.ask_others().await;
-        let judge = move || Response::new(this.judge(own_report));
-        self.ctx.short_work.run(judge).await
+        self.probe_other_members().await;
+        let build_status = move || Response::new(this.build_status(own_report));
+        self.ctx.short_work.run(build_status).await
     }
 
     pub async fn environment(
         &self,
         request: Request<pb::EnvironmentStatusRequest>,
     ) -> Reply<pb::EnvironmentStatus> {
-        environment::status(&self.ctx, &self.hosts, request).await
+        environment::environment_status(&self.ctx, &self.hosts, request).await
     }
 
     /// Tells a joined host, which may not see the whole status, about its own faults.
@@ -106,73 +106,76 @@ impl StatusService {
         let ctx = self.ctx.clone();
         let entries = self.hosts.entries(Instant::now());
         let user = request.caller().user.clone().unwrap_or_default();
-        let judge = move || {
+        let build_status = move || {
             let mut status = pb::ClusterStatus::default();
             // Any other caller gets the empty name, which matches no host.
             let name = Some(user.strip_prefix(HOST_USER_PREFIX).unwrap_or_default());
-            status.findings = hosts::faults(&ctx.member.state(), &Processes::new(&ctx, &entries), name);
+            status.findings =
+                hosts::find_host_faults(&ctx.member.state(), &Processes::new(&ctx, &entries), name);
             status.findings.extend(ctx.superseded_finding());
             // `conclude` sorts the findings by urgency, and derives the overall verdict.
             Response::new(conclude(status))
         };
-        self.ctx.short_work.run(judge).await
+        self.ctx.short_work.run(build_status).await
     }
 
-    /// Renews the other members' answers after each scrape of the metrics.
-    async fn follow_scrapes(self: Arc<Self>) {
+    /// Probes the other members again after each scrape of the metrics.
+    async fn probe_after_scrapes(self: Arc<Self>) {
         loop {
             self.scraped.notified().await;
-            self.ask_others().await;
-            tokio::time::sleep(PROBE_PAUSE).await;
+            self.probe_other_members().await;
+            tokio::time::sleep(MIN_PROBE_INTERVAL).await;
         }
     }
 
-    /// Asks all other members at once, and keeps their answers.
-    async fn ask_others(&self) {
+    /// Probes all other members at once, and caches the results.
+    async fn probe_other_members(&self) {
         let ctx = &*self.ctx;
         let members = ctx.member.members();
         let others = Vec::from_iter(members.iter().filter(|member| member.id != ctx.member_id));
-        let answers = join_all(others.iter().map(|member| ask_member(ctx, member))).await;
+        let probe_results = join_all(others.iter().map(|member| probe_member(ctx, member))).await;
         let ids = others.iter().map(|member| member.id);
-        *self.answers.lock().ignore_poison() = ids.zip(answers).collect();
+        *self.probe_results.lock().ignore_poison() = ids.zip(probe_results).collect();
     }
 
-    /// Pairs each member with its last answer.
-    fn with_answers<'a>(
+    /// Pairs each member with the result of its last probe.
+    fn attach_probe_results<'a>(
         &self,
         members: &'a [MemberInfo],
         own_report: pb::MemberReport,
-    ) -> Vec<AskedMember<'a>> {
-        let mut answers = self.answers.lock().ignore_poison().clone();
+    ) -> Vec<ProbedMember<'a>> {
+        let mut probe_results = self.probe_results.lock().ignore_poison().clone();
         // A member that has not been asked yet counts as healthy. It needs a version for that, because a report without
         // one means that the member did not answer.
-        let unasked = MemberAnswer {
+        let not_yet_probed = ProbeResult {
             report: Some(pb::MemberReport {
                 version: own_report.version.clone(),
                 ..Default::default()
             }),
             port_fault: None,
         };
-        let own_answer = MemberAnswer {
+        let own_result = ProbeResult {
             report: Some(own_report),
             port_fault: None,
         };
-        answers.insert(self.ctx.member_id, own_answer);
+        probe_results.insert(self.ctx.member_id, own_result);
 
-        let with_answer = |info: &'a MemberInfo| AskedMember {
+        let attach_result = |info: &'a MemberInfo| ProbedMember {
             info,
-            answer: answers.remove(&info.id).unwrap_or_else(|| unasked.clone()),
+            probe: probe_results
+                .remove(&info.id)
+                .unwrap_or_else(|| not_yet_probed.clone()),
         };
-        members.iter().map(with_answer).collect()
+        members.iter().map(attach_result).collect()
     }
 
-    /// Builds the whole status from the last answers and reports. It asks nobody.
-    fn judge(&self, own_report: pb::MemberReport) -> pb::ClusterStatus {
+    /// Builds the whole status from the cached probes and reports. It makes no request.
+    fn build_status(&self, own_report: pb::MemberReport) -> pb::ClusterStatus {
         let ctx = &*self.ctx;
         let entries = self.hosts.entries(Instant::now());
         let state = ctx.member.state();
         let members = ctx.member.members();
-        let asked_members = self.with_answers(&members, own_report);
+        let probed_members = self.attach_probe_results(&members, own_report);
         let has_tokens = ctx.config.node.is_some();
         // A cluster that is set up by hand may have the records of a restored snapshot. They do not count.
         let records = if has_tokens {
@@ -186,21 +189,21 @@ impl StatusService {
             has_tokens,
             ..Default::default()
         };
-        members::judge(ctx, &records, &processes, asked_members, &mut status);
-        hosts::judge(&records, &self.hosts, &processes, &mut status);
+        members::add_member_statuses(ctx, &records, &processes, probed_members, &mut status);
+        hosts::add_host_statuses(&records, &self.hosts, &processes, &mut status);
         let all_hosts = None;
         status
             .findings
-            .extend(hosts::faults(&state, &processes, all_hosts));
+            .extend(hosts::find_host_faults(&state, &processes, all_hosts));
 
-        let mut faults = alarms(&state, &members);
+        let mut faults = alarm_faults(&state, &members);
         faults.extend(ca_fault(&records, &status));
-        faults.extend(outdated_tokens(&records));
+        faults.extend(outdated_tokens_fault(&records));
         faults.extend(
             records
                 .tokens
                 .iter()
-                .filter_map(|(id, token)| expiring_token(id, token)),
+                .filter_map(|(id, token)| expiring_token_fault(id, token)),
         );
         status
             .findings
@@ -209,9 +212,9 @@ impl StatusService {
         if let Some(message) = ctx.secrets.unsaved_warning(&state) {
             status
                 .findings
-                .push(probe::finding(RecoveryKeyUnsaved, message, ""));
+                .push(probe::finding_with_code(RecoveryKeyUnsaved, message, ""));
         }
-        if let Some(message) = ctx.secrets.rotation_warning(&state) {
+        if let Some(message) = ctx.secrets.unfinished_rotation_warning(&state) {
             status
                 .findings
                 .push(Topic::Secrets.warning(message, "see docs/env/secrets.md"));
@@ -230,7 +233,9 @@ impl StatusService {
 impl Collector for StatusService {
     fn collect(&self, samples: &mut Samples) {
         self.scraped.notify_one();
-        let findings = self.judge(probe::own_report(&self.ctx, &self.mirror)).findings;
+        let findings = self
+            .build_status(probe::own_report(&self.ctx, &self.mirror))
+            .findings;
         for topic in Topic::ALL {
             // The most urgent findings come first.
             let is_about_topic =
@@ -245,17 +250,20 @@ impl Collector for StatusService {
     }
 }
 
-async fn ask_member(ctx: &Context, member: &MemberInfo) -> MemberAnswer {
-    let (mut port_fault, report) =
-        join(client_port::check(ctx, member), probe::ask_other(ctx, member.id)).await;
+async fn probe_member(ctx: &Context, member: &MemberInfo) -> ProbeResult {
+    let (mut port_fault, report) = join(
+        client_port::check_client_port(ctx, member),
+        probe::fetch_remote_report(ctx, member.id),
+    )
+    .await;
     // If the member is silent although its port is open, a wrong clock may be the cause.
     if port_fault.is_none() && report.is_none() {
         port_fault = client_port::check_clock(ctx, member).await;
     }
-    MemberAnswer { report, port_fault }
+    ProbeResult { report, port_fault }
 }
 
-fn alarms<'a>(state: &State, members: &[MemberInfo]) -> Vec<ClusterFault<'a>> {
+fn alarm_faults<'a>(state: &State, members: &[MemberInfo]) -> Vec<ClusterFault<'a>> {
     let mut faults = Vec::new();
     for alarm in state.alarms() {
         let member_id = alarm.member_id;
@@ -286,7 +294,7 @@ fn ca_fault<'a>(records: &JoinRecords, status: &pb::ClusterStatus) -> Option<Clu
 
 /// Finds the reusable join tokens that no longer name a majority of the members. A token contains the addresses of the
 /// members at the time of its creation. A token is reusable if its `max_uses` is `None`.
-fn outdated_tokens(records: &JoinRecords) -> Option<ClusterFault<'_>> {
+fn outdated_tokens_fault(records: &JoinRecords) -> Option<ClusterFault<'_>> {
     let addresses = records.nodes().filter_map(|(_, node)| node.address.as_ref());
     let endpoints = Vec::from_iter(addresses.map(|address| address.endpoint()));
     let is_outdated = |token: &TokenRecord| {
@@ -306,7 +314,7 @@ fn outdated_tokens(records: &JoinRecords) -> Option<ClusterFault<'_>> {
 }
 
 /// Warns of the end of a reusable token, because new machines and CI jobs fail once their token has expired.
-fn expiring_token<'a>(id: &'a str, token: &TokenRecord) -> Option<ClusterFault<'a>> {
+fn expiring_token_fault<'a>(id: &'a str, token: &TokenRecord) -> Option<ClusterFault<'a>> {
     if token.max_uses.is_some() {
         return None;
     }

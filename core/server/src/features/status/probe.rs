@@ -2,8 +2,6 @@
 //!
 //! Both travel as *notices*: messages between members that are neither stored nor repeated. They thus need no leader,
 //! and an idle cluster sends none.
-//!
-//! A report has the member's *findings*, which are messages for the status with their remedies.
 
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -25,14 +23,14 @@ use crate::secrets;
 use crate::supervisor::BackupState;
 
 /// How long a member waits for the answer of another.
-pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A question if `report` is `None`, and otherwise an answer.
 ///
 /// Members also send their lists of application hosts as notices (`hosts/roster.rs`), on the same channel. The high
 /// protobuf tags keep the two apart: each receiver decodes the other's message as an empty one, and ignores it.
 #[derive(Message)]
-struct Notice {
+struct ProbeNotice {
     #[prost(uint64, tag = "100")]
     sender: u64,
     #[prost(message, optional, tag = "101")]
@@ -41,7 +39,7 @@ struct Notice {
 
 /// Returns a finding with a remedy of its own. Its topic and level are those that a client gives to a warning with this
 /// code.
-pub(super) fn finding(code: ErrorCode, message: impl Into<String>, remedy: &str) -> Finding {
+pub(super) fn finding_with_code(code: ErrorCode, message: impl Into<String>, remedy: &str) -> Finding {
     Finding {
         remedy: remedy.to_owned(),
         ..of_warning(Some(code), message.into())
@@ -61,8 +59,8 @@ pub(super) fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
 
     // List the master keys that this member holds. Each is named by its *check*, a value in the store that identifies
     // the key without revealing it.
-    let master_checks = lines(secrets::value(&state, CHECKS_KEY));
-    let held_checks = master_checks.filter(|check| !ctx.secrets.masters(check).is_empty());
+    let master_checks = lines(secrets::key_record_value(&state, CHECKS_KEY));
+    let held_checks = master_checks.filter(|check| !ctx.secrets.matching_master_keys(check).is_empty());
 
     let tls = ctx
         .certificates
@@ -95,7 +93,7 @@ fn backup_findings(backups: &BackupState) -> Vec<Finding> {
         backups
             .problems
             .iter()
-            .map(|problem| finding(BackupProblem, problem, "")),
+            .map(|problem| finding_with_code(BackupProblem, problem, "")),
     );
     if backups.is_enabled && !backups.has_hook {
         let remedy = Machine::this().copy_backups();
@@ -118,7 +116,7 @@ fn server_findings(ctx: &Context, mirror: &Mirror, state: &State) -> Vec<Finding
 
     if ctx.is_closed() {
         let message = "it is locked until authentication is enabled";
-        findings.push(finding(AuthDisabled, message, "run `cfgctl auth init`"));
+        findings.push(finding_with_code(AuthDisabled, message, "run `cfgctl auth init`"));
     } else {
         warnings.extend(ctx.config.users_warning(state.auth().is_enabled()));
     }
@@ -134,28 +132,29 @@ fn server_findings(ctx: &Context, mirror: &Mirror, state: &State) -> Vec<Finding
     }
     findings.extend(ctx.split_finding());
     if let Some(message) = ctx.secrets.locked_warning(state) {
-        findings.push(finding(SecretsLocked, message, ""));
+        findings.push(finding_with_code(SecretsLocked, message, ""));
     }
     findings
 }
 
 /// Encodes an answer, or a question if `report` is `None`.
-fn notice(ctx: &Context, report: Option<pb::MemberReport>) -> bytes::Bytes {
+fn encode_notice(ctx: &Context, report: Option<pb::MemberReport>) -> bytes::Bytes {
     let sender = ctx.member_id;
-    Notice { sender, report }.encode_to_vec().into()
+    ProbeNotice { sender, report }.encode_to_vec().into()
 }
 
 /// Answers the questions of the other members. It never returns.
-pub(super) async fn respond(ctx: Arc<Context>, mirror: Mirror) {
+pub(super) async fn answer_probes(ctx: Arc<Context>, mirror: Mirror) {
     let mut notices = ctx.member.notices().subscribe();
     loop {
         // Ignore skipped or undecodable notices, and answers.
-        let Ok(Ok(Notice { sender, report: None })) = notices.recv().await.map(Notice::decode) else {
+        let Ok(Ok(ProbeNotice { sender, report: None })) = notices.recv().await.map(ProbeNotice::decode)
+        else {
             continue;
         };
         // Ignore a sender that is no member. A list of hosts decodes as a question from the sender 0.
         if ctx.member.members().iter().any(|member| member.id == sender) {
-            let answer = notice(&ctx, Some(own_report(&ctx, &mirror)));
+            let answer = encode_notice(&ctx, Some(own_report(&ctx, &mirror)));
             ctx.member.notices().post_to(sender, answer);
         }
     }
@@ -167,25 +166,25 @@ pub(crate) async fn ask(ctx: &Context, mirror: &Mirror, id: u64) -> Option<pb::M
     if id == ctx.member_id {
         return Some(own_report(ctx, mirror));
     }
-    ask_other(ctx, id).await
+    fetch_remote_report(ctx, id).await
 }
 
-/// Like [`ask`], for a member that is not this one.
-pub(crate) async fn ask_other(ctx: &Context, id: u64) -> Option<pb::MemberReport> {
+/// Like [`fetch_report`], for a member that is not this one.
+pub(crate) async fn fetch_remote_report(ctx: &Context, id: u64) -> Option<pb::MemberReport> {
     let mut notices = ctx.member.notices().subscribe();
     let mut is_reached = false;
 
     // A notice can get lost, so the question is repeated until the answer comes.
-    let asking = async {
+    let send_requests = async {
         loop {
-            let sent = ctx.member.notices().post_to(id, notice(ctx, None));
+            let sent = ctx.member.notices().post_to(id, encode_notice(ctx, None));
             is_reached |= sent.await.unwrap_or(false);
-            sleep(PATIENCE / 5).await;
+            sleep(PROBE_TIMEOUT / 5).await;
         }
     };
     let answer = async {
         loop {
-            if let Ok(Ok(Notice { sender, report })) = notices.recv().await.map(Notice::decode)
+            if let Ok(Ok(ProbeNotice { sender, report })) = notices.recv().await.map(ProbeNotice::decode)
                 && sender == id
                 && report.is_some()
             {
@@ -194,12 +193,12 @@ pub(crate) async fn ask_other(ctx: &Context, id: u64) -> Option<pb::MemberReport
         }
     };
 
-    // `asking` never ends, so this waits for the answer or the timeout.
+    // `send_requests` never ends, so this waits for the answer or the timeout.
     let report = tokio::select! {
         biased;
         report = answer => report,
-        () = asking => None,
-        () = sleep(PATIENCE) => None,
+        () = send_requests => None,
+        () = sleep(PROBE_TIMEOUT) => None,
     };
     if report.is_none() && is_reached {
         return Some(pb::MemberReport::default());

@@ -19,9 +19,9 @@ use crate::context::Context;
 use crate::features::hosts::ReceivedReport;
 
 /// A report is overdue after two intervals of reports, and one more in which another member passes it on.
-pub(super) const OVERDUE: Duration = REPORT_INTERVAL.saturating_mul(3);
+pub(super) const REPORT_TIMEOUT: Duration = REPORT_INTERVAL.saturating_mul(3);
 /// Two processes must have overlapped by more than this to count as running together.
-const SKEW_MS: u64 = 1_000;
+const MIN_OVERLAP_MS: u64 = 1_000;
 
 /// Identifies a host across restarts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -82,10 +82,10 @@ fn age_ms(entry: &ReceivedReport, now: Instant) -> u64 {
 /// Returns whether two processes ran at the same time, which holds if `old` has reported after `new` started. Both the
 /// member's clock and the hosts' clocks must show that. By the member's clock alone, a delayed report would make a
 /// reboot look like a second machine.
-pub(super) fn overlap(old: &ReceivedReport, new: &ReceivedReport) -> bool {
+pub(super) fn ran_concurrently(old: &ReceivedReport, new: &ReceivedReport) -> bool {
     let now = Instant::now();
     let old_silence_ms = (now - old.received).as_millis() as u64;
-    let by_member_clock = old_silence_ms + SKEW_MS < age_ms(new, now);
+    let by_member_clock = old_silence_ms + MIN_OVERLAP_MS < age_ms(new, now);
 
     let old_reported = old.report.time_unix_ms;
     let new_started = new.report.time_unix_ms.saturating_sub(new.report.uptime_ms);
@@ -96,7 +96,7 @@ pub(super) fn overlap(old: &ReceivedReport, new: &ReceivedReport) -> bool {
 
 /// Returns whether a process has reported recently, and has not signed off.
 pub(super) fn is_reporting(entry: &ReceivedReport) -> bool {
-    !entry.report.stopped && entry.received.elapsed() < OVERDUE
+    !entry.report.stopped && entry.received.elapsed() < REPORT_TIMEOUT
 }
 
 impl<'a> Processes<'a> {
@@ -132,8 +132,10 @@ impl<'a> Processes<'a> {
 
             // A silent process that never ran beside the host's youngest one is also replaced, as after a reboot.
             let younger = by_host.entry(host).or_default();
-            let ended_before_youngest =
-                !is_reporting(entry) && younger.first().is_some_and(|youngest| !overlap(entry, youngest));
+            let ended_before_youngest = !is_reporting(entry)
+                && younger
+                    .first()
+                    .is_some_and(|youngest| !ran_concurrently(entry, youngest));
             if has_restarted || ended_before_youngest {
                 replaced.insert((&entry.user, report.instance));
                 continue;
@@ -186,7 +188,7 @@ impl<'a> Processes<'a> {
         if !is_reporting(entry) {
             return HostState::Silent;
         }
-        if Duration::from_millis(entry.report.mirror_age_ms) >= OVERDUE {
+        if Duration::from_millis(entry.report.mirror_age_ms) >= REPORT_TIMEOUT {
             return HostState::Behind;
         }
         match self.lag(entry) {

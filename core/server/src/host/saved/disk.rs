@@ -1,13 +1,13 @@
 //! Writes and removes the saved copies of environments, from which sites start while the server is down.
 //!
-//! A thread of its own gets each [`Picture`] of the mirrors, and updates the files. Usually a copy just follows its
-//! mirror. A copy is kept if the mirror has older data or none, as after a power cut or the loss of the store, because
-//! the sites would otherwise lose their last values. A copy is removed when its readers lose their rights. [`fate_of`]
-//! makes these decisions.
+//! A thread of its own gets each [`HostSnapshot`] of the mirrors, and updates the files. Usually a copy just follows
+//! its mirror. A copy is kept if the mirror has older data or none, as after a power cut or the loss of the store,
+//! because the sites would otherwise lose their last values. A copy is removed when its readers lose their rights.
+//! [`choose_copy_action`] makes these decisions.
 //!
 //! A *site* is a directory of PHP scripts that gets its variables from an *environment*. It reads them from a *mirror*,
-//! a copy of the store in shared memory. A *picture* is a snapshot of those environments in all mirrors. Each mirror
-//! has a folder with one file for each environment, and the folder admits the same readers as the mirror.
+//! a copy of the store in shared memory. Each mirror has a folder with one file for each environment, and the folder
+//! admits the same readers as the mirror.
 //!
 //! A copy *stands in* for the store if programs are to prefer it even to a current mirror. Its values are *displaced*
 //! when a restore replaces them; see [`super::displaced`].
@@ -25,84 +25,88 @@ use cfgstore_link_fallback::{Displaced, Lack, Readers, SavedEnvironment, SavedFo
 use tokio::runtime::Builder;
 use tokio::sync::watch;
 
-use super::displaced::Replacement;
-use super::{MirrorContent, MirrorPicture, PRIVATE, Picture, SourceOfRights};
+use super::displaced::CopyReplacement;
+use super::{EnvironmentState, HostSnapshot, MirrorSnapshot, OWNER_ONLY, SourceOfRights};
 use crate::host::layout::MirrorLayout;
 
-/// The files are read again after this many pictures, so that a damaged or deleted one is replaced.
-const PICTURES_BETWEEN_READS: u32 = 10;
+/// The files are read again after this many snapshots, so that a damaged or deleted one is replaced.
+const SNAPSHOTS_BETWEEN_READS: u32 = 10;
 
 /// The handle of the thread that writes the copies.
-pub(super) struct Saver {
+pub(super) struct CopyWriter {
     layout: Arc<MirrorLayout>,
-    /// The thread starts with the first picture, because a host without links needs none.
-    running: Option<(watch::Sender<Picture>, JoinHandle<()>)>,
+    /// The thread starts with the first snapshot, because a host without links needs none.
+    running: Option<(watch::Sender<HostSnapshot>, JoinHandle<()>)>,
 }
 
-impl Saver {
-    pub fn new(layout: &Arc<MirrorLayout>) -> Saver {
-        Saver {
+impl CopyWriter {
+    pub fn new(layout: &Arc<MirrorLayout>) -> CopyWriter {
+        CopyWriter {
             layout: layout.clone(),
             running: None,
         }
     }
 
-    /// Passes a picture to the thread. If the disk is slow, the thread skips to the latest picture. It never skips the
-    /// first, which may be the only one that shows an empty store at revision 1; see [`fate_of`].
-    pub fn send(&mut self, picture: Picture) {
-        if let Some((pictures, _)) = &self.running {
-            pictures.send_replace(picture);
-        } else if let Err(error) = self.start(picture) {
-            note_result(&self.layout, Err(error));
+    /// Passes a snapshot to the thread. If the disk is slow, the thread skips to the latest snapshot. It never skips
+    /// the first, which may be the only one that shows an empty store at revision 1; see [`choose_copy_action`].
+    pub fn send(&mut self, snapshot: HostSnapshot) {
+        if let Some((snapshots, _)) = &self.running {
+            snapshots.send_replace(snapshot);
+        } else if let Err(error) = self.start(snapshot) {
+            record_save_result(&self.layout, Err(error));
         }
     }
 
-    fn start(&mut self, first: Picture) -> io::Result<()> {
-        let (sender, pictures) = watch::channel(first.clone());
+    fn start(&mut self, first: HostSnapshot) -> io::Result<()> {
+        let (sender, snapshots) = watch::channel(first.clone());
         let layout = self.layout.clone();
         let thread = std::thread::Builder::new()
             .name("cfgstore-saver".to_owned())
-            .spawn(move || save_pictures(&layout, first, pictures))?;
+            .spawn(move || run_writer_thread(&layout, first, snapshots))?;
         self.running = Some((sender, thread));
         Ok(())
     }
 
     pub fn close(self) {
-        if let Some((pictures, thread)) = self.running {
-            drop(pictures);
+        if let Some((snapshots, thread)) = self.running {
+            drop(snapshots);
             let _ = thread.join();
         }
     }
 }
 
-/// The body of the thread. It ends when no more pictures can come, or when the data directory is no longer this
+/// The body of the thread. It ends when no more snapshots can come, or when the data directory is no longer this
 /// server's.
-fn save_pictures(layout: &MirrorLayout, first: Picture, mut pictures: watch::Receiver<Picture>) {
+fn run_writer_thread(
+    layout: &MirrorLayout,
+    first: HostSnapshot,
+    mut snapshots: watch::Receiver<HostSnapshot>,
+) {
     let runtime = Builder::new_current_thread()
         .build()
         .expect("a runtime without drivers needs no resources");
     let later = std::iter::from_fn(|| {
-        runtime.block_on(pictures.changed()).ok()?;
-        Some(pictures.borrow_and_update().clone())
+        runtime.block_on(snapshots.changed()).ok()?;
+        Some(snapshots.borrow_and_update().clone())
     });
 
-    let mut disk = Disk::default();
-    for picture in [first].into_iter().chain(later) {
+    let mut disk = DiskCache::default();
+    for snapshot in [first].into_iter().chain(later) {
         if layout.lock.is_displaced() {
             break;
         }
-        note_result(layout, disk.follow(layout, &picture));
+        record_save_result(layout, disk.sync_with(layout, &snapshot));
         *layout.usage.displaced.lock().ignore_poison() = disk.displaced();
         // `admits_all_users` is set only in a container. That starts from a saved copy of the whole mirror, so these
         // copies do not matter for its status.
         if !layout.group.admits_all_users {
-            *layout.usage.saved.lock().ignore_poison() = disk.digests();
+            *layout.usage.saved_digests.lock().ignore_poison() = disk.digests();
         }
     }
 }
 
 /// Notes for the host's report whether saving fails, and logs the first failure in a row.
-fn note_result(layout: &MirrorLayout, result: io::Result<()>) {
+fn record_save_result(layout: &MirrorLayout, result: io::Result<()>) {
     let was_failing = layout.fails_to_save_copies.swap(result.is_err(), Relaxed);
     if let Err(error) = result
         && !was_failing
@@ -117,7 +121,7 @@ fn note_result(layout: &MirrorLayout, result: io::Result<()>) {
 struct FirstError(Option<io::Error>);
 
 impl FirstError {
-    fn note(&mut self, result: io::Result<()>) {
+    fn record(&mut self, result: io::Result<()>) {
         if self.0.is_none() {
             self.0 = result.err();
         }
@@ -128,16 +132,16 @@ impl FirstError {
     }
 }
 
-/// A cache of the files' contents, so that they need not be read for each picture.
+/// A cache of the files' contents, so that they need not be read for each snapshot.
 #[derive(Default)]
-struct Disk {
-    folders: BTreeMap<SavedFolder, KnownFolder>,
-    pictures_since_read: u32,
+struct DiskCache {
+    folders: BTreeMap<SavedFolder, FolderCache>,
+    snapshots_since_read: u32,
 }
 
 /// The cached contents of one mirror's folder.
 #[derive(Default)]
-struct KnownFolder {
+struct FolderCache {
     /// Whom the folder admits. `None` means that this must be set again.
     readers: Option<Readers>,
     /// An environment has `None` if it is known to have no copy, and no entry if its file must be read.
@@ -145,12 +149,12 @@ struct KnownFolder {
     displaced: BTreeMap<Name, Arc<Displaced>>,
 }
 
-/// The working state while one folder is brought in line with one picture.
+/// The working state while one folder is brought in line with one snapshot.
 struct FolderUpdate<'a> {
     paths: &'a HostPaths,
     folder: &'a SavedFolder,
-    mirror: &'a MirrorPicture,
-    picture: &'a Picture,
+    mirror: &'a MirrorSnapshot,
+    snapshot: &'a HostSnapshot,
     /// The environments that had a file when the update began.
     had_file: Vec<Name>,
     /// Whether a copy stays although it differs from the mirror.
@@ -158,11 +162,11 @@ struct FolderUpdate<'a> {
     errors: FirstError,
 }
 
-impl Disk {
+impl DiskCache {
     /// Returns the digests of each environment's copies in all folders.
     fn digests(&self) -> BTreeMap<Name, BTreeSet<u64>> {
         let mut digests = BTreeMap::<_, BTreeSet<_>>::new();
-        for (name, copy) in self.folders.values().flat_map(|known| &known.copies) {
+        for (name, copy) in self.folders.values().flat_map(|cached| &cached.copies) {
             let digest = copy.as_ref().map(|copy| copy.digest);
             digests.entry(name.clone()).or_default().extend(digest);
         }
@@ -171,62 +175,62 @@ impl Disk {
 
     /// Returns the values from before a restore, for the environments in which the store still lacks some.
     fn displaced(&self) -> BTreeMap<Name, Arc<Displaced>> {
-        let all = self.folders.values().flat_map(|known| known.displaced.clone());
+        let all = self.folders.values().flat_map(|cached| cached.displaced.clone());
         all.filter(|(_, displaced)| !displaced.missing.is_empty())
             .collect()
     }
 
-    /// Brings all folders in line with a picture. It goes on after a failure, and returns the first error.
-    fn follow(&mut self, layout: &MirrorLayout, picture: &Picture) -> io::Result<()> {
-        self.pictures_since_read = (self.pictures_since_read + 1) % PICTURES_BETWEEN_READS;
+    /// Brings all folders in line with a snapshot. It goes on after a failure, and returns the first error.
+    fn sync_with(&mut self, layout: &MirrorLayout, snapshot: &HostSnapshot) -> io::Result<()> {
+        self.snapshots_since_read = (self.snapshots_since_read + 1) % SNAPSHOTS_BETWEEN_READS;
         let mut errors = FirstError::default();
 
         // The copies of a mirror that no longer exists are removed.
         self.folders
-            .retain(|folder, _| picture.mirrors.contains_key(folder));
+            .retain(|folder, _| snapshot.mirrors.contains_key(folder));
         for folder in SavedFolder::all(&layout.paths) {
-            if !picture.mirrors.contains_key(&folder) {
-                errors.note(folder.remove_all());
+            if !snapshot.mirrors.contains_key(&folder) {
+                errors.record(folder.remove_all());
             }
         }
 
-        for (folder, mirror) in &picture.mirrors {
+        for (folder, mirror) in &snapshot.mirrors {
             // A mirror that cannot be opened leaves its folder as it is.
             let Some(mirror) = mirror else { continue };
-            let known = self.folders.entry(folder.clone()).or_default();
-            if self.pictures_since_read == 0 {
-                known.copies.clear();
+            let cached = self.folders.entry(folder.clone()).or_default();
+            if self.snapshots_since_read == 0 {
+                cached.copies.clear();
             }
-            errors.note(known.follow(&layout.paths, folder, mirror, picture));
+            errors.record(cached.sync_with(&layout.paths, folder, mirror, snapshot));
 
             // During an outage, a container's entrypoint may replace a file with an exported copy of the environment.
             // So drop the cache, and read the files again.
-            if picture.is_of_container && !picture.is_current {
-                known.copies.clear();
+            if snapshot.is_container && !snapshot.is_current {
+                cached.copies.clear();
             }
         }
         errors.into_result()
     }
 }
 
-impl KnownFolder {
-    fn follow(
+impl FolderCache {
+    fn sync_with(
         &mut self,
         paths: &HostPaths,
         folder: &SavedFolder,
-        mirror: &MirrorPicture,
-        picture: &Picture,
+        mirror: &MirrorSnapshot,
+        snapshot: &HostSnapshot,
     ) -> io::Result<()> {
         // The server's own user may get encryption keys that its group must not see. So a folder that becomes private
         // is closed before its files change, and one that becomes shared is opened only afterwards, below.
-        if mirror.readers == PRIVATE {
-            self.admit(folder, PRIVATE)?;
+        if mirror.readers == OWNER_ONLY {
+            self.set_readers(folder, OWNER_ONLY)?;
         }
         let mut update = FolderUpdate {
             paths,
             folder,
             mirror,
-            picture,
+            snapshot,
             had_file: folder.environments(),
             has_older_copy: false,
             errors: FirstError::default(),
@@ -237,27 +241,27 @@ impl KnownFolder {
         let is_linked = |name: &Name| mirror.environments.contains_key(name);
         self.copies
             .retain(|name, copy| copy.is_some() == update.had_file.contains(name) && is_linked(name));
-        update.errors.note(folder.retain(is_linked));
+        update.errors.record(folder.retain(is_linked));
 
         self.displaced.clear();
         for (name, content) in &mirror.environments {
-            self.follow_environment(&mut update, name, content);
+            self.sync_environment(&mut update, name, content);
         }
 
         // Keep the folder closed while it has an older copy, whose keys the present readers may not be entitled to. The
         // folder of a single user or group (`Readers::Only`) opens anyway, because it has only ever had their keys.
         if !update.has_older_copy || matches!(mirror.readers, Readers::Only(_)) {
-            self.admit(folder, mirror.readers)?;
+            self.set_readers(folder, mirror.readers)?;
         }
         update.errors.into_result()
     }
 
     /// Keeps, replaces or removes the copy of one environment.
-    fn follow_environment(&mut self, update: &mut FolderUpdate<'_>, name: &Name, content: &MirrorContent) {
+    fn sync_environment(&mut self, update: &mut FolderUpdate<'_>, name: &Name, content: &EnvironmentState) {
         let FolderUpdate {
             folder,
             mirror,
-            picture,
+            snapshot,
             ..
         } = *update;
         // An unreadable file counts as no copy.
@@ -268,32 +272,32 @@ impl KnownFolder {
         // file.
         let kept = old
             .as_ref()
-            .and_then(|old| kept_copy(old, content, mirror, picture));
+            .and_then(|old| copy_to_keep(old, content, mirror, snapshot));
         update.has_older_copy |= kept.is_some();
         let wanted = match content {
-            MirrorContent::Present(new) if kept.is_none() => Some(new.clone()),
+            EnvironmentState::Present(new) if kept.is_none() => Some(new.clone()),
             _ => kept,
         };
-        let mut wanted = wanted.map(|copy| with_ancestors(copy, old.as_ref(), picture));
+        let mut wanted = wanted.map(|copy| with_ancestors(copy, old.as_ref(), snapshot));
 
         // If a restore replaces the old copy, its values first move to a file of their own.
-        let replacement = Replacement {
+        let replacement = CopyReplacement {
             folder,
             name,
             old: old.as_deref(),
             wanted: wanted.as_deref(),
             content,
-            picture,
+            snapshot,
         };
-        let displacement = replacement.follow();
-        if let Some(error) = displacement.error {
-            update.errors.note(Err(error));
+        let outcome = replacement.preserve_values();
+        if let Some(error) = outcome.error {
+            update.errors.record(Err(error));
         }
-        if let Some(displaced) = displacement.displaced {
+        if let Some(displaced) = outcome.displaced {
             self.displaced.insert(name.clone(), displaced.into());
         }
-        if displacement.needs_old_copy {
-            wanted = old.as_deref().map(without_standing_in);
+        if outcome.needs_old_copy {
+            wanted = old.as_deref().map(without_preference);
             update.has_older_copy = true;
         }
 
@@ -301,14 +305,14 @@ impl KnownFolder {
         // content is unknown: the file may then only be unreadable for the moment.
         let changed = match wanted {
             Some(new) => self.write_copy(update, name, old, new).map(Some),
-            None if update.had_file.contains(name) && !matches!(content, MirrorContent::Unknown) => {
+            None if update.had_file.contains(name) && !matches!(content, EnvironmentState::Unknown) => {
                 folder.remove_copy(name).map(|()| None)
             }
             None => Ok(None),
         };
         match changed {
             Ok(on_disk) => drop(self.copies.insert(name.clone(), on_disk)),
-            Err(error) => update.errors.note(Err(error)),
+            Err(error) => update.errors.record(Err(error)),
         }
     }
 
@@ -328,7 +332,7 @@ impl KnownFolder {
                 // ones.
                 if let Some((old_keys, new_keys)) = old.keyring().zip(new.keyring()) {
                     let followed = SealedOverrides::follow_keys(update.paths, name, &old_keys, &new_keys);
-                    update.errors.note(followed);
+                    update.errors.record(followed);
                 }
             }
             None => {
@@ -338,8 +342,8 @@ impl KnownFolder {
                 if update.had_file.is_empty() {
                     let opened = folder
                         .create()
-                        .and_then(|()| self.admit(folder, update.mirror.readers));
-                    update.errors.note(opened);
+                        .and_then(|()| self.set_readers(folder, update.mirror.readers));
+                    update.errors.record(opened);
                 }
             }
         }
@@ -348,7 +352,7 @@ impl KnownFolder {
     }
 
     /// Lets exactly these readers into the folder.
-    fn admit(&mut self, folder: &SavedFolder, readers: Readers) -> io::Result<()> {
+    fn set_readers(&mut self, folder: &SavedFolder, readers: Readers) -> io::Result<()> {
         if self.readers != Some(readers) {
             folder.admit(readers)?;
             self.readers = Some(readers);
@@ -362,13 +366,13 @@ impl KnownFolder {
 fn with_ancestors(
     mut copy: Arc<SavedEnvironment>,
     old: Option<&Arc<SavedEnvironment>>,
-    picture: &Picture,
+    snapshot: &HostSnapshot,
 ) -> Arc<SavedEnvironment> {
-    let ancestors = match (&picture.restore, old) {
+    let ancestors = match (&snapshot.restore, old) {
         (Some(restore), _) if restore.cluster_id == copy.cluster_id => {
             restore.backups.iter().map(|backup| backup.cluster_id).collect()
         }
-        // The picture's restore is not about this copy's store, as when an agent hears of a restore before its mirror
+        // The snapshot's restore is not about this copy's store, as when an agent hears of a restore before its mirror
         // shows the restored data. Keep the ancestors that the file has.
         (_, Some(old)) if old.cluster_id == copy.cluster_id => old.ancestors.clone(),
         _ => Vec::new(),
@@ -384,32 +388,32 @@ fn with_ancestors(
 }
 
 /// Returns the same copy, but no longer standing in for the store, so that programs prefer a current mirror.
-fn without_standing_in(copy: &SavedEnvironment) -> Arc<SavedEnvironment> {
+fn without_preference(copy: &SavedEnvironment) -> Arc<SavedEnvironment> {
     let mut unmarked = copy.clone();
     unmarked.stands_in = None;
     Arc::new(unmarked)
 }
 
 /// The decision about a copy that is on disk.
-enum Fate {
+enum CopyAction {
     /// The copy is replaced with the mirror's content, or removed if the mirror has none.
-    FollowsMirror,
-    Stays,
+    FollowMirror,
+    Keep,
     /// The copy stays, and programs prefer it even to a current mirror, because the store lacks something.
-    StandsIn(Lack),
+    KeepAndPrefer(Lack),
 }
 
 /// Returns a copy as it must remain, or `None` if it is to follow its mirror.
-fn kept_copy(
+fn copy_to_keep(
     copy: &Arc<SavedEnvironment>,
-    content: &MirrorContent,
-    mirror: &MirrorPicture,
-    picture: &Picture,
+    content: &EnvironmentState,
+    mirror: &MirrorSnapshot,
+    snapshot: &HostSnapshot,
 ) -> Option<Arc<SavedEnvironment>> {
-    match fate_of(copy, content, mirror, picture) {
-        Fate::FollowsMirror => None,
-        Fate::Stays => Some(copy.clone()),
-        Fate::StandsIn(lack) => {
+    match choose_copy_action(copy, content, mirror, snapshot) {
+        CopyAction::FollowMirror => None,
+        CopyAction::Keep => Some(copy.clone()),
+        CopyAction::KeepAndPrefer(lack) => {
             let mut marked = SavedEnvironment::clone(copy);
             marked.stands_in = Some(lack);
             Some(Arc::new(marked))
@@ -418,40 +422,48 @@ fn kept_copy(
 }
 
 /// Decides whether a copy is better than what its mirror has.
-fn fate_of(
+fn choose_copy_action(
     copy: &SavedEnvironment,
-    content: &MirrorContent,
-    mirror: &MirrorPicture,
-    picture: &Picture,
-) -> Fate {
-    let stays_if = |stays| if stays { Fate::Stays } else { Fate::FollowsMirror };
+    content: &EnvironmentState,
+    mirror: &MirrorSnapshot,
+    snapshot: &HostSnapshot,
+) -> CopyAction {
+    let keep_if = |keep| {
+        if keep {
+            CopyAction::Keep
+        } else {
+            CopyAction::FollowMirror
+        }
+    };
 
     // A host that the cluster refuses keeps nothing.
-    if picture.authority == SourceOfRights::Refusal {
-        return Fate::FollowsMirror;
+    if snapshot.authority == SourceOfRights::Refusal {
+        return CopyAction::FollowMirror;
     }
     // A copy from an earlier store stays until the present store has a usable environment of that name.
     if copy.stands_in == Some(Lack::Environment) {
         let has_arrived =
-            picture.is_current && matches!(content, MirrorContent::Present(new) if new.is_usable());
-        return stays_if(!has_arrived);
+            snapshot.is_current && matches!(content, EnvironmentState::Present(new) if new.is_usable());
+        return keep_if(!has_arrived);
     }
 
     // Only a store that nobody has written to is at revision 1.
-    let is_store_new = picture.is_current && mirror.revision == 1;
-    let is_mirror_newer = picture.is_current || copy.is_reached_by(mirror.cluster_id, mirror.revision);
+    let is_store_new = snapshot.is_current && mirror.revision == 1;
+    let is_mirror_newer = snapshot.is_current || copy.is_reached_by(mirror.cluster_id, mirror.revision);
     match content {
-        MirrorContent::Unknown => Fate::Stays,
+        EnvironmentState::Unknown => CopyAction::Keep,
         // An empty store has probably lost its data, so the sites go on with the copy.
-        MirrorContent::Missing | MirrorContent::Denied if is_store_new => Fate::StandsIn(Lack::Environment),
-        MirrorContent::Locked => Fate::StandsIn(Lack::MasterKey),
-        MirrorContent::Present(_) | MirrorContent::Missing => stays_if(!is_mirror_newer),
+        EnvironmentState::Missing | EnvironmentState::Denied if is_store_new => {
+            CopyAction::KeepAndPrefer(Lack::Environment)
+        }
+        EnvironmentState::Locked => CopyAction::KeepAndPrefer(Lack::MasterKey),
+        EnvironmentState::Present(_) | EnvironmentState::Missing => keep_if(!is_mirror_newer),
         // `Keyless` says that the readers get no encryption keys. A copy that has none reveals nothing to them.
-        MirrorContent::Keyless if copy.keys.is_empty() => Fate::Stays,
+        EnvironmentState::Keyless if copy.keys.is_empty() => CopyAction::Keep,
         // The readers have lost a right, so the copy goes. It stays only if the rights may be outdated: the mirror is
         // older than the copy, and the rights do not come fresh from the members.
-        MirrorContent::Denied | MirrorContent::Keyless => {
-            stays_if(!is_mirror_newer && picture.authority != SourceOfRights::Members)
+        EnvironmentState::Denied | EnvironmentState::Keyless => {
+            keep_if(!is_mirror_newer && snapshot.authority != SourceOfRights::Members)
         }
     }
 }

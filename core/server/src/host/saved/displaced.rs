@@ -6,7 +6,7 @@
 //! values.
 //!
 //! A *saved copy* is a file from which a host's PHP sites get an environment's variables while the server is down. It
-//! normally follows a *mirror*, the host's copy of the store in shared memory, of which a [`Picture`] is a snapshot. A
+//! normally follows a *mirror*, the host's copy of the store in shared memory, as the last [`HostSnapshot`] shows it. A
 //! restore gives the store a new cluster id, and the stores that its backups came from are its *ancestors*.
 
 use std::io::{self, ErrorKind};
@@ -16,7 +16,7 @@ use cfgstore_link_fallback::{Displaced, Lack, SavedEnvironment, SavedFolder};
 use cfgstore_proto::cfgstore::v1::{Restore, RestoredBackup};
 use cfgstore_store::State;
 
-use super::{MirrorContent, Picture, SourceOfRights};
+use super::{EnvironmentState, HostSnapshot, SourceOfRights};
 
 /// Describes the restores from which a store comes, for its hosts. Returns `None` if there was none.
 pub(crate) fn last_restore(state: &State, cluster_id: u64) -> Option<Restore> {
@@ -33,7 +33,7 @@ pub(crate) fn last_restore(state: &State, cluster_id: u64) -> Option<Restore> {
 }
 
 /// The pending replacement or removal of one saved copy.
-pub(super) struct Replacement<'a> {
+pub(super) struct CopyReplacement<'a> {
     pub folder: &'a SavedFolder,
     pub name: &'a Name,
     /// The copy that is on disk.
@@ -41,13 +41,13 @@ pub(super) struct Replacement<'a> {
     /// The copy that is to take its place, or `None` if it is to be removed.
     pub wanted: Option<&'a SavedEnvironment>,
     /// The environment's state in the mirror.
-    pub content: &'a MirrorContent,
-    pub picture: &'a Picture,
+    pub content: &'a EnvironmentState,
+    pub snapshot: &'a HostSnapshot,
 }
 
 /// The displaced values of one environment in one folder.
 #[derive(Default)]
-pub(super) struct Displacement {
+pub(super) struct PreserveOutcome {
     /// The displaced values, or `None` if there are none.
     pub displaced: Option<Displaced>,
     pub error: Option<io::Error>,
@@ -55,58 +55,63 @@ pub(super) struct Displacement {
     pub needs_old_copy: bool,
 }
 
-impl Replacement<'_> {
+impl CopyReplacement<'_> {
     /// Creates, updates or removes the file of displaced values. This comes before the copy changes, so that a crash
     /// neither loses values nor misses a revocation.
-    pub fn follow(&self) -> Displacement {
-        let endangered = self.old.filter(|old| self.loses_values_of(old));
+    pub fn preserve_values(&self) -> PreserveOutcome {
+        let at_risk = self.old.filter(|old| self.loses_values_of(old));
         // After an error, the displaced values are unknown. Assume that they include secrets, which is the stricter
         // case.
         let has_secrets = true;
-        self.try_follow(endangered).unwrap_or_else(|error| Displacement {
-            displaced: None,
-            error: Some(error),
-            needs_old_copy: endangered.is_some() && !self.must_discard(has_secrets),
-        })
+        self.try_preserve_values(at_risk)
+            .unwrap_or_else(|error| PreserveOutcome {
+                displaced: None,
+                error: Some(error),
+                needs_old_copy: at_risk.is_some() && !self.must_discard(has_secrets),
+            })
     }
 
-    /// Does the work of [`Replacement::follow`]. `endangered` is the old copy if this replacement would lose its
-    /// values.
-    fn try_follow(&self, endangered: Option<&SavedEnvironment>) -> io::Result<Displacement> {
+    /// Does the work of [`CopyReplacement::preserve_values`]. `at_risk` is the old copy if this replacement would lose
+    /// its values.
+    fn try_preserve_values(&self, at_risk: Option<&SavedEnvironment>) -> io::Result<PreserveOutcome> {
         let earlier = self.read_unexpired()?;
-        let newly_displaced = match endangered {
-            Some(old) => self.displace(old, earlier.as_ref())?,
+        let newly_displaced = match at_risk {
+            Some(old) => self.merge_displaced_values(old, earlier.as_ref())?,
             None => None,
         };
         let is_new = newly_displaced.is_some();
         let Some(mut displaced) = newly_displaced.or(earlier) else {
-            return Ok(Displacement::default());
+            return Ok(PreserveOutcome::default());
         };
         if self.must_discard(displaced.has_secrets()) {
             self.folder.remove_displaced(self.name)?;
-            return Ok(Displacement::default());
+            return Ok(PreserveOutcome::default());
         }
 
-        let has_changed = self.note_arrivals(&mut displaced);
-        let mut displacement = Displacement::default();
+        let has_changed = self.remove_recovered_from_missing(&mut displaced);
+        let mut outcome = PreserveOutcome::default();
         if is_new {
             let written = self.folder.write_displaced(self.name, &displaced);
             // If the write has failed, keep the old copy only while it has values that the store lacks. Otherwise it is
             // more important that a reboot finds the store's newer values.
-            displacement.needs_old_copy = written.is_err() && !displaced.missing.is_empty();
-            displacement.error = written.err();
+            outcome.needs_old_copy = written.is_err() && !displaced.missing.is_empty();
+            outcome.error = written.err();
         } else if has_changed {
-            // A failure does no harm: the file still has all values, and the next picture repeats this.
+            // A failure does no harm: the file still has all values, and the next snapshot repeats this.
             let _ = self.folder.write_displaced(self.name, &displaced);
         }
-        displacement.displaced = Some(displaced);
-        Ok(displacement)
+        outcome.displaced = Some(displaced);
+        Ok(outcome)
     }
 
     /// Merges the old copy with the values from an `earlier` restore. Returns `None` if the store has all of them.
-    fn displace(&self, old: &SavedEnvironment, earlier: Option<&Displaced>) -> io::Result<Option<Displaced>> {
+    fn merge_displaced_values(
+        &self,
+        old: &SavedEnvironment,
+        earlier: Option<&Displaced>,
+    ) -> io::Result<Option<Displaced>> {
         let mut displaced = Displaced::of(self.name, old, earlier).map_err(io::Error::other)?;
-        // `note_equal` takes the variables whose values the restored store also has off the list `missing`.
+        // A variable that has the same value in the restored store is not `missing`.
         if let Some(restored_copy) = self.restored_copy() {
             displaced.note_equal(self.name, restored_copy);
         }
@@ -134,7 +139,7 @@ impl Replacement<'_> {
 
     /// Takes those variables off the list `missing` that have their displaced value again, or that somebody has written
     /// since the restore. Returns whether the list has become shorter.
-    fn note_arrivals(&self, displaced: &mut Displaced) -> bool {
+    fn remove_recovered_from_missing(&self, displaced: &mut Displaced) -> bool {
         let before = displaced.missing.len();
         if let Some(restored_copy) = self.restored_copy() {
             displaced.note_equal(self.name, restored_copy);
@@ -146,7 +151,7 @@ impl Replacement<'_> {
     }
 
     fn restore(&self) -> Option<&Restore> {
-        self.picture.restore.as_ref()
+        self.snapshot.restore.as_ref()
     }
 
     fn is_from_before_restore(&self, copy: &SavedEnvironment) -> bool {
@@ -159,7 +164,7 @@ impl Replacement<'_> {
     fn is_related(&self, copy: &SavedEnvironment) -> bool {
         // A container has a separate folder for each join token, so all copies in it come from one cluster. The test
         // below would not work there, because an exported copy names no ancestors.
-        if self.picture.is_of_container {
+        if self.snapshot.is_container {
             return true;
         }
 
@@ -181,7 +186,7 @@ impl Replacement<'_> {
     /// Returns the environment as the restored store has it, or `None` until the mirror shows that store.
     fn restored_copy(&self) -> Option<&SavedEnvironment> {
         match self.content {
-            MirrorContent::Present(copy) if self.restore()?.cluster_id == copy.cluster_id => Some(copy),
+            EnvironmentState::Present(copy) if self.restore()?.cluster_id == copy.cluster_id => Some(copy),
             _ => None,
         }
     }
@@ -210,7 +215,7 @@ impl Replacement<'_> {
     fn must_discard(&self, has_secrets: bool) -> bool {
         // A redaction erases old values on purpose, and these may be among them.
         let has_redaction = self.restore().is_some_and(|restore| restore.has_later_redaction);
-        if self.picture.authority == SourceOfRights::Refusal || has_redaction {
+        if self.snapshot.authority == SourceOfRights::Refusal || has_redaction {
             return true;
         }
 
@@ -222,6 +227,6 @@ impl Replacement<'_> {
         // The copy is being removed. Discard if the environment was deleted after the restore, or may no longer be
         // read.
         let is_deleted_since_restore = self.old.is_some_and(|old| !self.is_from_before_restore(old));
-        is_deleted_since_restore || matches!(self.content, MirrorContent::Denied)
+        is_deleted_since_restore || matches!(self.content, EnvironmentState::Denied)
     }
 }

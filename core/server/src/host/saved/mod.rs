@@ -4,9 +4,9 @@
 //! from a *mirror* of the store in shared memory, which a reboot empties. The copies let them work until the server is
 //! back. Each mirror has its own folder of copies, with only what that mirror's readers may see.
 //!
-//! The mirror thread takes a [`Picture`] of the mirrors once a second, and after each change of the rights. Another
-//! thread writes the files ([`disk`]), so that no publish waits for a sync. That thread also preserves the values that
-//! a restore from an older backup would overwrite ([`displaced`]).
+//! The mirror thread takes a [`HostSnapshot`] of the mirrors once a second, and after each change of the rights.
+//! Another thread writes the files ([`disk`]), so that no publish waits for a sync. That thread also preserves the
+//! values that a restore from an older backup would overwrite ([`displaced`]).
 
 mod disk;
 mod displaced;
@@ -23,11 +23,11 @@ use cfgstore_proto::cfgstore::v1::{HostOverride, Restore};
 
 use super::layout::MirrorLayout;
 use super::mirror_writer::MirrorWriter;
-use disk::Saver;
+use disk::CopyWriter;
 pub(crate) use displaced::last_restore;
 
 /// A folder with this mode admits only the server's own user.
-const PRIVATE: Readers = Readers::Mode(0o700);
+const OWNER_ONLY: Readers = Readers::Mode(0o700);
 
 /// The number of environments whose overrides a host's report names.
 const MAX_REPORTED_OVERRIDES: usize = 8;
@@ -36,32 +36,32 @@ const MAX_REPORTED_NAME_BYTES: usize = 256;
 
 /// A snapshot of the linked environments in all mirrors.
 #[derive(Clone)]
-struct Picture {
+struct HostSnapshot {
     /// Each mirror, by the folder of its copies. A mirror that cannot be opened has `None`.
-    mirrors: BTreeMap<SavedFolder, Option<MirrorPicture>>,
+    mirrors: BTreeMap<SavedFolder, Option<MirrorSnapshot>>,
     /// Whether the data is known to be up to date.
     is_current: bool,
     /// Whether the server runs in a container.
-    is_of_container: bool,
+    is_container: bool,
     /// Where the mirrors' rights and keys come from, which decides whether a lost right removes a copy.
     authority: SourceOfRights,
     /// The store's last restore from a backup, if there was one.
     restore: Option<Restore>,
 }
 
-impl Picture {
+impl HostSnapshot {
     /// Returns whether the store could bring back an environment's copy, if that were deleted.
-    fn can_replace(&self, name: &Name) -> bool {
+    fn can_recreate_copy(&self, name: &Name) -> bool {
         let mirrors = self.mirrors.values().flatten();
         let mut contents = mirrors.filter_map(|mirror| mirror.environments.get(name));
         self.is_current
-            && contents.any(|content| matches!(content, MirrorContent::Present(copy) if copy.is_usable()))
+            && contents.any(|content| matches!(content, EnvironmentState::Present(copy) if copy.is_usable()))
     }
 
     /// Returns whether an environment's copy, or its file of displaced values, has values from before the last restore.
     ///
-    /// The order of the two reads matters. The saver writes such values to the second file before it replaces the copy,
-    /// so reading the copy first cannot miss them.
+    /// The order of the two reads matters. The [`CopyWriter`] writes such values to the second file before it replaces
+    /// the copy, so reading the copy first cannot miss them.
     fn may_have_displaced(&self, name: &Name) -> bool {
         let Some(restore) = &self.restore else {
             return false;
@@ -76,18 +76,18 @@ impl Picture {
 
 /// A snapshot of the linked environments in one mirror.
 #[derive(Clone)]
-struct MirrorPicture {
+struct MirrorSnapshot {
     /// Who may read the mirror, and so also its copies.
     readers: Readers,
     cluster_id: u64,
     revision: i64,
     /// This has an entry for every linked environment.
-    environments: BTreeMap<Name, MirrorContent>,
+    environments: BTreeMap<Name, EnvironmentState>,
 }
 
 /// The state of one environment in one mirror.
 #[derive(Clone)]
-enum MirrorContent {
+enum EnvironmentState {
     /// The mirror's rights, keys or values are not known for sure.
     Unknown,
     /// The mirror's readers may not read the environment.
@@ -114,7 +114,7 @@ pub(crate) enum SourceOfRights {
     Refusal,
 }
 
-/// The mirror thread's part of saving the copies. It takes the pictures, and passes them to the [`Saver`].
+/// The mirror thread's part of saving the copies. It takes the snapshots, and passes them to the [`CopyWriter`].
 pub(crate) struct SavedCopies {
     layout: Arc<MirrorLayout>,
     pub authority: SourceOfRights,
@@ -125,9 +125,9 @@ pub(crate) struct SavedCopies {
     /// The environments that had a copy at the start, but that no link names. A PHP pool may still use one through its
     /// setting `cfgstore.environment`, which the server learns only when the pool serves a request. So each such copy
     /// is kept until the store could supply it again.
-    unclaimed: BTreeSet<Name>,
-    last_picture: Option<Picture>,
-    saver: Saver,
+    unlinked: BTreeSet<Name>,
+    last_snapshot: Option<HostSnapshot>,
+    copy_writer: CopyWriter,
 }
 
 impl SavedCopies {
@@ -135,16 +135,16 @@ impl SavedCopies {
         let on_disk = SavedFolder::all_owners(&layout.paths);
         SavedCopies {
             linked: on_disk.clone(),
-            unclaimed: on_disk,
-            saver: Saver::new(layout),
+            unlinked: on_disk,
+            copy_writer: CopyWriter::new(layout),
             layout: layout.clone(),
             authority: SourceOfRights::Files,
             restore: None,
-            last_picture: None,
+            last_snapshot: None,
         }
     }
 
-    /// Takes a picture of the mirrors, and has the copies brought in line with it.
+    /// Takes a snapshot of the mirrors, and has the copies brought in line with it.
     pub fn follow<'a>(
         &mut self,
         mirrors: impl Iterator<Item = (SavedFolder, Option<&'a MirrorWriter>)>,
@@ -152,32 +152,32 @@ impl SavedCopies {
     ) {
         let had_links = !self.linked.is_empty();
         self.update_linked();
-        // A host that has never had a link takes no pictures, and so starts no thread.
-        if !had_links && self.linked.is_empty() && self.last_picture.is_none() {
+        // A host that has never had a link takes no snapshots, and so starts no thread.
+        if !had_links && self.linked.is_empty() && self.last_snapshot.is_none() {
             return;
         }
 
-        let with_picture = |(folder, writer): (SavedFolder, Option<&MirrorWriter>)| {
-            let mirror = writer.map(|writer| self.picture_of(&folder, writer));
+        let with_snapshot = |(folder, writer): (SavedFolder, Option<&MirrorWriter>)| {
+            let mirror = writer.map(|writer| self.snapshot_mirror(&folder, writer));
             (folder, mirror)
         };
-        let picture = Picture {
-            mirrors: mirrors.map(with_picture).collect(),
+        let snapshot = HostSnapshot {
+            mirrors: mirrors.map(with_snapshot).collect(),
             is_current,
-            is_of_container: self.layout.group.admits_all_users,
+            is_container: self.layout.group.admits_all_users,
             authority: self.authority,
             restore: self.restore.clone(),
         };
 
-        // Stop keeping an unclaimed copy once the store could supply it again, unless it has values from before a
+        // Stop keeping an unlinked copy once the store could supply it again, unless it has values from before a
         // restore.
-        self.unclaimed
-            .retain(|name| !picture.can_replace(name) || picture.may_have_displaced(name));
-        self.last_picture = Some(picture.clone());
-        self.saver.send(picture);
+        self.unlinked
+            .retain(|name| !snapshot.can_recreate_copy(name) || snapshot.may_have_displaced(name));
+        self.last_snapshot = Some(snapshot.clone());
+        self.copy_writer.send(snapshot);
     }
 
-    /// Recomputes `linked` from the file of links, the unclaimed copies and the settings of PHP pools.
+    /// Recomputes `linked` from the file of links, the unlinked copies and the settings of PHP pools.
     fn update_linked(&mut self) {
         // An unreadable file unlinks nothing.
         if let Ok(text) = file::read(&self.layout.links_file) {
@@ -186,29 +186,29 @@ impl SavedCopies {
                 .iter()
                 .filter_map(|link| link.environment().parse().ok())
                 .collect();
-            self.unclaimed.retain(|name| !self.linked.contains(name));
+            self.unlinked.retain(|name| !self.linked.contains(name));
         }
-        self.linked.extend(self.unclaimed.iter().cloned());
+        self.linked.extend(self.unlinked.iter().cloned());
 
-        let of_settings = self.layout.usage.of_settings.lock().ignore_poison();
-        self.linked.extend(of_settings.iter().cloned());
+        let pool_environments = self.layout.usage.pool_environments.lock().ignore_poison();
+        self.linked.extend(pool_environments.iter().cloned());
     }
 
-    fn picture_of(&self, folder: &SavedFolder, writer: &MirrorWriter) -> MirrorPicture {
-        let last_picture = self.last_picture.as_ref();
-        let last_mirror = last_picture.and_then(|picture| picture.mirrors.get(folder)?.as_ref());
+    fn snapshot_mirror(&self, folder: &SavedFolder, writer: &MirrorWriter) -> MirrorSnapshot {
+        let last_snapshot = self.last_snapshot.as_ref();
+        let last_mirror = last_snapshot.and_then(|snapshot| snapshot.mirrors.get(folder)?.as_ref());
         let with_content = |name: &Name| {
             let last_content = last_mirror.and_then(|mirror| mirror.environments.get(name));
-            let content = self.content(writer, name, last_content);
-            (name.clone(), content.unwrap_or(MirrorContent::Unknown))
+            let content = self.environment_state(writer, name, last_content);
+            (name.clone(), content.unwrap_or(EnvironmentState::Unknown))
         };
         // Only a container admits all users. Its programs do not read the copies, so those stay private.
         let readers = if self.layout.group.admits_all_users {
-            PRIVATE
+            OWNER_ONLY
         } else {
             writer.readers()
         };
-        MirrorPicture {
+        MirrorSnapshot {
             readers,
             cluster_id: writer.current().map_or(0, |snapshot| snapshot.cluster_id()),
             revision: writer.current().map_or(0, |snapshot| snapshot.revision()),
@@ -217,43 +217,43 @@ impl SavedCopies {
     }
 
     /// Returns the state of an environment in a mirror, or `None` if that is unknown. An unchanged copy is taken from
-    /// `last`, the previous picture's.
-    fn content(
+    /// `last`, the previous snapshot's.
+    fn environment_state(
         &self,
         writer: &MirrorWriter,
         name: &Name,
-        last: Option<&MirrorContent>,
-    ) -> Option<MirrorContent> {
+        last: Option<&EnvironmentState>,
+    ) -> Option<EnvironmentState> {
         let folder = name.folder().into_bytes();
         if self.authority == SourceOfRights::Files {
             return None;
         }
         if !writer.may_show(&folder)? {
-            return Some(MirrorContent::Denied);
+            return Some(EnvironmentState::Denied);
         }
         if writer.locked.iter().any(|locked| locked == name.as_str()) {
-            return Some(MirrorContent::Locked);
+            return Some(EnvironmentState::Locked);
         }
 
         let keys = writer.keys_of(name.as_str())?;
-        // The snapshot counts unless it was loaded from an old file, its updates fail, or it lacks a part of the
+        // The mirror's data counts unless it was loaded from an old file, its updates fail, or it lacks a part of the
         // folder.
         let up_to_date = writer.current().filter(|snapshot| {
             !snapshot.is_restored() && !writer.is_failing() && snapshot.covers_prefix(&folder)
         });
         let Some(snapshot) = up_to_date else {
-            return keys.is_empty().then_some(MirrorContent::Keyless);
+            return keys.is_empty().then_some(EnvironmentState::Keyless);
         };
 
-        if let Some(MirrorContent::Present(copy)) = last {
+        if let Some(EnvironmentState::Present(copy)) = last {
             let digest = digest(snapshot, &folder).ok()?;
             if copy.cluster_id == snapshot.cluster_id() && copy.digest == digest && copy.keys == keys {
                 return last.cloned();
             }
         }
         match SavedEnvironment::of(snapshot, name, keys.to_owned()).ok()? {
-            Some(copy) => Some(MirrorContent::Present(copy.into())),
-            None => Some(MirrorContent::Missing),
+            Some(copy) => Some(EnvironmentState::Present(copy.into())),
+            None => Some(EnvironmentState::Missing),
         }
     }
 
@@ -276,15 +276,15 @@ impl SavedCopies {
         let overridden = SealedOverrides::environments(paths).into_iter();
         let found = Vec::from_iter(overridden.take(MAX_REPORTED_OVERRIDES).map(describe));
 
-        let mut known = self.layout.overrides.lock().ignore_poison();
-        if *known != found {
-            *known = found;
+        let mut cached = self.layout.overrides.lock().ignore_poison();
+        if *cached != found {
+            *cached = found;
             self.layout.news.send_replace(());
         }
     }
 
     /// Waits for the last write.
     pub fn close(self) {
-        self.saver.close();
+        self.copy_writer.close();
     }
 }

@@ -10,9 +10,9 @@ use cfgstore_os::Machine;
 use tonic::Status;
 
 /// Why it is not known whether a host has the stored values.
-pub enum UnknownBecause<'a> {
+pub enum UnknownReason<'a> {
     /// The host with this name belonged to the cluster before a restore, and has not reported since.
-    UnheardSinceRestore { name: &'a str },
+    NoReportSinceRestore { name: &'a str },
     /// The host is expected, but no member has a report of it.
     NoReport,
     /// A container's worker, the long-running program that uses the variables, failed soon after starting with the
@@ -26,12 +26,12 @@ pub enum UnknownBecause<'a> {
     OldHost,
 }
 
-impl UnknownBecause<'_> {
+impl UnknownReason<'_> {
     /// Returns the finding. The arguments of `unknown` are a code for scripts, a message and the next step.
     /// `machine.revive()` is the advice on bringing a host or a container back.
     pub fn into_finding(self, machine: Machine) -> UsageFinding {
         match self {
-            UnknownBecause::UnheardSinceRestore { name } => unknown(
+            UnknownReason::NoReportSinceRestore { name } => unknown(
                 "silent",
                 "the cluster has not heard from it since the restore, so it may still serve its last values"
                     .into(),
@@ -39,27 +39,27 @@ impl UnknownBecause<'_> {
                     "let it join again as in docs/operate/incident.md#recover-a-lost-cluster. If it is gone, run `cfgctl cluster remove {name}`, or add --lost-after 30s"
                 ),
             ),
-            UnknownBecause::NoReport => unknown(
+            UnknownReason::NoReport => unknown(
                 "silent",
                 "no report of the host is known".into(),
                 machine.revive(),
             ),
-            UnknownBecause::WorkerFailed { secs_ago } => unknown(
+            UnknownReason::WorkerFailed { secs_ago } => unknown(
                 "failed_worker",
                 format!("its worker ended {secs_ago}s ago, soon after it had started with the stored values"),
                 "read the container's log, and correct the value. If the cause lay elsewhere and the container is gone, add --lost-after 30s",
             ),
-            UnknownBecause::Stopped { secs_ago } => unknown(
+            UnknownReason::Stopped { secs_ago } => unknown(
                 "silent",
                 format!("its cfgstored stopped {secs_ago}s ago, and its sites keep their last values"),
                 machine.revive(),
             ),
-            UnknownBecause::Silent { secs } => unknown(
+            UnknownReason::Silent { secs } => unknown(
                 "silent",
                 format!("the host has been silent for {secs}s"),
                 machine.revive(),
             ),
-            UnknownBecause::OldHost => unknown(
+            UnknownReason::OldHost => unknown(
                 "old_host",
                 "the host does not report its processes".into(),
                 "upgrade cfgstore there and on all members, unless it has just started",
@@ -70,7 +70,7 @@ impl UnknownBecause<'_> {
 
 /// Returns the error for an unknown environment. `is_restored` says that the store comes from a backup, which may be
 /// older than the environment.
-pub fn no_such_environment(name: &Name, is_restored: bool) -> Status {
+pub fn unknown_environment_error(name: &Name, is_restored: bool) -> Status {
     let after_restore = if is_restored {
         format!(
             ". If a restore has removed it, try `sudo cfgctl env export {name} --before-restore` on a host that had it"
@@ -84,7 +84,7 @@ pub fn no_such_environment(name: &Name, is_restored: bool) -> Status {
 }
 
 /// Warns that some `secrets` have changed since the last `cfgctl env export --outage-copy`.
-pub fn outdated_copy(environment: &Name, secrets: &str) -> UsageFinding {
+pub fn outdated_copy_warning(environment: &Name, secrets: &str) -> UsageFinding {
     let message = format!(
         "the last exported copy is from before the change of {secrets}, so a container that starts from it gets old secrets"
     );

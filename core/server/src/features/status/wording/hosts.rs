@@ -24,7 +24,7 @@ const REMEDY_FOR_KEYS: &str =
 const MAX_HOSTS_IN_COMMAND: usize = 10;
 
 /// Returns the finding about all hosts in one state, or `None` if that state needs no attention.
-pub fn hosts_in_state(state: NodeState, names: Vec<String>, is_restored: bool) -> Option<Finding> {
+pub fn host_state_finding(state: NodeState, names: Vec<String>, is_restored: bool) -> Option<Finding> {
     let what = state.name();
     let count = names.len();
     let names = listed(names);
@@ -51,7 +51,7 @@ pub enum HostFault<'a> {
     /// Several machines report under one host's identity.
     Cloned,
     /// Several machines reported under one identity, and one has gone. The survivor makes the host look healthy.
-    HiddenByClone,
+    MaskedByClone,
     /// PHP has recently failed to decrypt a value.
     FailsToDecrypt,
     /// The host cannot write to its data directory.
@@ -66,12 +66,12 @@ pub enum HostFault<'a> {
     /// A site is linked to an environment with secrets, but its host does not get their keys.
     LinkWithoutKeys { environment: &'a Name },
     /// A site is linked to an environment that does not exist.
-    LinkToNothing { environment: Name },
+    LinkToMissingEnvironment { environment: Name },
 }
 
 impl HostFault<'_> {
     /// Returns the finding about the hosts that have this fault.
-    pub fn on(self, hosts: &[HostKey<'_>]) -> Finding {
+    pub fn into_finding(self, hosts: &[HostKey<'_>]) -> Finding {
         let host_names = listed(hosts.iter().map(|host| host.name.to_owned()));
         let warn =
             |topic: Topic, what: &str, remedy: &str| topic.warning(format!("{what} {host_names}"), remedy);
@@ -81,7 +81,7 @@ impl HostFault<'_> {
                 "cloned machines share the identity of",
                 REMEDY_FOR_CLONE,
             ),
-            HostFault::HiddenByClone => warn(
+            HostFault::MaskedByClone => warn(
                 Topic::Clone,
                 "a machine is gone, but a clone of it still reports as",
                 REMEDY_FOR_CLONE,
@@ -121,7 +121,7 @@ impl HostFault<'_> {
                 );
                 warn(Topic::Secrets, &what, &remedy)
             }
-            HostFault::LinkToNothing { environment } => {
+            HostFault::LinkToMissingEnvironment { environment } => {
                 let message =
                     format!("the environment {environment} does not exist, but is linked on {host_names}");
                 let remedy = format!(

@@ -8,8 +8,8 @@ use cfgstore_replica::MemberInfo;
 use crate::context::Context;
 use crate::features::join::records::Identity;
 
-const START: &str = "start its cfgstored, or check the network";
-const UPGRADE: &str =
+const START_REMEDY: &str = "start its cfgstored, or check the network";
+const UPGRADE_REMEDY: &str =
     "upgrade it if it is older, or read its log and check that it can reach this member's peer port";
 
 /// Why the members together fail, or would fail with the loss of one.
@@ -89,7 +89,7 @@ pub enum MemberFault {
 }
 
 /// The facts about a member on which its remedy depends.
-pub struct MemberSituation<'a> {
+pub struct MemberContext<'a> {
     pub member: &'a MemberInfo,
     pub name: &'a str,
     /// A member has an identity if it has joined with a token.
@@ -100,7 +100,7 @@ pub struct MemberSituation<'a> {
     pub is_majority_reached: bool,
 }
 
-impl MemberSituation<'_> {
+impl MemberContext<'_> {
     pub fn finding(&self, fault: &MemberFault) -> Finding {
         let name = self.name;
         let peer_urls = self.member.peer_urls.join(", ");
@@ -110,7 +110,7 @@ impl MemberSituation<'_> {
                 let finish = if self.identity.is_some() {
                     "repeat `cfgctl join` on it"
                 } else {
-                    START
+                    START_REMEDY
                 };
                 Topic::Member.problem(
                     about("has not finished joining"),
@@ -152,13 +152,15 @@ impl MemberSituation<'_> {
             }
             MemberFault::Down => Topic::Member.problem(
                 about("is down"),
-                &self.with_dns_advice(&self.with_removal_advice(START)),
+                &self.with_dns_advice(&self.with_removal_advice(START_REMEDY)),
             ),
             MemberFault::Stalled { reason } => {
                 Topic::Stall.problem(about(&format!("is stalled: {reason}")), UNSTALL)
             }
             MemberFault::LostLeader => Topic::Stall.problem(about("has lost the leader"), UNSTALL),
-            MemberFault::ReportsNothing => Topic::Member.warning(about("runs, but reports nothing"), UPGRADE),
+            MemberFault::ReportsNothing => {
+                Topic::Member.warning(about("runs, but reports nothing"), UPGRADE_REMEDY)
+            }
             MemberFault::ClientPortClosed { endpoint } => {
                 let what = format!("runs, but its client port {endpoint} is unreachable");
                 Topic::Address.problem(

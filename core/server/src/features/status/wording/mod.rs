@@ -6,6 +6,6 @@ mod hosts;
 mod members;
 
 pub(super) use cluster::{ClusterFault, TokenExpiry};
-pub(super) use environment::{UnknownBecause, no_such_environment, outdated_copy};
-pub(super) use hosts::{HostFault, hosts_in_state};
-pub(super) use members::{MajorityFault, MemberFault, MemberSituation};
+pub(super) use environment::{UnknownReason, outdated_copy_warning, unknown_environment_error};
+pub(super) use hosts::{HostFault, host_state_finding};
+pub(super) use members::{MajorityFault, MemberContext, MemberFault};
