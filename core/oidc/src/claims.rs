@@ -49,9 +49,9 @@ impl Claims {
         // Of the standard claims, only the subject and a verified address can serve as a group. An address that the
         // provider calls unverified gives no group.
         let groups = match (groups_claim, all["email_verified"].as_bool()) {
-            ("sub", _) | ("email", Some(true)) => texts(&all[groups_claim]),
+            ("sub", _) | ("email", Some(true)) => strings_of_claim(&all[groups_claim]),
             ("email", Some(false)) => Some(Vec::new()),
-            _ => groups_at(&other.by_name, groups_claim),
+            _ => find_groups(&other.by_name, groups_claim),
         };
 
         // A provider signals an overage in one of two ways: `_claim_names` says that the groups must be fetched from
@@ -70,27 +70,27 @@ impl Claims {
 ///
 /// A final `*` selects the names of an object's members: `roles.*` finds `admin` in `{"roles": {"admin": {}}}`. A
 /// claim's name may contain dots itself, as `https://example.com/groups` does, so the longest name is tried first.
-fn groups_at(claims: &Map<String, Value>, path: &str) -> Option<Vec<String>> {
+fn find_groups(claims: &Map<String, Value>, path: &str) -> Option<Vec<String>> {
     if let Some(claim) = claims.get(path) {
-        return texts(claim);
+        return strings_of_claim(claim);
     }
     path.rmatch_indices('.').find_map(|(dot, _)| {
         let inner = claims.get(&path[..dot])?.as_object()?;
         match &path[dot + 1..] {
             "*" => Some(inner.keys().cloned().collect()),
-            rest => groups_at(inner, rest),
+            rest => find_groups(inner, rest),
         }
     })
 }
 
 /// Returns the strings in a claim, or `None` if the claim is missing.
-fn texts(claim: &Value) -> Option<Vec<String>> {
+fn strings_of_claim(claim: &Value) -> Option<Vec<String>> {
     let items = match claim {
         Value::Null => return None,
         Value::Array(items) => items.as_slice(),
         // Some providers send a single group without a list.
         single => std::slice::from_ref(single),
     };
-    let texts = items.iter().filter_map(Value::as_str);
-    Some(texts.map(str::to_owned).collect())
+    let strings = items.iter().filter_map(Value::as_str);
+    Some(strings.map(str::to_owned).collect())
 }

@@ -24,11 +24,11 @@ pub enum Error {
 }
 
 /// Describes an error together with its chain of sources, because `openidconnect` puts the details there.
-pub(crate) fn cause(error: &dyn std::error::Error) -> String {
+pub(crate) fn describe_error(error: &dyn std::error::Error) -> String {
     let texts = std::iter::successors(Some(error), |error| error.source()).map(ToString::to_string);
-    shortened(&Vec::from_iter(texts).join(": "))
+    truncate_cause(&Vec::from_iter(texts).join(": "))
 }
 
-pub(crate) fn shortened(text: &str) -> String {
+pub(crate) fn truncate_cause(text: &str) -> String {
     text.chars().take(MAX_CAUSE_CHARS).collect()
 }

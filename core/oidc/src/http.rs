@@ -36,18 +36,18 @@ pub fn protected_url(text: &str) -> Result<Url, String> {
 
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct HttpFailure(String);
+pub(crate) struct HttpError(String);
 
 /// Makes one connection for each request, with these settings for TLS.
-pub(crate) struct Http(pub Connector);
+pub(crate) struct HttpClient(pub Connector);
 
-impl<'a> AsyncHttpClient<'a> for Http {
-    type Error = HttpFailure;
-    type Future = Pin<Box<dyn Future<Output = Result<HttpResponse, HttpFailure>> + Send + 'a>>;
+impl<'a> AsyncHttpClient<'a> for HttpClient {
+    type Error = HttpError;
+    type Future = Pin<Box<dyn Future<Output = Result<HttpResponse, HttpError>> + Send + 'a>>;
 
     fn call(&'a self, request: HttpRequest) -> Self::Future {
         Box::pin(async move {
-            let url = protected_url(&request.uri().to_string()).map_err(HttpFailure)?;
+            let url = protected_url(&request.uri().to_string()).map_err(HttpError)?;
             let cause = match tokio::time::timeout(TIMEOUT, self.send(&url, request)).await {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(error)) if error.is::<LengthLimitError>() => {
@@ -56,7 +56,7 @@ impl<'a> AsyncHttpClient<'a> for Http {
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => format!("no response within {TIMEOUT:?}"),
             };
-            Err(HttpFailure(format!("{url}: {cause}")))
+            Err(HttpError(format!("{url}: {cause}")))
         })
     }
 }
@@ -64,11 +64,11 @@ impl<'a> AsyncHttpClient<'a> for Http {
 /// The HTTP client for the token endpoint. It reduces a successful response to the two tokens that a login uses. The
 /// library would otherwise refuse the whole response if an unused field has the wrong type, such as `"expires_in":
 /// "3600"` instead of a number.
-pub(crate) struct OnlyTokens<'h>(pub &'h Http);
+pub(crate) struct TokenEndpointClient<'h>(pub &'h HttpClient);
 
-impl<'a> AsyncHttpClient<'a> for OnlyTokens<'_> {
-    type Error = HttpFailure;
-    type Future = Pin<Box<dyn Future<Output = Result<HttpResponse, HttpFailure>> + Send + 'a>>;
+impl<'a> AsyncHttpClient<'a> for TokenEndpointClient<'_> {
+    type Error = HttpError;
+    type Future = Pin<Box<dyn Future<Output = Result<HttpResponse, HttpError>> + Send + 'a>>;
 
     fn call(&'a self, request: HttpRequest) -> Self::Future {
         let response = self.0.call(request);
@@ -89,7 +89,7 @@ impl<'a> AsyncHttpClient<'a> for OnlyTokens<'_> {
     }
 }
 
-impl Http {
+impl HttpClient {
     /// Sends one request over a new connection, and reads at most [`MAX_RESPONSE_BYTES`] of the response's body.
     async fn send(
         &self,

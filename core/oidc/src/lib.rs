@@ -7,7 +7,7 @@
 //! `client_secret_basic`, or as `client_secret_post` if the provider does not offer that.
 //!
 //! The person's name is the claim `name`, or else `preferred_username` or `email`. The server keeps at most 64 letters,
-//! marks, digits, spaces and `@.-_+'` of it, and writes it to the audit log as `local_user`.
+//! marks, digits, spaces and a few signs such as `@.-_+'` of it, and writes it to the audit log as `local_user`.
 //!
 //! The server's `features/sign_on.rs` makes the user and the token.
 
@@ -24,4 +24,4 @@ mod provider;
 pub use claims::Identity;
 pub use error::Error;
 pub use http::protected_url;
-pub use provider::{Callback, Provider, Settings, Started};
+pub use provider::{Callback, Provider, Settings, StartedLogin};

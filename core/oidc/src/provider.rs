@@ -4,8 +4,7 @@
 //! which [`Provider::finish`] exchanges for an ID token with the person's name and groups. *UserInfo* is an endpoint of
 //! the provider that can supply the claims which the token lacks.
 //!
-//! The login is for cfgstore's web console. The provider's *metadata*, its endpoints and signing keys, is cached: the
-//! last argument of `discovery.get` is the maximum age of the cached copy.
+//! The login is for cfgstore's web console. The provider's *metadata* has its endpoints and signing keys.
 
 use std::time::Duration;
 
@@ -23,15 +22,15 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use crate::claims::{Claims, Identity, OtherClaims};
-use crate::discovery::{Discovery, PAUSE};
-use crate::error::{Error, cause, shortened};
-use crate::http::{Http, OnlyTokens, protected_url};
+use crate::discovery::{MIN_LOAD_INTERVAL, MetadataCache};
+use crate::error::{Error, describe_error, truncate_cause};
+use crate::http::{HttpClient, TokenEndpointClient, protected_url};
 use crate::id_token::{self, IdToken};
 
 /// The maximum age of the cached signing keys. A key that the provider has withdrawn is accepted for at most this time.
 const MAX_KEY_AGE: Duration = Duration::from_secs(60);
 /// At most this many logins are finished at the same time. Further ones are refused.
-const MAX_EXCHANGES: usize = 32;
+const MAX_CONCURRENT_LOGINS: usize = 32;
 
 /// The library's client. The type parameters say which of the provider's endpoints it knows.
 type Client = CoreClient<
@@ -65,7 +64,7 @@ pub struct Settings {
 
 /// A login that has begun. It is sent to the browser, which keeps the secrets until it returns from the provider.
 #[derive(Serialize)]
-pub struct Started {
+pub struct StartedLogin {
     /// The provider's page, to which the browser goes.
     url: String,
     redirect_url: String,
@@ -77,7 +76,7 @@ pub struct Started {
     verifier: String,
 }
 
-/// The provider's code, with the secrets that the browser has kept from [`Started`].
+/// The provider's code, with the secrets that the browser has kept from [`StartedLogin`].
 #[derive(Deserialize)]
 pub struct Callback {
     /// The authorization code, which can be exchanged only once.
@@ -94,10 +93,9 @@ pub struct Provider {
     scopes: Vec<Scope>,
     groups_claim: String,
     trusted_audiences: Vec<String>,
-    http: Http,
-    discovery: Discovery,
-    /// Limits the concurrent calls of [`Provider::finish`].
-    exchanges: Semaphore,
+    http: HttpClient,
+    metadata_cache: MetadataCache,
+    login_permits: Semaphore,
 }
 
 impl Provider {
@@ -111,9 +109,9 @@ impl Provider {
             scopes: scopes.map(Scope::new).collect(),
             groups_claim: settings.groups_claim,
             trusted_audiences: settings.trusted_audiences,
-            http: Http(settings.tls),
-            discovery: Discovery::new(IssuerUrl::new(settings.issuer)?),
-            exchanges: Semaphore::new(MAX_EXCHANGES),
+            http: HttpClient(settings.tls),
+            metadata_cache: MetadataCache::new(IssuerUrl::new(settings.issuer)?),
+            login_permits: Semaphore::new(MAX_CONCURRENT_LOGINS),
         })
     }
 
@@ -124,21 +122,21 @@ impl Provider {
 
     /// Begins a login. It contacts the provider first, so that an outage yields our error message instead of a
     /// browser's error page.
-    pub async fn start(&self) -> Result<Started, Error> {
-        let metadata = self.discovery.get(&self.http, PAUSE).await?;
+    pub async fn start(&self) -> Result<StartedLogin, Error> {
+        let metadata = self.metadata_cache.get(&self.http, MIN_LOAD_INTERVAL).await?;
         // The person will type a password into that page, so it must use TLS or stay on this machine.
         protected_url(metadata.authorization_endpoint())
-            .map_err(|cause| Error::Unavailable(shortened(&cause)))?;
+            .map_err(|cause| Error::Unavailable(truncate_cause(&cause)))?;
 
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let flow = CoreAuthenticationFlow::AuthorizationCode;
         let (url, state, nonce) = self
-            .client(&metadata)
+            .build_client(&metadata)
             .authorize_url(flow, CsrfToken::new_random, Nonce::new_random)
             .add_scopes(self.scopes.clone())
             .set_pkce_challenge(challenge)
             .url();
-        Ok(Started {
+        Ok(StartedLogin {
             url: url.into(),
             redirect_url: self.redirect_url.to_string(),
             state: state.into_secret(),
@@ -149,17 +147,19 @@ impl Provider {
 
     /// Exchanges the code for an ID token, and checks that. UserInfo supplies only what the token lacks.
     pub async fn finish(&self, callback: Callback) -> Result<Identity, Error> {
-        let busy = |_| Error::Unavailable(format!("{MAX_EXCHANGES} logins are waiting for it"));
-        let _permit = self.exchanges.try_acquire().map_err(busy)?;
-        let metadata = self.discovery.get(&self.http, MAX_KEY_AGE).await?;
-        let (token, access_token) = self.exchange(&metadata, callback.code, callback.verifier).await?;
-        let claims = self.verify(&token, &metadata, &callback.nonce).await?;
-        self.identify(&claims, access_token).await
+        let busy = |_| Error::Unavailable(format!("{MAX_CONCURRENT_LOGINS} logins are waiting for it"));
+        let _permit = self.login_permits.try_acquire().map_err(busy)?;
+        let metadata = self.metadata_cache.get(&self.http, MAX_KEY_AGE).await?;
+        let (token, access_token) = self
+            .exchange_code(&metadata, callback.code, callback.verifier)
+            .await?;
+        let claims = self.verify_id_token(&token, &metadata, &callback.nonce).await?;
+        self.read_identity(&claims, access_token).await
     }
 
     /// Checks an ID token, and returns its claims. After a bad signature, it loads the provider's keys again and
     /// retries once.
-    async fn verify(
+    async fn verify_id_token(
         &self,
         token: &IdToken,
         metadata: &CoreProviderMetadata,
@@ -171,14 +171,14 @@ impl Provider {
         let verified = match verify_with(metadata) {
             // The provider may have rotated its signing key, and may even have reused the old key's id.
             Err(ClaimsVerificationError::SignatureVerification(_)) => {
-                let fresh_metadata = self.discovery.get(&self.http, Duration::ZERO).await?;
+                let fresh_metadata = self.metadata_cache.get(&self.http, Duration::ZERO).await?;
                 verify_with(&fresh_metadata)
             }
             verified => verified,
         };
 
         verified.map_err(|error| {
-            let cause = cause(&error);
+            let cause = describe_error(&error);
             Error::InvalidToken(match error {
                 ClaimsVerificationError::InvalidAudience(_) => {
                     format!("{cause} (see --oidc-client-id and --oidc-trusted-audience)")
@@ -189,38 +189,42 @@ impl Provider {
     }
 
     /// Takes the name and the groups from a verified token, and asks UserInfo for what is missing.
-    async fn identify(
+    async fn read_identity(
         &self,
         verified: &IdTokenClaims<OtherClaims, CoreGenderClaim>,
         access_token: AccessToken,
     ) -> Result<Identity, Error> {
-        let of_token = Claims::read(verified, verified.additional_claims(), &self.groups_claim);
-        let mut of_user_info = Claims::default();
-        if of_token.groups.is_none() || of_token.name.is_none() {
-            match self.user_info(access_token, verified.subject()).await {
-                Ok(claims) => of_user_info = claims,
+        let from_token = Claims::read(verified, verified.additional_claims(), &self.groups_claim);
+        let mut from_user_info = Claims::default();
+        if from_token.groups.is_none() || from_token.name.is_none() {
+            match self.fetch_user_info(access_token, verified.subject()).await {
+                Ok(claims) => from_user_info = claims,
                 // Unknown groups must not count as none, which would revoke the person's roles.
-                Err(error) if of_token.groups.is_none() && !of_token.has_overage => return Err(error),
+                Err(error) if from_token.groups.is_none() && !from_token.has_overage => return Err(error),
                 // The failure is harmless if only the name is missing. If the token has left the groups out because
                 // there are too many (an *overage*), the check below refuses the login with a better message.
                 Err(error) => tracing::warn!(reason = error.to_string(), "cannot use UserInfo"),
             }
         }
 
-        let groups = of_token.groups.or(of_user_info.groups);
-        if groups.is_none() && (of_token.has_overage || of_user_info.has_overage) {
+        let groups = from_token.groups.or(from_user_info.groups);
+        if groups.is_none() && (from_token.has_overage || from_user_info.has_overage) {
             return Err(Error::GroupOverage);
         }
         Ok(Identity {
             subject: verified.subject().as_str().to_owned(),
-            name: of_token.name.or(of_user_info.name).unwrap_or_default(),
+            name: from_token.name.or(from_user_info.name).unwrap_or_default(),
             groups,
         })
     }
 
     /// Asks the provider's UserInfo endpoint for the claims of the person `subject`.
-    async fn user_info(&self, token: AccessToken, subject: &SubjectIdentifier) -> Result<Claims, Error> {
-        let client = self.client(&*self.discovery.get(&self.http, MAX_KEY_AGE).await?);
+    async fn fetch_user_info(
+        &self,
+        token: AccessToken,
+        subject: &SubjectIdentifier,
+    ) -> Result<Claims, Error> {
+        let client = self.build_client(&*self.metadata_cache.get(&self.http, MAX_KEY_AGE).await?);
         // A provider need not have the endpoint.
         let Ok(request) = client.user_info(token, Some(subject.clone())) else {
             return Ok(Claims::default());
@@ -229,7 +233,7 @@ impl Provider {
         let claims: UserInfoClaims<OtherClaims, CoreGenderClaim> = response.map_err(|error| {
             let text = format!(
                 "the ID token lacks a claim, and UserInfo failed: {}",
-                cause(&error)
+                describe_error(&error)
             );
             match error {
                 UserInfoError::ClaimsVerification(_) => Error::InvalidToken(text),
@@ -245,27 +249,29 @@ impl Provider {
     }
 
     /// Exchanges the browser's code for the tokens, which are not checked yet.
-    async fn exchange(
+    async fn exchange_code(
         &self,
         metadata: &CoreProviderMetadata,
         code: String,
         verifier: PkceCodeVerifier,
     ) -> Result<(IdToken, AccessToken), Error> {
-        let client = self.client(metadata);
+        let client = self.build_client(metadata);
         let request = client.exchange_code(AuthorizationCode::new(code));
-        let request = request.map_err(|error| Error::Unavailable(cause(&error)))?;
+        let request = request.map_err(|error| Error::Unavailable(describe_error(&error)))?;
         let response = request
             .set_pkce_verifier(verifier)
-            .request_async(&OnlyTokens(&self.http))
+            .request_async(&TokenEndpointClient(&self.http))
             .await;
         let response = response.map_err(|error| match &error {
-            RequestTokenError::ServerResponse(refusal) => Error::Refused(shortened(&refusal.to_string())),
-            RequestTokenError::Request(failure) => Error::Unavailable(cause(failure)),
+            RequestTokenError::ServerResponse(refusal) => {
+                Error::Refused(truncate_cause(&refusal.to_string()))
+            }
+            RequestTokenError::Request(failure) => Error::Unavailable(describe_error(failure)),
             RequestTokenError::Parse(failure, _) => Error::Unavailable(format!(
                 "its response has no readable token: {}",
-                cause(failure.inner())
+                describe_error(failure.inner())
             )),
-            RequestTokenError::Other(_) => Error::Unavailable(cause(&error)),
+            RequestTokenError::Other(_) => Error::Unavailable(describe_error(&error)),
         })?;
 
         let Some(id_token) = response.extra_fields().id_token() else {
@@ -273,12 +279,14 @@ impl Provider {
         };
         // The token is parsed again, because the library's own type for it drops the claim with the groups.
         let text = id_token.to_string();
-        let token = text.parse().map_err(|error| Error::InvalidToken(cause(&error)))?;
+        let token = text
+            .parse()
+            .map_err(|error| Error::InvalidToken(describe_error(&error)))?;
         Ok((token, response.access_token().clone()))
     }
 
     /// Builds the library's client for the provider's present endpoints.
-    fn client(&self, metadata: &CoreProviderMetadata) -> Client {
+    fn build_client(&self, metadata: &CoreProviderMetadata) -> Client {
         let methods = metadata.token_endpoint_auth_methods_supported();
         // Without a list, the specification of discovery says that the secret goes into the header.
         let takes_basic_auth =
